@@ -66,6 +66,7 @@ impl Server {
             slots: slot_count(1).unwrap(),
             limits: None,
             bootstrapped_ms: 1_700_000_000_000,
+            accept_quorum: 0,
         };
         admin.bootstrap(request).await.unwrap();
         Self { node, admin, _dir: dir }

@@ -10,10 +10,11 @@ use super::{files_below, root};
 const LIMITS: &str = "every_limit_applies_from_the_moment_it_changes";
 const POD: &str = "pod_settings_of_the_spec_extend_the_template";
 const OTHER_POD: &str = "pod_template_contains_all_other_pod_settings_of_the_spec";
+const PROTOCOL: &str = "protocol_and_its_options_apply_to_replicas";
 const RECOVERY: &str = "partition_recovers_from_a_lost_majority_only_if_the_spec_names_the_survivor";
 
 /// A test for each field. It fails if the field has no effect.
-const TESTS: [(&str, &str); 49] = [
+const TESTS: [(&str, &str); 59] = [
     ("atomix2019", "every_partition_serves_atomix_clients"),
     ("etcd.historyHours", "replicas_of_the_keyspace_serve_etcd_clients"),
     ("etcd.keyspace", "replicas_of_the_keyspace_serve_etcd_clients"),
@@ -43,10 +44,20 @@ const TESTS: [(&str, &str); 49] = [
     ("pod.serviceAccountName", POD),
     ("pod.tolerations", OTHER_POD),
     ("pod.topologySpreadConstraints", "pods_spread_over_nodes_unless_the_spec_has_other_constraints"),
+    ("protocol.acceptQuorum", "two_of_five_replicas_acknowledge_writes_with_paxos"),
+    ("protocol.log.electionTimeoutMs", PROTOCOL),
+    ("protocol.log.heartbeatMs", PROTOCOL),
+    ("protocol.log.logTailBytes", PROTOCOL),
+    ("protocol.log.snapshotLogBytes", PROTOCOL),
+    ("protocol.paxos.electionTimeoutMs", PROTOCOL),
+    ("protocol.paxos.heartbeatMs", PROTOCOL),
+    ("protocol.paxos.logTailBytes", PROTOCOL),
+    ("protocol.paxos.snapshotLogBytes", PROTOCOL),
     ("protocol.raft.electionTimeoutMs", POD),
     ("protocol.raft.heartbeatMs", POD),
     ("protocol.raft.logTailBytes", "sizes_of_the_log_apply_to_a_running_group"),
     ("protocol.raft.snapshotLogBytes", "sizes_of_the_log_apply_to_a_running_group"),
+    ("protocol.type", "two_replicas_survive_the_loss_of_either"),
     ("recovery.acceptDataLoss", RECOVERY),
     ("recovery.partition", RECOVERY),
     ("recovery.survivor", RECOVERY),
@@ -66,8 +77,7 @@ const TESTS: [(&str, &str); 49] = [
 ];
 
 /// The fields without a test, and the reason.
-const KNOWN_GAPS: [(&str, &str); 2] =
-    [("durability", "only Quorum is accepted"), ("protocol.type", "only Raft is accepted")];
+const KNOWN_GAPS: [(&str, &str); 1] = [("durability", "only Quorum is accepted")];
 
 /// Adds the paths of the fields in a schema. The types of Kubernetes count as one field.
 fn add_fields(schema: &Value, path: &str, fields: &mut BTreeSet<String>) {

@@ -19,6 +19,8 @@ pub const PARTITION: &str = "synod.dev/partition";
 pub const DATA_OF: &str = "synod.dev/data-of";
 /// Annotation of a volume claim: the number of partitions of that group.
 pub const PARTITIONS: &str = "synod.dev/partitions";
+/// Annotation of a volume claim: the replication protocol of that group. Missing for Raft.
+pub const PROTOCOL: &str = "synod.dev/protocol";
 
 /// The labels of objects that belong to the operator itself.
 pub fn of_operator() -> BTreeMap<String, String> {

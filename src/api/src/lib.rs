@@ -31,10 +31,10 @@ mod validation;
 #[cfg(feature = "kubernetes")]
 pub use crd::crds;
 pub use partition_group::{
-    AccessType, Atomix2019Spec, AuditLevel, DataLoss, Durability, EtcdSpec, LimitsSpec, MEMBERS_MAX,
-    NetworkPolicyMode, PARTITIONS_MAX, PartitionGroupSpec, ProtocolSpec, ProtocolType, REPLICAS_MAX,
-    RaftSpec, RecoverySpec, SecuritySpec, StorageSpec, TlsSpec, TlsType, UpdatePolicy, UpdateType,
-    VolumePolicy,
+    AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, Durability, EtcdSpec, LimitsSpec,
+    MEMBERS_MAX, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroupSpec, ProtocolOptions, ProtocolSpec,
+    ProtocolType, REPLICAS_MAX, RecoverySpec, SecuritySpec, StorageSpec, TlsSpec, TlsType, UpdatePolicy,
+    UpdateType, VolumePolicy,
 };
 #[cfg(feature = "kubernetes")]
 pub use partition_group::{

@@ -77,26 +77,65 @@
       path: spec.partitions
       message: "the number of partitions cannot be changed: leave it at 3, or create another group"
 
-- rule: the protocol is available
+- rule: only Log allows an even number of replicas
   accepts:
-    - {spec: {partitions: 1, protocol: {type: Raft}}}
     - {spec: {partitions: 1, protocol: {}}}
+    - {spec: {partitions: 1, replicas: 2, protocol: {type: Log}}}
+    - {spec: {partitions: 1, protocol: {type: Paxos}}}
   rejects:
-    - spec: {partitions: 1, protocol: {type: Log}}
-      path: spec.protocol.type
-      message: "protocol Log is not available yet: use Raft"
     - spec: {partitions: 1, replicas: 2, protocol: {type: Paxos}}
-      path: spec.protocol.type
-      message: "protocol Paxos is not available yet: use Raft"
+      path: spec.replicas
+      message: "an even number of replicas adds no fault tolerance: use 1 or 3 instead of 2"
+
+- rule: Log allows fewer partitions
+  accepts:
+    - {spec: {partitions: 128, protocol: {type: Log}}}
+  rejects:
+    - spec: {partitions: 129, protocol: {type: Log}}
+      path: spec.partitions
+      message: "protocol Log allows at most 128 partitions: use fewer, or use several groups"
+
+- rule: the accept quorum is at most a majority
+  accepts:
+    - {spec: {partitions: 1, replicas: 3, protocol: {type: Paxos, acceptQuorum: 2}}}
+    - {spec: {partitions: 1, replicas: 5, protocol: {type: Paxos, acceptQuorum: 2}}}
+  rejects:
+    - spec: {partitions: 1, replicas: 3, protocol: {type: Paxos, acceptQuorum: 3}}
+      path: spec.replicas
+      message: "too few replicas for acceptQuorum 3: use at least 5"
+
+- rule: the accept quorum is immutable
+  accepts:
+    - old: {partitions: 1, replicas: 3, protocol: {type: Paxos, acceptQuorum: 2}}
+      spec: {partitions: 1, replicas: 5, protocol: {type: Paxos, acceptQuorum: 2}}
+  rejects:
+    - old: {partitions: 1, replicas: 5, protocol: {type: Paxos, acceptQuorum: 2}}
+      spec: {partitions: 1, replicas: 5, protocol: {type: Paxos, acceptQuorum: 3}}
+      path: spec.protocol.acceptQuorum
+      message: "acceptQuorum cannot be changed: leave it as it was, or create another group"
+    - old: {partitions: 1, replicas: 5, protocol: {type: Paxos, acceptQuorum: 2}}
+      spec: {partitions: 1, replicas: 5, protocol: {type: Paxos}}
+      path: spec.protocol.acceptQuorum
+      message: "acceptQuorum cannot be changed: leave it as it was, or create another group"
 
 - rule: options require their protocol
   accepts:
     - {spec: {partitions: 1, protocol: {type: Raft, raft: {}}}}
+    - {spec: {partitions: 1, protocol: {type: Log, log: {}}}}
+    - {spec: {partitions: 1, protocol: {type: Paxos, paxos: {}}}}
   rejects:
     - spec: {partitions: 1, protocol: {type: Log, raft: {}}}
       path: spec.protocol.raft
       message: "options of Raft are not allowed with protocol Log: remove them, or use type Raft"
-      also: [spec.protocol.type]
+    - spec: {partitions: 1, protocol: {type: Raft, log: {}}}
+      path: spec.protocol.log
+      message: "options of Log are not allowed with protocol Raft: remove them, or use type Log"
+    - spec: {partitions: 1, protocol: {type: Raft, paxos: {}}}
+      path: spec.protocol.paxos
+      message: "options of Paxos are not allowed with protocol Raft: remove them, or use type Paxos"
+    - spec: {partitions: 1, protocol: {type: Raft, acceptQuorum: 2}}
+      path: spec.protocol.acceptQuorum
+      message: "options of Paxos are not allowed with protocol Raft: remove them, or use type Paxos"
 
 - rule: the protocol is immutable
   accepts:
@@ -106,7 +145,6 @@
       spec: {partitions: 1}
       path: spec.protocol.type
       message: "the protocol cannot be changed: leave it at Log, or create another group"
-      offline: no API server holds a group with protocol Log
 
 - rule: the election timeout is at least 5 heartbeats
   accepts:
@@ -115,6 +153,12 @@
   rejects:
     - spec: {partitions: 1, protocol: {raft: {heartbeatMs: 201}}}
       path: spec.protocol.raft.electionTimeoutMs
+      message: "1000 is too short: use at least 5 times heartbeatMs, which is 1005, so that a late heartbeat does not start an election"
+    - spec: {partitions: 1, protocol: {type: Log, log: {heartbeatMs: 201}}}
+      path: spec.protocol.log.electionTimeoutMs
+      message: "1000 is too short: use at least 5 times heartbeatMs, which is 1005, so that a late heartbeat does not start an election"
+    - spec: {partitions: 1, protocol: {type: Paxos, paxos: {heartbeatMs: 201}}}
+      path: spec.protocol.paxos.electionTimeoutMs
       message: "1000 is too short: use at least 5 times heartbeatMs, which is 1005, so that a late heartbeat does not start an election"
 
 - rule: the durability is available

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use synod_gateways::{atomix_2019, etcd};
 use synod_node::{AuditLevel, ClientAccess, Config, Node};
-use synod_protocol::raft;
+use synod_protocol::{ProtocolKind, raft};
 use synod_replica::{self as replica, Features};
 use tokio::signal::unix::SignalKind;
 
@@ -97,6 +97,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "BYTES", env = "SYNOD_WAL_SEGMENT_BYTES", default_value_t = 64 << 20)]
     wal_segment_bytes: u64,
 
+    /// Replication protocol. Must be the same on all nodes of the group, and must never change.
+    #[arg(long, value_name = "PROTOCOL", env = "SYNOD_PROTOCOL", default_value = "raft")]
+    protocol: Protocol,
+
     /// Interval between heartbeats, 10 to 5000 ms [default: 50]
     ///
     /// Nodes of a group can have different values, for example during a rolling update.
@@ -134,6 +138,16 @@ enum Access {
     Restricted,
     /// Every client
     Open,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Protocol {
+    /// A write needs a majority
+    Raft,
+    /// A primary with backups; requires the operator or `synod dev`
+    Log,
+    /// A write needs the accept quorum of the partition
+    Paxos,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -210,6 +224,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         ..config.replica
     };
     let config = Config {
+        protocol: match arguments.protocol {
+            Protocol::Raft => ProtocolKind::Raft,
+            Protocol::Log => ProtocolKind::Log,
+            Protocol::Paxos => ProtocolKind::Paxos,
+        },
         raft,
         replica,
         client_listen: arguments.client_listen,
@@ -263,7 +282,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use clap::Args as _;
-    use synod_api::RaftSpec;
+    use synod_api::ProtocolOptions;
 
     use super::*;
 
@@ -273,17 +292,18 @@ mod tests {
         let raft = raft::Options::default();
         let replica = replica::Options::default();
         let election_timeout = raft.tick * u32::try_from(raft.election_ticks).unwrap();
-        let expected = RaftSpec {
+        let expected = ProtocolOptions {
             heartbeat_ms: u32::try_from(raft.tick.as_millis()).unwrap(),
             election_timeout_ms: u32::try_from(election_timeout.as_millis()).unwrap(),
             snapshot_log_bytes: replica.snapshot_log_bytes,
             log_tail_bytes: replica.log_tail_bytes,
         };
-        assert_eq!(RaftSpec::default(), expected);
+        assert_eq!(ProtocolOptions::default(), expected);
         assert_eq!(raft.lease, raft.tick * LEASE_HEARTBEATS);
         let help =
             Arguments::augment_args(clap::Command::new("node").term_width(0)).render_long_help().to_string();
-        let RaftSpec { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes } = expected;
+        let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes } =
+            expected;
         for default in [heartbeat_ms.into(), election_timeout_ms.into(), snapshot_log_bytes, log_tail_bytes] {
             assert!(help.contains(&format!("[default: {default}]")), "{default}: {help}");
         }

@@ -66,7 +66,7 @@
 //!
 //! # Guarantees
 //!
-//! - **Durability.** When a write returns `Ok`, a majority of the replicas has it on disk.
+//! - **Durability.** When a write returns `Ok`, a quorum of the replicas has it on disk: with Raft, a majority.
 //! - **Exactly once.** When a write returns `Ok`, it was executed exactly once, even if the client had to send it
 //!   several times. When it returns an error, [`Error::may_have_happened`] tells whether it might have been executed.
 //! - **Order.** Operations that are awaited one after the other take effect in this order. Concurrent operations take

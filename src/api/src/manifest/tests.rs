@@ -82,7 +82,7 @@ fn missing_and_null_fields_have_defaults() {
         let spec = &group.spec;
         assert_eq!(spec.replicas, 3);
         assert_eq!(spec.storage, StorageSpec::default());
-        assert_eq!(spec.protocol.raft(), crate::RaftSpec::default());
+        assert_eq!(spec.protocol.options().cloned().unwrap_or_default(), crate::ProtocolOptions::default());
         assert_eq!(spec.limits(), synod_types::Limits::default());
         assert_eq!(spec.update_policy.update_type, UpdateType::Rolling);
         assert!(!spec.paused);

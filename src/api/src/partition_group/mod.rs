@@ -5,6 +5,7 @@
 )]
 
 mod atomix_2019;
+mod configuration;
 mod etcd;
 mod limits;
 #[cfg(feature = "kubernetes")]
@@ -20,11 +21,12 @@ mod status;
 mod storage;
 
 pub use atomix_2019::Atomix2019Spec;
+pub use configuration::Configuration;
 pub use etcd::EtcdSpec;
 pub use limits::LimitsSpec;
 #[cfg(feature = "kubernetes")]
 pub use pod::PodSpec;
-pub use protocol::{ProtocolSpec, ProtocolType, RaftSpec};
+pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType};
 pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
 #[cfg(feature = "kubernetes")]

@@ -4,32 +4,57 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "kubernetes")]
 use super::rules::{
-    election_timeout_fits_heartbeats, protocol_is_available, protocol_is_immutable, raft_options_require_raft,
+    accept_quorum_is_immutable, election_timeout_fits_heartbeats, option_requires_protocol,
+    protocol_is_immutable,
 };
 use crate::derives::{JsonSchema, KubeSchema};
 
 /// Replication protocol of the partitions.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(
-    validation = protocol_is_available(),
-    validation = raft_options_require_raft()
+    validation = option_requires_protocol("raft", "Raft"),
+    validation = option_requires_protocol("log", "Log"),
+    validation = option_requires_protocol("paxos", "Paxos"),
+    validation = option_requires_protocol("acceptQuorum", "Paxos"),
+    validation = accept_quorum_is_immutable()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ProtocolSpec {
-    /// Replication protocol. Must be `Raft`: `Log` and `Paxos` are not available yet. Defaults to Raft. Immutable.
+    /// Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with backups, so two
+    /// replicas tolerate the loss of one; a failover needs the operator and the API server. `Paxos`: a write needs
+    /// `acceptQuorum` replicas. Defaults to Raft. Immutable.
     #[serde(rename = "type", default)]
     #[x_kube(validation = protocol_is_immutable())]
     pub protocol: ProtocolType,
 
+    /// Number of replicas that store a write before it is acknowledged. 2 to 4, and at most a majority of `replicas`. A
+    /// partition tolerates the loss of one replica less than this number. Only allowed with type `Paxos`. Defaults to a
+    /// majority. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 2, max = 4))]
+    pub accept_quorum: Option<u32>,
+
     /// Options of Raft. Only allowed with type `Raft`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub raft: Option<RaftSpec>,
+    pub raft: Option<ProtocolOptions>,
+
+    /// Options of Log. A backup that delays writes for `electionTimeoutMs` is excluded. Only allowed with type `Log`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<ProtocolOptions>,
+
+    /// Options of Paxos. Only allowed with type `Paxos`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paxos: Option<ProtocolOptions>,
 }
 
 impl ProtocolSpec {
-    /// All options of Raft: the values that the spec sets, and the defaults for the others.
-    pub fn raft(&self) -> RaftSpec {
-        self.raft.clone().unwrap_or_default()
+    /// The options of the selected protocol, if the spec has any.
+    pub const fn options(&self) -> Option<&ProtocolOptions> {
+        match self.protocol {
+            ProtocolType::Raft => self.raft.as_ref(),
+            ProtocolType::Log => self.log.as_ref(),
+            ProtocolType::Paxos => self.paxos.as_ref(),
+        }
     }
 }
 
@@ -39,18 +64,29 @@ pub enum ProtocolType {
     /// A majority elects a leader. A write is committed when a majority has stored it.
     #[default]
     Raft,
-    /// A primary with backups. A write is committed when all of them have stored it. Not available yet.
+    /// A primary with backups. A write is committed when all of them have stored it.
     Log,
-    /// Multi-Paxos. Not available yet.
+    /// Multi-Paxos. A write is committed when `acceptQuorum` replicas have stored it.
     Paxos,
 }
 
-/// Options of Raft. During a rolling update, replicas have different values: `config/samples/README.md` describes the
+impl ProtocolType {
+    /// The value for `synod node --protocol`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Raft => "raft",
+            Self::Log => "log",
+            Self::Paxos => "paxos",
+        }
+    }
+}
+
+/// Options of a protocol. During a rolling update, replicas have different values: `config/samples/README.md` describes the
 /// effect.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = election_timeout_fits_heartbeats())]
 #[serde(rename_all = "camelCase")]
-pub struct RaftSpec {
+pub struct ProtocolOptions {
     /// Interval between heartbeats of the leader, in milliseconds. 10 to 5000. Defaults to 50. Can change on a running
     /// group.
     #[serde(default = "default_heartbeat_ms")]
@@ -79,7 +115,7 @@ pub struct RaftSpec {
     pub log_tail_bytes: u64,
 }
 
-impl Default for RaftSpec {
+impl Default for ProtocolOptions {
     fn default() -> Self {
         Self {
             heartbeat_ms: default_heartbeat_ms(),

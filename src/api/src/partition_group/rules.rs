@@ -7,6 +7,10 @@ use super::spec::{MEMBERS_MAX, REPLICAS_MAX};
 use crate::names::{GROUP_NAME_MAX, GROUP_NAME_PATTERN, PARTITION_NAME_PATTERN};
 use crate::rule::{rule, rule_with};
 
+/// Maximum number of partitions with protocol `Log`. The operator polls every replica, and the status has the configuration
+/// of every partition.
+pub(super) const LOG_PARTITIONS_MAX: u32 = 128;
+
 /// Minimum size of a volume: it holds the log, the snapshots, and temporary files while they are written.
 const SIZE_MIN: &str = "1Gi";
 
@@ -40,10 +44,10 @@ pub(super) fn name_is_not_reserved() -> Rule {
 }
 
 /// Accepts numbers out of range: the range of the field already rejects them.
-pub(super) fn raft_replicas_are_odd() -> Rule {
+pub(super) fn voting_replicas_are_odd() -> Rule {
     rule_with(
         format!(
-            "self.protocol.type != 'Raft' || self.replicas % 2 == 1 || self.replicas < 1 || self.replicas > \
+            "self.protocol.type == 'Log' || self.replicas % 2 == 1 || self.replicas < 1 || self.replicas > \
              {REPLICAS_MAX}"
         ),
         "an even number of replicas adds no fault tolerance: use %d or %d instead of %d",
@@ -80,18 +84,44 @@ pub(super) fn survivor_is_member_id() -> Rule {
     )
 }
 
-pub(super) fn protocol_is_available() -> Rule {
-    rule_with("self.type == 'Raft'", "protocol %s is not available yet: use Raft", &["self.type"])
-        .field_path(".type")
-}
-
-pub(super) fn raft_options_require_raft() -> Rule {
+pub(super) fn option_requires_protocol(field: &str, protocol: &str) -> Rule {
     rule_with(
-        "!has(self.raft) || self.type == 'Raft'",
-        "options of Raft are not allowed with protocol %s: remove them, or use type Raft",
+        format!("!has(self.{field}) || self.type == '{protocol}'"),
+        &format!(
+            "options of {protocol} are not allowed with protocol %s: remove them, or use type {protocol}"
+        ),
         &["self.type"],
     )
-    .field_path(".raft")
+    .field_path(format!(".{field}"))
+}
+
+pub(super) fn accept_quorum_is_immutable() -> Rule {
+    rule(
+        "has(self.acceptQuorum) == has(oldSelf.acceptQuorum) && (!has(self.acceptQuorum) || self.acceptQuorum == \
+         oldSelf.acceptQuorum)",
+        "acceptQuorum cannot be changed: leave it as it was, or create another group",
+    )
+    .field_path(".acceptQuorum")
+}
+
+/// A quorum above the majority would tolerate fewer failures, and make writes slower.
+pub(super) fn replicas_fit_accept_quorum() -> Rule {
+    rule_with(
+        "!has(self.protocol.acceptQuorum) || self.replicas >= 2 * self.protocol.acceptQuorum - 1",
+        "too few replicas for acceptQuorum %d: use at least %d",
+        &["self.protocol.acceptQuorum", "2 * self.protocol.acceptQuorum - 1"],
+    )
+    .field_path(".replicas")
+}
+
+pub(super) fn log_partitions_are_limited() -> Rule {
+    rule(
+        format!("self.protocol.type != 'Log' || self.partitions <= {LOG_PARTITIONS_MAX}"),
+        &format!(
+            "protocol Log allows at most {LOG_PARTITIONS_MAX} partitions: use fewer, or use several groups"
+        ),
+    )
+    .field_path(".partitions")
 }
 
 pub(super) fn protocol_is_immutable() -> Rule {

@@ -4,8 +4,9 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "kubernetes")]
 use super::rules::{
-    durability_is_available, member_count_is_limited, name_is_not_reserved, name_is_valid_service_name,
-    name_length_is_valid, partitions_are_immutable, raft_replicas_are_odd,
+    durability_is_available, log_partitions_are_limited, member_count_is_limited, name_is_not_reserved,
+    name_is_valid_service_name, name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum,
+    voting_replicas_are_odd,
 };
 use super::{Atomix2019Spec, EtcdSpec, LimitsSpec, ProtocolSpec, RecoverySpec, SecuritySpec, StorageSpec};
 #[cfg(feature = "kubernetes")]
@@ -35,7 +36,7 @@ pub const MEMBERS_MAX: u32 = 4_096;
     namespaced,
     status = "PartitionGroupStatus",
     derive = "PartialEq",
-    doc = "A PartitionGroup is a replicated store for coordination primitives, such as maps, queues, locks and leader elections, and optionally for etcd clients. It distributes keys over partitions. Each partition has several replicas and acknowledges a write after a majority of them has stored it.",
+    doc = "A PartitionGroup is a replicated store for coordination primitives, such as maps, queues, locks and leader elections, and optionally for etcd clients. It distributes keys over partitions. Each partition has several replicas and acknowledges a write after a quorum of them has stored it.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -111,12 +112,14 @@ pub const MEMBERS_MAX: u32 = 4_096;
     validation = name_is_not_reserved()
 )]
 #[x_kube(
-    validation = raft_replicas_are_odd(),
+    validation = voting_replicas_are_odd(),
+    validation = replicas_fit_accept_quorum(),
+    validation = log_partitions_are_limited(),
     validation = member_count_is_limited()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionGroupSpec {
-    /// Number of partitions. 1 to 1024; `partitions` times `replicas` must not exceed 4096. Immutable, because it
+    /// Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it
     /// determines the partition of each key. Each partition has its own leader, so more partitions allow more writes
     /// in parallel.
     #[schemars(range(min = 1, max = PARTITIONS_MAX))]
@@ -124,8 +127,8 @@ pub struct PartitionGroupSpec {
     pub partitions: u32,
 
     /// Number of replicas per partition. 1, 3, 5 or 7. Defaults to 3. A partition with 3 replicas tolerates the loss
-    /// of one, with 5 of two, with 7 of three, and with 1 of none. Can be changed at any time, for example with
-    /// `kubectl scale`.
+    /// of one, with 5 of two, with 7 of three, and with 1 of none. With protocol `Log`: 1 to 7, and a partition tolerates
+    /// the loss of all but one. Can be changed at any time, for example with `kubectl scale`.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 1, max = REPLICAS_MAX))]
     pub replicas: u32,
@@ -134,8 +137,8 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub protocol: ProtocolSpec,
 
-    /// Where a write is stored before it is acknowledged. Must be `Quorum`: on the disks of a majority of the replicas.
-    /// `UnsafeMemory` is not available yet. Defaults to Quorum.
+    /// Where a write is stored before it is acknowledged. Must be `Quorum`: on the disks of as many replicas as the
+    /// protocol requires, with Raft a majority. `UnsafeMemory` is not available yet. Defaults to Quorum.
     #[serde(default)]
     #[x_kube(validation = durability_is_available())]
     pub durability: Durability,
@@ -179,7 +182,8 @@ pub struct PartitionGroupSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["partition".to_owned()]))]
     pub recovery: Vec<RecoverySpec>,
 
-    /// Whether the operator stops making changes to the group. It still reports the status. Defaults to false.
+    /// Whether the operator stops making changes to the group. It still reports the status, and serves the
+    /// failovers of protocol `Log`. Defaults to false.
     #[serde(default)]
     pub paused: bool,
 }
@@ -194,7 +198,7 @@ impl PartitionGroupSpec {
 /// Where a write is stored before it is acknowledged. Options weaker than the disks of a majority are named `Unsafe…`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Durability {
-    /// On the disks of a majority of the replicas.
+    /// On the disks of as many replicas as the protocol requires.
     #[default]
     Quorum,
     /// In the memory of a majority of the replicas. A power failure of all of them can lose writes. Not available yet.

@@ -3,11 +3,13 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use serde::{Deserialize, Serialize};
 
+use super::Configuration;
+use super::rules::LOG_PARTITIONS_MAX;
 use super::spec::{PARTITIONS_MAX, REPLICAS_MAX};
 use crate::derives::{JsonSchema, KubeSchema};
 
 /// Maximum number of members that one partition reports. During a replacement, the old and the new member both count.
-const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;
+pub(super) const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;
 
 /// Observed state of the group, written by the operator.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -48,6 +50,10 @@ pub struct PartitionGroupStatus {
     #[serde(default)]
     pub summary: StatusSummary,
 
+    /// Which further failures the group tolerates at the moment, as a message for users.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub fault_tolerance: String,
+
     /// Version of Synod that the members run. If members differ, the oldest version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -61,6 +67,13 @@ pub struct PartitionGroupStatus {
     #[schemars(length(max = PARTITIONS_MAX))]
     #[x_kube(merge_strategy = ListMerge::Atomic)]
     pub partitions: Vec<PartitionStatus>,
+
+    /// With protocol `Log`: the replicas that have all acknowledged writes. Never edit this list or restore it from a
+    /// backup. If it is missing, the operator rebuilds it when all replicas respond.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = LOG_PARTITIONS_MAX))]
+    #[x_kube(merge_strategy = ListMerge::Atomic)]
+    pub configurations: Vec<Configuration>,
 }
 
 /// Totals for display.
@@ -90,7 +103,7 @@ pub struct PartitionStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
 
-    /// Raft term. Grows with every election.
+    /// Term of the leader. Grows with every election.
     #[serde(default)]
     pub term: u64,
 
@@ -119,11 +132,11 @@ pub enum PartitionPhase {
     Pending,
     /// The partition is being bootstrapped.
     Bootstrapping,
-    /// The partition has a leader and a majority.
+    /// The partition has a leader and a quorum.
     Serving,
-    /// The partition has a majority but no leader.
+    /// The partition has a quorum but no leader.
     Electing,
-    /// The partition has no majority.
+    /// The partition has no quorum.
     QuorumLost,
 }
 
@@ -137,7 +150,7 @@ pub struct MemberStatus {
     /// Synod node (on Kubernetes: pod) that hosts the member.
     pub node: String,
 
-    /// Raft role of the member.
+    /// Role of the member.
     pub role: MemberRole,
 
     /// Whether the member responds and has caught up.
@@ -160,7 +173,7 @@ pub struct MemberStatus {
     pub message: Option<String>,
 }
 
-/// Raft role of a member.
+/// Role of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum MemberRole {
     /// The member does not respond.

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use synod_api::ProtocolType;
 use synod_node::SystemClock;
 use synod_operator::controller::{Catalog, GroupView, PartitionView};
 use synod_operator::membership::{
     AdminChannel, BootstrapConfiguration, NewMember, Node as SeenNode, Nodes, Observation, Replica, Step,
-    can_decommission, carry_out, is_rejection, plan, with_limits,
+    can_decommission, carry_out, is_rejection, plan, register, with_limits,
 };
 use synod_proto::controller::v1 as wire;
 use synod_types::{Clock as _, Error, PartitionId, slot_count};
@@ -129,6 +130,7 @@ impl Group {
     /// Updates the observations, and plans and starts the next steps.
     async fn reconcile(&mut self) -> anyhow::Result<()> {
         let fresh = self.observe();
+        self.serve_register()?;
         self.plan(&fresh)?;
         if !self.state.manifest.spec.paused {
             self.act(&fresh);
@@ -138,6 +140,23 @@ impl Group {
         self.notices.group(&self.label, &group);
         let steps = self.partitions.iter().map(|partition| (&partition.observation, &partition.step));
         self.notices.steps(&self.label, steps);
+        Ok(())
+    }
+
+    /// With protocol `Log`: writes the configurations that replicas propose to `state.yaml`, then reports them. This must
+    /// not wait for steps, because steps wait for it.
+    fn serve_register(&mut self) -> anyhow::Result<()> {
+        if self.state.manifest.spec.protocol.protocol != ProtocolType::Log {
+            return Ok(());
+        }
+        let observations: Vec<_> =
+            self.partitions.iter().map(|partition| partition.observation.clone()).collect();
+        let next = register::next(&self.state.configurations, &observations);
+        if next != self.state.configurations {
+            self.update(|state| state.configurations.clone_from(&next))?;
+        }
+        let (group, nodes) = (self.label.clone(), vec![self.admin.clone(); observations.len()]);
+        tokio::spawn(async move { register::report(&group, &next, &observations, &nodes).await });
         Ok(())
     }
 
@@ -298,10 +317,11 @@ fn bootstrap_configuration(
     initial_members: &[NewMember],
 ) -> anyhow::Result<BootstrapConfiguration> {
     let spec = &state.manifest.spec;
-    Ok(BootstrapConfiguration::new(
+    let configuration = BootstrapConfiguration::new(
         initial_members.to_vec(),
         spec.partitions,
         &spec.limits(),
         SystemClock.wall_ms(),
-    )?)
+    )?;
+    Ok(BootstrapConfiguration { accept_quorum: spec.protocol.accept_quorum, ..configuration })
 }

@@ -45,6 +45,7 @@ impl Launch {
         add("--peer-address", settings.address(node.ports.peer).into());
         add("--wal-segment-bytes", WAL_SEGMENT_BYTES.to_string().into());
         add("--audit", spec.security.audit.as_str().into());
+        add("--protocol", spec.protocol.protocol.as_str().into());
         if let Some(etcd) = &spec.etcd {
             add("--etcd-listen", listen(node.ports.etcd).into());
             add("--etcd-keyspace", etcd.keyspace.clone().into());
@@ -53,11 +54,11 @@ impl Launch {
         for (partition, port) in group.atomix_2019_ports() {
             add("--atomix-2019-listen", format!("{partition}={}", listen(port)).into());
         }
-        if let Some(raft) = &spec.protocol.raft {
-            add("--heartbeat-ms", raft.heartbeat_ms.to_string().into());
-            add("--election-timeout-ms", raft.election_timeout_ms.to_string().into());
-            add("--snapshot-log-bytes", raft.snapshot_log_bytes.to_string().into());
-            add("--log-tail-bytes", raft.log_tail_bytes.to_string().into());
+        if let Some(options) = spec.protocol.options() {
+            add("--heartbeat-ms", options.heartbeat_ms.to_string().into());
+            add("--election-timeout-ms", options.election_timeout_ms.to_string().into());
+            add("--snapshot-log-bytes", options.snapshot_log_bytes.to_string().into());
+            add("--log-tail-bytes", options.log_tail_bytes.to_string().into());
         }
         let (namespace, name) = &key;
         let label = settings.verbose.then(|| format!("{namespace}/{name} {}", node.name));

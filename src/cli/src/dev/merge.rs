@@ -162,6 +162,7 @@ pub(super) fn accept(
             nodes: Vec::new(),
             atomix_2019_ports: Vec::new(),
             bootstrapped: Default::default(),
+            configurations: Vec::new(),
         });
     }
     let (scheme, mut taken) = (state.ports, state.taken());

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context as _, anyhow, bail};
 use serde::{Deserialize, Serialize};
-use synod_api::PartitionGroup;
+use synod_api::{Configuration, PartitionGroup};
 use synod_operator::controller::GroupKey;
 use synod_operator::membership::BootstrapConfiguration;
 use synod_storage::disk::{RealDisk, replace_file};
@@ -61,6 +61,9 @@ pub(super) struct GroupState {
     /// The bootstrap configurations of the partitions that have been bootstrapped.
     #[serde(default)]
     pub(super) bootstrapped: BTreeMap<u32, BootstrapConfiguration>,
+    /// With protocol `Log`: the primary and the backups of each partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) configurations: Vec<Configuration>,
 }
 
 /// The source of a group.
@@ -249,6 +252,7 @@ mod tests {
             nodes: Vec::new(),
             atomix_2019_ports: Vec::new(),
             bootstrapped: BTreeMap::new(),
+            configurations: Vec::new(),
         }
     }
 

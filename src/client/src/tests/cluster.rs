@@ -131,6 +131,7 @@ impl Cluster {
                 slots: slot_count(self.shape.partitions).unwrap(),
                 limits: self.shape.limits,
                 bootstrapped_ms: 1_700_000_000_000,
+                accept_quorum: 0,
             };
             // A member that was bootstrapped earlier might already send a snapshot to this one. The call is then
             // rejected, and the replica runs all the same.

@@ -99,6 +99,7 @@ impl TlsNode {
             slots,
             limits: None,
             bootstrapped_ms: 1,
+            accept_quorum: 0,
         };
         admin.bootstrap(request).await.unwrap();
     }

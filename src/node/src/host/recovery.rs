@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use synod_protocol::ProtocolKind;
 use synod_storage::identity::{Identity, Stage};
 use synod_types::{Error, ErrorCode, MemberId};
 use tokio::sync::oneshot;
@@ -20,11 +19,6 @@ impl Host {
         partition: u32,
         member: MemberId,
     ) -> Result<MemberId, Error> {
-        if self.config.protocol == ProtocolKind::Log {
-            let message = "a group with a primary and backups cannot be recovered from one replica yet: the configuration \
-                           names the members with all data, so start one of these";
-            return Err(Error::new(ErrorCode::NotSupported, message));
-        }
         let handle = self.handle(group, partition)?;
         let _lifecycle = self.lock_lifecycle(&handle)?;
         self.check_lost(&handle, member)?;

@@ -193,6 +193,7 @@ impl Cluster {
             slots: slot_count(partitions).unwrap(),
             limits: self.limits,
             bootstrapped_ms: 1_700_000_000_000,
+            accept_quorum: 0,
         }
     }
 

@@ -33,6 +33,10 @@ const EARLY_PROTOCOL: [u8; 2] = [0x22, 0x00];
 /// The protocol that the service reports. Clients require a name.
 const PROTOCOL: &str = "type.googleapis.com/atomix.protocols.raft.RaftProtocol";
 
+/// As [`EARLY_PROTOCOL`] and [`PROTOCOL`], for the protocol `log`.
+const EARLY_LOG_PROTOCOL: [u8; 2] = [0x32, 0x00];
+const LOG_PROTOCOL: &str = "type.googleapis.com/atomix.protocols.log.LogProtocol";
+
 /// The service for the groups of a directory.
 pub struct Atomix2019Controller<D> {
     directory: Arc<D>,
@@ -82,36 +86,42 @@ fn key(id: Option<PartitionGroupId>) -> (String, String) {
     (namespace, name)
 }
 
-/// The size of a group.
+/// The size of a group, and the protocol that determines which sizes are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Size {
     partitions: u32,
     replicas: u32,
+    is_log: bool,
 }
 
 impl Size {
     /// Reads the spec of a client. Only the later version has a protocol in the third field.
     fn of(spec: &[u8]) -> Result<Self, Error> {
-        let (partitions, replicas) = match LateSpec::decode(spec) {
-            Ok(LateSpec { partitions, partition_size, protocol: Some(_) }) => (partitions, partition_size),
+        let (partitions, replicas, is_log) = match LateSpec::decode(spec) {
+            Ok(LateSpec { partitions, partition_size, protocol: Some(protocol) }) => {
+                (partitions, partition_size, protocol.type_url == LOG_PROTOCOL)
+            }
             _ => {
                 let spec = EarlySpec::decode(spec).map_err(|error| {
                     Error::new(ErrorCode::Invalid, format!("cannot decode the spec of the group: {error}"))
                 })?;
-                (spec.partitions, spec.partition_size)
+                (spec.partitions, spec.partition_size, spec.log.is_some())
             }
         };
         // An even number of replicas tolerates no more failures than one replica less. Raft requires an odd one.
-        Ok(Self { partitions: partitions.max(1), replicas: replicas | 1 })
+        let replicas = if is_log { replicas.max(1) } else { replicas | 1 };
+        Ok(Self { partitions: partitions.max(1), replicas, is_log })
     }
 
     /// The size in the fields that clients of both versions read.
     fn encode(self) -> Vec<u8> {
-        let Self { partitions, replicas: partition_size } = self;
-        let protocol = Some(Protocol { type_url: PROTOCOL.to_owned(), ..Protocol::default() });
+        let Self { partitions, replicas: partition_size, is_log } = self;
+        let (late, early) =
+            if is_log { (LOG_PROTOCOL, EARLY_LOG_PROTOCOL) } else { (PROTOCOL, EARLY_PROTOCOL) };
+        let protocol = Some(Protocol { type_url: late.to_owned(), ..Protocol::default() });
         let mut spec = LateSpec { partitions, partition_size, protocol }.encode_to_vec();
         spec.extend(EarlySpec { partition_size, ..EarlySpec::default() }.encode_to_vec());
-        spec.extend(EARLY_PROTOCOL);
+        spec.extend(early);
         spec
     }
 }
@@ -121,10 +131,11 @@ fn new_group(namespace: &str, name: &str, size: Size) -> Result<synod_api::Parti
     // So the manifest below needs no quotation marks.
     check_label("namespace", namespace)?;
     check_label("group", name)?;
-    let Size { partitions, replicas } = size;
+    let Size { partitions, replicas, is_log } = size;
+    let protocol = if is_log { "Log" } else { "Raft" };
     let manifest = format!(
         "apiVersion: {}\nkind: PartitionGroup\nmetadata: {{namespace: '{namespace}', name: '{name}'}}\n\
-         spec: {{partitions: {partitions}, replicas: {replicas}, atomix2019: {{}}}}",
+         spec: {{partitions: {partitions}, replicas: {replicas}, protocol: {{type: {protocol}}}, atomix2019: {{}}}}",
         synod_api::API_VERSION
     );
     let read = manifest::read("the group", manifest.as_bytes());
@@ -143,7 +154,11 @@ fn describe(group: &Group) -> Option<PartitionGroup> {
         let endpoint = PartitionEndpoint { host: host.to_owned(), port: port.parse().ok()? };
         Some(Partition { partition_id, endpoints: vec![endpoint] })
     };
-    let size = Size { partitions: u32::try_from(endpoints.len()).ok()?, replicas: *replicas };
+    let size = Size {
+        partitions: u32::try_from(endpoints.len()).ok()?,
+        replicas: *replicas,
+        is_log: group.protocol == "Log",
+    };
     Some(PartitionGroup {
         id: Some(PartitionGroupId { name: name.clone(), namespace: namespace.clone() }),
         spec: size.encode().into(),
@@ -201,17 +216,31 @@ mod tests {
         let early = EarlySpec { partitions: 7, partition_size: 3, ..EarlySpec::default() };
         // The settings of Raft, in field 4.
         let early = [early.encode_to_vec(), vec![0x22, 0x00]].concat();
-        assert_eq!(Size::of(&early).unwrap(), Size { partitions: 7, replicas: 3 });
+        assert_eq!(Size::of(&early).unwrap(), Size { partitions: 7, replicas: 3, is_log: false });
         let protocol = Some(Protocol { type_url: PROTOCOL.to_owned(), ..Protocol::default() });
         let late = LateSpec { partitions: 5, partition_size: 2, protocol };
-        assert_eq!(Size::of(&late.encode_to_vec()).unwrap(), Size { partitions: 5, replicas: 3 });
-        assert_eq!(Size::of(&[]).unwrap(), Size { partitions: 1, replicas: 1 });
+        assert_eq!(
+            Size::of(&late.encode_to_vec()).unwrap(),
+            Size { partitions: 5, replicas: 3, is_log: false }
+        );
+        assert_eq!(Size::of(&[]).unwrap(), Size { partitions: 1, replicas: 1, is_log: false });
         assert_eq!(Size::of(&[0xff]).unwrap_err().code(), ErrorCode::Invalid);
     }
 
     #[test]
+    fn protocol_log_creates_a_primary_with_backups() {
+        let early = EarlySpec { partitions: 5, partition_size: 2, ..EarlySpec::default() };
+        let protocol = Some(Protocol { type_url: LOG_PROTOCOL.to_owned(), ..Protocol::default() });
+        let late = LateSpec { partitions: 5, partition_size: 2, protocol };
+        for spec in [[early.encode_to_vec(), vec![0x32, 0x00]].concat(), late.encode_to_vec()] {
+            let spec = new_group("shop", "orders", Size::of(&spec).unwrap()).unwrap().spec;
+            assert_eq!((spec.protocol.protocol, spec.replicas), (synod_api::ProtocolType::Log, 2));
+        }
+    }
+
+    #[test]
     fn size_is_readable_by_both_versions_of_clients() {
-        let encoded = Size { partitions: 3, replicas: 3 }.encode();
+        let encoded = Size { partitions: 3, replicas: 3, is_log: false }.encode();
         // Partitions; partition size; protocol (later clients); partition size and protocol (earlier clients).
         let start = [0x08, 3, 0x10, 3, 0x1a];
         assert_eq!((&encoded[..5], &encoded[encoded.len() - 4..]), (&start[..], &[0x18, 3, 0x22, 0][..]));
@@ -231,10 +260,10 @@ mod tests {
 
     #[test]
     fn new_group_serves_atomix_clients() {
-        let group = new_group("shop", "orders", Size { partitions: 7, replicas: 3 }).unwrap();
+        let group = new_group("shop", "orders", Size { partitions: 7, replicas: 3, is_log: false }).unwrap();
         assert!(group.spec.atomix_2019.is_some());
         assert_eq!((group.spec.partitions, group.spec.replicas), (7, 3));
-        let replicas = Size { partitions: 1, replicas: 9 };
+        let replicas = Size { partitions: 1, replicas: 9, is_log: false };
         assert_eq!(new_group("shop", "orders", replicas).unwrap_err().code(), ErrorCode::Invalid);
         assert_eq!(new_group("shop", "a b", replicas).unwrap_err().code(), ErrorCode::Invalid);
     }

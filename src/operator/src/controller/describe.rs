@@ -99,6 +99,7 @@ impl PartitionView<'_> {
             }
             _ if lag > CAUGHT_UP_ENTRIES => snapshot_problem().unwrap_or_else(|| "catching up".to_owned()),
             _ if !member.votes => "not a voter yet".to_owned(),
+            _ if leader.is_some_and(|leader| leader.excludes(member.id)) => "not a backup yet".to_owned(),
             _ => String::new(),
         };
         let ready = message.is_empty();

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Invariants:
-//! - Only the operator that holds the lease reconciles. Every operator serves clients.
+//! - Only the operator that holds the lease reconciles. Every operator serves clients, and the failovers of protocol `Log`.
 //! - In a cluster without changes, the operator writes nothing except its lease.
 //!
 //! This module does not decide about partition members: [`crate::membership`] does.
@@ -59,7 +59,7 @@ use tower::BoxError;
 use tower::util::{MapFutureLayer, MapRequestLayer};
 
 use self::backoff::Backoff;
-use self::cache::{Cache, Listeners};
+use self::cache::{Cache, GroupQueue, Listeners};
 use self::directory::ClusterDirectory;
 use self::health::Readiness;
 use self::installations::Installations;
@@ -153,7 +153,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
         metrics.set_leader(true);
         tokio::select! {
             lost = lease.renew_until_lost() => return Err(OperatorError::LeaseLost(lost.to_string())),
-            () = reconcilers.groups(groups.stream()) => {}
+            () = reconcilers.groups(groups.clone().stream()) => {}
             () = reconcilers.primitives(primitives.stream()) => {}
             () = reconcilers.unreadable(unreadable.stream()) => {}
             () = &mut stop => {}
@@ -168,6 +168,7 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
         error = controller => Err(error),
         error = atomix => Err(error),
         never = certificate => match never {},
+        never = reconcilers.registers(&groups) => match never {},
     }
 }
 
@@ -261,7 +262,16 @@ impl Reconcilers<'_> {
     }
 
     async fn groups(&self, queue: impl futures::Stream<Item = ObjectRef<synod_api::PartitionGroup>> + Send) {
-        let context = group::Context {
+        self.run(self.cache.groups.clone(), queue, Arc::new(self.group_context()), group::reconcile).await;
+    }
+
+    /// Serves the failovers of protocol `Log`. This needs no lease.
+    async fn registers(&self, queue: &GroupQueue) -> Infallible {
+        group::registers::serve(&self.group_context(), queue).await
+    }
+
+    fn group_context(&self) -> group::Context {
+        group::Context {
             client: self.client.clone(),
             cache: self.cache.clone(),
             connections: group::Connections::default(),
@@ -269,8 +279,7 @@ impl Reconcilers<'_> {
             recorder: self.recorder(),
             image: self.settings.image.clone(),
             operator_namespace: self.settings.lease_namespace.clone(),
-        };
-        self.run(self.cache.groups.clone(), queue, Arc::new(context), group::reconcile).await;
+        }
     }
 
     async fn primitives(&self, queue: impl futures::Stream<Item = ObjectRef<synod_api::Primitive>> + Send) {

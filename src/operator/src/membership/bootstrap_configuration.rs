@@ -25,6 +25,9 @@ pub struct BootstrapConfiguration {
     pub limits: LimitsSpec,
     /// The time of the decision, in milliseconds since 1970. It is the first value of the partition's clock.
     pub bootstrapped_ms: u64,
+    /// With protocol `Paxos`: how many voters store a write before it is acknowledged. `None` for a majority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accept_quorum: Option<u32>,
 }
 
 /// A member that is added to a partition.
@@ -59,6 +62,7 @@ impl BootstrapConfiguration {
             slots: slot_count(partitions)?,
             limits: in_full(limits),
             bootstrapped_ms,
+            accept_quorum: None,
         })
     }
 
@@ -77,6 +81,7 @@ impl BootstrapConfiguration {
             slots: self.slots,
             limits: Some(wire::Limits::from(&limits)),
             bootstrapped_ms: self.bootstrapped_ms,
+            accept_quorum: self.accept_quorum.unwrap_or(0),
         }
     }
 }

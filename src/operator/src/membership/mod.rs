@@ -16,7 +16,7 @@
 //!   anything else happens.
 //! - A replica that lost its data becomes a new member. The old member is removed first. Then the new one is added as
 //!   a learner and promoted when it has caught up.
-//! - Members are changed one at a time. Each change must leave a majority that has caught up (`quorum`).
+//! - Members are changed one at a time. Each change must leave a quorum that has caught up (`quorum`).
 //! - If manual intervention is required, [`Step::Stuck`] names the exact next step. The planner never guesses.
 //!
 //! Out of scope: how nodes are started and found.
@@ -27,6 +27,7 @@ mod nodes;
 mod observation;
 mod plan;
 mod quorum;
+pub mod register;
 
 #[cfg(test)]
 mod model;
@@ -43,4 +44,4 @@ pub use plan::{
     Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart,
     snapshot_problems, state_difference, with_limits,
 };
-pub use quorum::{CAUGHT_UP_ENTRIES, has_quorum};
+pub use quorum::{CAUGHT_UP_ENTRIES, has_quorum, tolerated_failures};

@@ -80,6 +80,10 @@ impl Nodes {
         self.channels.remove(name);
     }
 
+    pub(super) fn channels(&self) -> impl Iterator<Item = (&String, &AdminChannel)> {
+        self.channels.iter()
+    }
+
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.channels.keys().map(String::as_str)
     }

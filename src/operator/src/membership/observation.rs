@@ -1,5 +1,6 @@
 //! The state of one partition, as its nodes report it.
 
+use synod_api::Configuration;
 use synod_proto::admin::v1 as wire;
 use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
@@ -91,8 +92,12 @@ pub struct Running {
     pub last_term: Term,
     /// The members, as of `applied`.
     pub members: Vec<Member>,
-    /// The members that have all committed entries, if the partition has a primary and backups. Otherwise empty.
-    pub configured: Vec<MemberId>,
+    /// With protocol `Log`: the latest configuration that the replica knows. It has epoch 0 if the replica knows none.
+    pub configuration: Option<Box<Configuration>>,
+    /// The next configuration, if the replica proposes one.
+    pub proposal: Option<Box<Configuration>>,
+    /// With protocol `Paxos`: how many voters store a write before it is acknowledged. 0 for a majority.
+    pub accept_quorum: u32,
     /// The feature level of the partition, as of `applied`.
     pub feature_level: FeatureLevel,
     /// The highest feature level that the replica supports.
@@ -175,6 +180,17 @@ impl Observation {
         self.nodes.iter().filter_map(|node| Some((node, node.running()?)))
     }
 
+    /// The replica that knows the latest membership.
+    pub(super) fn newest(&self) -> Option<&Running> {
+        self.running().map(|(_, running)| running).max_by_key(|running| (running.applied, running.term))
+    }
+
+    /// With protocol `Log`: the latest configuration that a replica knows.
+    pub(super) fn configuration(&self) -> Option<&Configuration> {
+        let known = self.running().filter_map(|(_, running)| running.configuration.as_deref());
+        known.max_by_key(|known| (known.term, known.epoch))
+    }
+
     /// The leader, with its node. If several replicas report that they are the leader, returns the one with the
     /// latest term. The others have been replaced and cannot commit anything.
     pub fn leader(&self) -> Option<(&Node, &Running)> {
@@ -225,9 +241,16 @@ impl From<&wire::Replica> for Replica {
 }
 
 impl Running {
+    /// Whether the partition has a primary and backups, and the member is none of them.
+    pub fn excludes(&self, member: MemberId) -> bool {
+        self.configuration.as_ref().is_some_and(|known| !known.members.contains(&member.get()))
+    }
+
     fn of(member: MemberId, replica: &wire::Replica) -> Self {
         let limits = replica.limits.as_ref().map(Limits::from);
-        let configured = replica.configuration.iter().flat_map(|configuration| &configuration.members);
+        let configuration = |wire::Configuration { epoch, term, primary, members }| {
+            Box::new(Configuration { partition: replica.partition, epoch, term, primary, members })
+        };
         Self {
             member,
             role: match replica.role() {
@@ -243,7 +266,9 @@ impl Running {
             last: LogIndex(replica.last_log_index),
             last_term: Term(replica.last_log_term),
             members: replica.members.iter().filter_map(Member::of).collect(),
-            configured: configured.copied().map(MemberId).collect(),
+            configuration: replica.configuration.clone().map(configuration),
+            proposal: replica.proposal.clone().map(configuration),
+            accept_quorum: replica.accept_quorum,
             feature_level: FeatureLevel(replica.feature_level),
             supported_feature_level: FeatureLevel(replica.supported_feature_level),
             problem: replica.problem.clone(),

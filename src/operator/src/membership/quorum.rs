@@ -1,28 +1,58 @@
-//! Checks that a membership change leaves a majority that has caught up.
+//! Checks that a membership change leaves a quorum that has caught up. The protocol determines its size.
 
-use synod_types::{MemberId, Term};
+use synod_types::{MemberId, Quorums, Term};
 
-use super::observation::{Member, Observation, Running};
+use super::observation::{Member, Observation, Replica, Running};
 
 /// Maximum number of committed entries that a member can lack and still count as caught up. Nodes use the same limit
 /// before they promote a learner.
 pub const CAUGHT_UP_ENTRIES: u64 = 1_000;
 
-/// Whether enough voters respond to elect a leader, according to the most recent membership that a responding replica
+/// Whether enough voters respond to get a leader, according to the most recent membership that a responding replica
 /// knows.
 pub fn has_quorum(observation: &Observation) -> bool {
-    let newest = observation.running().max_by_key(|(_, running)| (running.applied, running.term));
-    let Some((_, newest)) = newest else { return false };
-    let voters = newest.members.iter().filter(|member| member.votes);
+    if let Some(known) = observation.configuration() {
+        let can_lead = |(_, running): (_, &Running)| known.members.contains(&running.member.get());
+        return observation.running().any(can_lead) || all_voters(observation).is_some();
+    }
+    observation.newest().is_some_and(|newest| can_elect(observation, newest))
+}
+
+/// Whether enough of the voters that a replica knows respond to elect a leader.
+pub(super) fn can_elect(observation: &Observation, replica: &Running) -> bool {
+    let voters = replica.members.iter().filter(|member| member.votes);
     let responds = |member: &&Member| {
         observation.node(&member.node).is_some_and(|node| node.running_as(member.id).is_some())
     };
-    voters.clone().filter(responds).count() >= majority_of(voters.count())
+    voters.clone().filter(responds).count() >= quorums(replica, voters.count()).election
 }
 
-/// The size of a majority of `voters`.
-pub(super) const fn majority_of(voters: usize) -> usize {
-    voters / 2 + 1
+/// The replicas of all voters that ever had data. `None` if one of them is not running.
+pub(super) fn all_voters(observation: &Observation) -> Option<Vec<&Running>> {
+    let mut replicas = Vec::new();
+    for voter in observation.newest()?.members.iter().filter(|member| member.votes) {
+        let node = observation.node(&voter.node)?;
+        if !matches!(node.replica, Replica::Waiting { member, .. } if member == voter.id) {
+            replicas.push(node.running_as(voter.id)?);
+        }
+    }
+    Some(replicas)
+}
+
+/// How many of `voters` the partition of a replica needs. A primary, or any of its backups, can continue alone.
+pub(super) fn quorums(replica: &Running, voters: usize) -> Quorums {
+    match replica.configuration {
+        Some(_) => Quorums { write: 1, election: 1 },
+        None => Quorums::of(voters, replica.accept_quorum),
+    }
+}
+
+/// How many more replicas can fail, including the leader, while the partition stays available. `None` without a leader.
+pub fn tolerated_failures(observation: &Observation) -> Option<usize> {
+    let (_, leader) = observation.leader()?;
+    let voters = leader.members.iter().filter(|member| member.votes);
+    let ready = voters.clone().filter(|voter| has_caught_up(observation, leader, voter)).count();
+    Some(ready.saturating_sub(quorums(leader, voters.count()).election))
 }
 
 /// The number of committed entries that a member is not known to have.
@@ -49,7 +79,7 @@ pub(super) fn was_removed(leader: &Running, member: MemberId, term: Term) -> boo
     term <= leader.term && leader.members.iter().all(|known| known.id != member)
 }
 
-/// Whether the leader and a majority of its voters know that no such member exists.
+/// Whether the leader and enough voters for an election know that no such member exists.
 ///
 /// If only the leader knows of the removal, a later leader might still count the removed member as a voter. If its
 /// data were deleted and another voter failed, the partition could lose its majority.
@@ -61,24 +91,49 @@ pub(super) fn is_known_to_be_removed(
     let knows = |running: &Running| !running.members.iter().any(&is_member);
     let confirms = |voter: &&Member| observation.running().any(|(_, it)| it.member == voter.id && knows(it));
     let voters = leader.members.iter().filter(|member| member.votes);
-    knows(leader) && voters.clone().filter(confirms).count() >= majority_of(voters.count())
+    let needed = Quorums::of(voters.clone().count(), leader.accept_quorum).election;
+    knows(leader) && voters.filter(confirms).count() >= needed
 }
 
-/// Checks that a majority of `voters` has caught up. A primary with backups needs no majority.
-///
-/// # Errors
-/// The reason, if there is no such majority.
-pub(super) fn check_majority<'a>(
+/// Checks that enough voters remain without one. The error is the reason.
+pub(super) fn check_removal(
     observation: &Observation,
     leader: &Running,
-    voters: impl Iterator<Item = &'a Member>,
+    removed: &Member,
 ) -> Result<(), String> {
-    if !leader.configured.is_empty() {
-        return Ok(());
-    }
-    let (ready, behind): (Vec<_>, Vec<_>) =
-        voters.partition(|member| has_caught_up(observation, leader, member));
-    let (all, needed) = (ready.len() + behind.len(), majority_of(ready.len() + behind.len()));
+    let voters: Vec<_> =
+        leader.members.iter().filter(|member| member.votes && member.id != removed.id).collect();
+    let Quorums { write, election } = quorums(leader, voters.len());
+    let needed = match has_caught_up(observation, leader, removed) {
+        // The partition loses nothing with this member.
+        false => write,
+        // The last backup stays until its successor has caught up.
+        true if leader.configuration.is_some() => voters.len().min(2),
+        true => election,
+    };
+    check_caught_up(observation, leader, &voters, needed)
+}
+
+/// Checks that the partition can commit after the promotion of a learner. The error is the reason.
+pub(super) fn check_promotion(
+    observation: &Observation,
+    leader: &Running,
+    learner: MemberId,
+) -> Result<(), String> {
+    let voters: Vec<_> =
+        leader.members.iter().filter(|member| member.votes || member.id == learner).collect();
+    check_caught_up(observation, leader, &voters, quorums(leader, voters.len()).write)
+}
+
+fn check_caught_up(
+    observation: &Observation,
+    leader: &Running,
+    voters: &[&Member],
+    needed: usize,
+) -> Result<(), String> {
+    let (ready, behind): (Vec<&Member>, Vec<_>) =
+        voters.iter().partition(|member| has_caught_up(observation, leader, member));
+    let all = voters.len();
     if ready.len() >= needed {
         return Ok(());
     }
@@ -88,14 +143,4 @@ pub(super) fn check_majority<'a>(
         ready.len(),
         nodes.join(", "),
     ))
-}
-
-/// The voters except one.
-pub(super) fn voters_without(leader: &Running, removed: MemberId) -> impl Iterator<Item = &Member> {
-    leader.members.iter().filter(move |member| member.votes && member.id != removed)
-}
-
-/// The voters and one learner.
-pub(super) fn voters_with(leader: &Running, learner: MemberId) -> impl Iterator<Item = &Member> {
-    leader.members.iter().filter(move |member| member.votes || member.id == learner)
 }

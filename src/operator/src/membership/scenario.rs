@@ -6,7 +6,12 @@
 //!
 //! Every running replica knows these members: `a1 b2 c3` are voters, `d4?` is a learner, and `~` marks a member that
 //! is far behind.
+//!
+//! With protocol `Log`, `head` leads a configuration with all members, and `backup` knows that configuration. `primary` is
+//! alone in its configuration, and `excluded` knows that. `restarted` knows none. `proposer` and `acceptor` are the leader
+//! and a follower of Paxos with an accept quorum of 2.
 
+use synod_api::Configuration;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
 use super::observation::{FREE_DISK_SPACE, Member, Node, Observation, Replica, Role, Running};
@@ -29,6 +34,11 @@ fn member(text: &str) -> Member {
     Member { id, client_address: format!("{node}:1"), node, votes, matched, active: true }
 }
 
+/// A configuration whose first member is the primary.
+pub(super) fn configuration(epoch: u64, term: u64, members: &[u64]) -> Configuration {
+    Configuration { partition: 0, epoch, term, primary: members[0], members: members.to_vec() }
+}
+
 fn replica(text: &str, members: &[Member]) -> Replica {
     let (state, id) = text.split_once(':').unwrap_or((text, "0"));
     let id = MemberId(id.parse().unwrap());
@@ -44,6 +54,8 @@ fn replica(text: &str, members: &[Member]) -> Replica {
         members: members.to_vec(),
         ..Running::default()
     };
+    let all: Vec<_> = members.iter().map(|other| other.id.get()).collect();
+    let configuration = |members: &[u64]| Some(Box::new(configuration(5, 2, members)));
     Replica::Running(match state {
         "down" => return Replica::Unreachable,
         "uninitialized" => return Replica::Uninitialized,
@@ -53,10 +65,13 @@ fn replica(text: &str, members: &[Member]) -> Replica {
             return Replica::Stalled { member: Some(id), problem: "full".into(), next: FREE_DISK_SPACE };
         }
         "leader" => Running { role: Role::Leader, ..running },
-        "primary" => Running { role: Role::Leader, configured: vec![id], ..running },
-        "backup" => {
-            Running { leader: None, configured: members.iter().map(|other| other.id).collect(), ..running }
-        }
+        "primary" => Running { role: Role::Leader, configuration: configuration(&[id.get()]), ..running },
+        "backup" => Running { leader: None, configuration: configuration(&all), ..running },
+        "head" => Running { role: Role::Leader, configuration: configuration(&all), ..running },
+        "excluded" => Running { leader: None, configuration: configuration(&[1]), ..running },
+        "restarted" => Running { leader: None, configuration: Some(Box::default()), ..running },
+        "proposer" => Running { role: Role::Leader, accept_quorum: 2, ..running },
+        "acceptor" => Running { leader: None, accept_quorum: 2, ..running },
         "candidate" => Running { role: Role::Candidate, leader: None, ..running },
         "learner" => Running { role: Role::Learner, ..running },
         "follower" => running,

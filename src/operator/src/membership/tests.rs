@@ -1,9 +1,10 @@
 //! Tests of the planning rules, as tables of [scenarios](super::scenario).
 
-use synod_types::FeatureLevel;
+use synod_types::{FeatureLevel, MemberId};
 
 use super::observation::Replica;
-use super::plan::{can_decommission, plan};
+use super::plan::{Restart, can_decommission, plan, plan_recovery, plan_restart};
+use super::quorum::tolerated_failures;
 use super::scenario::{bootstrap_configuration, observation, summary};
 
 /// (description, nodes, members, initial members, expected step or its beginning)
@@ -502,4 +503,84 @@ fn primary_with_backups_needs_no_majority() {
         ("two of three are replaced", "a=primary:1 b=waiting:8 c=waiting:9", "a1 b2 c3", "", "a: remove 2"),
         ("a backup takes over", "a=uninitialized b=backup:2", "a1 b2", "a1 b2", "wait: electing a leader"),
     ]);
+}
+
+#[test]
+fn only_a_backup_can_replace_a_primary() {
+    check(&[
+        ("the primary can return", "a=down b=excluded:2", "a1 b2", "", "wait: no available replica"),
+        ("the primary is lost", "a=uninitialized b=excluded:2", "a1 b2", "", "stuck: no available replica"),
+        (
+            "a majority is not enough",
+            "a=down b=excluded:2 c=excluded:3",
+            "a1 b2 c3",
+            "",
+            "wait: no available",
+        ),
+        ("all have restarted", "a=restarted:1 b=restarted:2", "a1 b2", "", "wait: electing"),
+        ("the last backup stays", "a=head:1 b=down c-=backup:3", "a1 b2 c3", "", "wait: cannot remove"),
+        ("unless one replica is desired", "a=head:1 b-=backup:2", "a1 b2", "", "a: remove 2"),
+    ]);
+}
+
+const FIVE: &str = "a1 b2 c3 d4 e5";
+
+#[test]
+fn small_accept_quorum_needs_more_voters_for_an_election() {
+    for (first, last, expected) in [
+        ("acceptor", "d=acceptor:4 e=down", "wait: electing"),
+        ("acceptor", "d=down e=down", "wait: no quorum: 3 of 5 voters are available, but 4 are required"),
+        ("acceptor", "d=waiting:8 e=waiting:9", "stuck: the quorum is permanently lost"),
+        ("proposer", "d=waiting:8 e=waiting:9", "a: remove 4"),
+    ] {
+        let seen = observation(&format!("a={first}:1 b=acceptor:2 c=acceptor:3 {last}"), FIVE);
+        let step = summary(plan(&seen, None));
+        assert!(step.starts_with(expected), "{first}, {last}: {step}");
+    }
+    check(&[
+        (
+            "a lost voter leaves",
+            "a=proposer:1 b=acceptor:2 c=down d=down e=waiting:9",
+            FIVE,
+            "",
+            "a: remove 5",
+        ),
+        (
+            "a healthy one stays",
+            "a=proposer:1 b=acceptor:2 c=down d=down e-=acceptor:5",
+            FIVE,
+            "",
+            "wait: cannot",
+        ),
+    ]);
+}
+
+#[test]
+fn protocol_determines_tolerated_failures_and_restarts() {
+    for (nodes, members, tolerated) in [
+        ("a=head:1 b=backup:2", "a1 b2", 1),
+        ("a=head:1 b=down", "a1 b2", 0),
+        ("a=head:1 b=backup:2 c=backup:3", "a1 b2 c3", 2),
+        ("a=leader:1 b=follower:2 c=follower:3 d=follower:4 e=down", FIVE, 1),
+        ("a=proposer:1 b=acceptor:2 c=acceptor:3 d=acceptor:4 e=down", FIVE, 0),
+        ("a=proposer:1 b=acceptor:2 c=acceptor:3 d=acceptor:4 e=acceptor:5", FIVE, 1),
+    ] {
+        let seen = observation(nodes, members);
+        assert_eq!(tolerated_failures(&seen), Some(tolerated), "{nodes}");
+        let restart = plan_restart(&seen, "a", |_| false);
+        assert_eq!(matches!(restart, Restart::NotYet(_)), tolerated == 0, "{nodes}: {restart:?}");
+    }
+}
+
+#[test]
+fn protocol_determines_whether_a_recovery_is_needed() {
+    for (nodes, members, expected) in [
+        ("a=uninitialized b=backup:2", "a1 b2", "wait: no recovery needed"),
+        ("a=uninitialized b=excluded:2 c=excluded:3", "a1 b2 c3", "b: continue as 2"),
+        ("a=down b=excluded:2", "a1 b2", "stuck: a might have acknowledged writes"),
+        ("a=acceptor:1 b=acceptor:2 c=acceptor:3 d=waiting:8 e=waiting:9", FIVE, "b: continue as 2"),
+    ] {
+        let step = summary(plan_recovery(&observation(nodes, members), MemberId(2), |_| false));
+        assert!(step.starts_with(expected), "{nodes}: {step}");
+    }
 }

@@ -34,7 +34,7 @@ use crate::ownership::Loss;
 handle! {
     /// A distributed read-write lock with fencing tokens. Requests are granted in the order in which they arrive.
     ///
-    /// While a majority of the replicas keeps its data, an exclusive lock is never granted to two clients at once. A
+    /// While the group keeps its acknowledged writes, an exclusive lock is never granted to two clients at once. A
     /// paused client can still act after it has lost the lock. Pass the [fencing token](Guard::fence) to the protected
     /// resource, so that the resource can reject tokens smaller than the greatest one it has seen.
     ///

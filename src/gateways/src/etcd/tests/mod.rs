@@ -86,6 +86,7 @@ impl Server {
             slots: slot_count(1).unwrap(),
             limits: None,
             bootstrapped_ms: 1,
+            accept_quorum: 0,
         };
         admin.bootstrap(bootstrap).await.unwrap();
         let mut found = None;

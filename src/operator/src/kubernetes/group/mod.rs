@@ -19,11 +19,13 @@ mod bootstrap;
 mod build;
 mod certificates;
 mod events;
+mod fault_tolerance;
 mod limits;
 mod lookup;
 mod observe;
 mod plan;
 mod pod_problem;
+pub(super) mod registers;
 mod restore;
 mod state_pressure;
 mod status;
@@ -55,7 +57,7 @@ use self::status::Report;
 use super::apply::{ApplyError, Writer};
 use super::backoff::jittered;
 use super::cache::Cache;
-use crate::membership::{BootstrapConfiguration, Step, with_limits};
+use crate::membership::{BootstrapConfiguration, Step, register, with_limits};
 
 /// Port of a replica for clients.
 const CLIENT_PORT: u16 = 5678;
@@ -161,7 +163,8 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     let now = Timestamp::now();
     let mut certificates =
         certificates::reconcile(&context, &scope, &group, is_read_only, now.as_second()).await;
-    let observed = observe(&scope, &context.connections, &objects, &certificates).await;
+    let mut observed = observe(&scope, &context.connections, &objects, &certificates).await;
+    forget_lost_configurations(&group, &mut observed);
     let mut plans = plan_all(&scope, &group, &objects, &observed);
     let bootstrapped = if is_read_only {
         Ok(())
@@ -171,7 +174,8 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     if bootstrapped.is_ok() {
         plans = plan_all(&scope, &group, &objects, &observed);
     }
-    let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions);
+    let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
+        .or_else(|| restore::other_protocol(&objects, group.spec.protocol.protocol));
     let outcome = match bootstrapped {
         Ok(()) if is_read_only => Ok(false),
         Ok(()) => {
@@ -211,6 +215,16 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     let acted = outcome?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
     Ok(Next::requeue(if is_written { delay(acted, &plans) } else { jittered(UNSETTLED) }))
+}
+
+/// A partition without a primary cannot rely on a configuration that the status has lost.
+fn forget_lost_configurations(group: &PartitionGroup, observed: &mut [ObservedPartition]) {
+    for (partition, ObservedPartition { observation, .. }) in (0..).zip(observed) {
+        let is_stored = registers::configurations(group).iter().any(|stored| stored.partition == partition);
+        if !is_stored && observation.leader().is_none() {
+            register::forget(observation);
+        }
+    }
 }
 
 fn delay(acted: bool, plans: &[Plan]) -> Duration {
@@ -270,8 +284,10 @@ async fn bootstrap(
         };
         let bootstrapped_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
         let limits = limits::limits(&group.spec);
-        let bootstrap_configuration =
-            BootstrapConfiguration::new(initial_members, group.spec.partitions, &limits, bootstrapped_ms)?;
+        let bootstrap_configuration = BootstrapConfiguration {
+            accept_quorum: group.spec.protocol.accept_quorum,
+            ..BootstrapConfiguration::new(initial_members, group.spec.partitions, &limits, bootstrapped_ms)?
+        };
         partition.bootstrap_configuration =
             Ok(Some(store.create_or_read(partition.id, &bootstrap_configuration).await?));
     }
@@ -345,6 +361,8 @@ async fn write_status(
     if group.status.as_ref() == Some(&status) {
         return Ok(true);
     }
+    // Only `registers` writes this field.
+    let status = PartitionGroupStatus { configurations: Vec::new(), ..status };
     let changed = status::changed_conditions(group.status.as_ref(), &status);
     let api: Api<PartitionGroup> =
         Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default());

@@ -80,15 +80,7 @@ pub(super) async fn observe(
     for (partition, replica) in
         objects.iter().flat_map(|objects| objects.replicas.iter().map(move |replica| (objects, replica)))
     {
-        let tls = certificates.ca_pem.as_ref().map(|ca_pem| NodeTls {
-            ca_pem: ca_pem.clone(),
-            server_name: Some(host(scope, partition.id, replica.ordinal)),
-            client: certificates.operator.clone(),
-        });
-        let has_certificate = !certificates.without_certificate.contains(&partition.id);
-        let channel = Some(replica)
-            .filter(|_| has_certificate)
-            .and_then(|replica| connection(connections, replica, tls));
+        let channel = connection(scope, connections, partition.id, replica, certificates);
         requests.push(request_status(channel, scope.node(partition.id, replica.ordinal)));
     }
     let mut responses = futures::stream::iter(requests).buffered(CONCURRENT_REQUESTS);
@@ -117,13 +109,36 @@ async fn request_status(
     (channel, status.filter(|status| status.node == name))
 }
 
+/// The connections to the running pods of a partition.
+pub(super) fn connect(
+    scope: &Scope,
+    connections: &Connections,
+    partition: &PartitionObjects,
+    certificates: &Certificates,
+) -> Nodes {
+    let mut nodes = Nodes::default();
+    for replica in &partition.replicas {
+        if let Some(channel) = connection(scope, connections, partition.id, replica, certificates) {
+            nodes.insert(scope.node(partition.id, replica.ordinal), channel);
+        }
+    }
+    nodes
+}
+
 /// The connection to the pod of a replica, if it is running.
 fn connection(
+    scope: &Scope,
     connections: &Connections,
+    partition: PartitionId,
     replica: &ReplicaObjects,
-    tls: Option<NodeTls>,
+    certificates: &Certificates,
 ) -> Option<AdminChannel> {
-    let pod = replica.pod.as_deref()?;
+    let pod = replica.pod.as_deref().filter(|_| !certificates.without_certificate.contains(&partition))?;
+    let tls = certificates.ca_pem.as_ref().map(|ca_pem| NodeTls {
+        ca_pem: ca_pem.clone(),
+        server_name: Some(host(scope, partition, replica.ordinal)),
+        client: certificates.operator.clone(),
+    });
     let status = pod.status.as_ref()?;
     let is_running = status.phase.as_deref() == Some("Running");
     connections.to(pod, status.pod_ip.as_deref().filter(|_| is_running)?, tls)

@@ -6,7 +6,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::labels;
+use synod_api::{ProtocolType, labels};
 
 use super::Scope;
 use super::lookup::PartitionObjects;
@@ -18,6 +18,23 @@ pub(super) fn kept_volumes(scope: &Scope, objects: &[PartitionObjects], partitio
     let mut claims =
         new.flat_map(|partition| &partition.replicas).filter_map(|replica| replica.claim.as_deref());
     claims.find_map(|claim| problem(scope, claim, partitions))
+}
+
+/// As [`kept_volumes`], for volumes that were written with another protocol. Its quorums differ, so acknowledged writes
+/// could be lost.
+pub(super) fn other_protocol(objects: &[PartitionObjects], protocol: ProtocolType) -> Option<String> {
+    let new = objects.iter().filter(|partition| partition.set.is_none());
+    new.flat_map(|partition| &partition.replicas).find_map(|replica| {
+        let claim = replica.claim.as_deref().filter(|claim| claim.annotations().contains_key(labels::DATA_OF))?;
+        let written = claim.annotations().get(labels::PROTOCOL).map_or("Raft", String::as_str);
+        (!written.eq_ignore_ascii_case(protocol.as_str())).then(|| {
+            format!(
+                "{} has the data of another protocol: delete this group and create it again with spec.protocol.type: \
+                 {written}",
+                claim.name_any()
+            )
+        })
+    })
 }
 
 fn problem(scope: &Scope, claim: &PersistentVolumeClaim, partitions: u32) -> Option<String> {
@@ -72,7 +89,8 @@ mod tests {
             replicas: vec![replica],
             bootstrap_configuration: Ok(None),
         };
-        kept_volumes(&scope, &[objects], 3)
+        let objects = [objects];
+        kept_volumes(&scope, &objects, 3).or_else(|| other_protocol(&objects, ProtocolType::Raft))
     }
 
     fn claim(owner: &str, partitions: &str) -> Value {
@@ -95,6 +113,13 @@ mod tests {
         assert_eq!(kept("new", claim("new", "3"), false), None, "its StatefulSet was deleted");
         assert_eq!(kept("new", claim("old", "3"), true), None);
         assert_eq!(kept("new", json!({"metadata": {"name": "mine"}}), false), None);
+    }
+
+    #[test]
+    fn volumes_are_restored_only_with_their_protocol() {
+        let mut claim = claim("old", "3");
+        claim["metadata"]["annotations"][labels::PROTOCOL] = json!("Log");
+        assert!(kept("old", claim, false).unwrap().ends_with("spec.protocol.type: Log"));
     }
 
     #[test]

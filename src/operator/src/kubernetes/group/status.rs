@@ -12,12 +12,12 @@ use synod_api::{
 use synod_proto::controller::v1 as wire;
 
 use super::super::condition::merge;
-use super::Scope;
 use super::certificates::Certificates;
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use super::pod_problem::pod_problem;
+use super::{Scope, fault_tolerance};
 use crate::controller::{GroupView, PartitionView};
 use crate::membership::{CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems};
 use crate::message::{self, Problem};
@@ -59,6 +59,8 @@ impl Report<'_> {
             selector: labels::pod_selector(&self.scope.name),
             version: oldest(versions).cloned(),
             ca_pem: self.certificates.ca_pem.clone(),
+            fault_tolerance: fault_tolerance::describe(spec.protocol.protocol, self.observed),
+            configurations: before.configurations,
             partitions,
             ..PartitionGroupStatus::default()
         };

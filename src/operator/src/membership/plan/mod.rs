@@ -128,7 +128,12 @@ pub enum Action {
 pub fn plan(observation: &Observation, bootstrap_configuration: Option<&BootstrapConfiguration>) -> Step {
     let Some((node, running)) = observation.leader() else {
         let partition = WithoutLeader { observation, bootstrap_configuration };
-        let checks = [WithoutLeader::plan_bootstrap, WithoutLeader::bootstrap, WithoutLeader::data_lost];
+        let checks = [
+            WithoutLeader::plan_bootstrap,
+            WithoutLeader::bootstrap,
+            WithoutLeader::data_lost,
+            WithoutLeader::primary,
+        ];
         return checks.into_iter().find_map(|check| check(&partition)).unwrap_or_else(|| partition.quorum());
     };
     let partition = WithLeader { observation, node, leader: running };

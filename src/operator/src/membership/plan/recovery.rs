@@ -4,7 +4,7 @@ use synod_types::MemberId;
 
 use super::{Action, Step};
 use crate::membership::observation::{Node, Observation, Replica, Running};
-use crate::membership::quorum::majority_of;
+use crate::membership::quorum::{can_elect, has_quorum};
 use crate::message::join_names;
 
 /// The running replica with the most up-to-date log: the latest last term decides, then the length of the log.
@@ -45,10 +45,11 @@ pub fn plan_recovery(
                     .to_owned(),
         };
     }
-    let voters = || running.members.iter().filter(|member| member.votes);
-    let is_available = |member: &&_| is_running(observation, member);
-    let alive = voters().filter(is_available).count();
-    if alive >= majority_of(voters().count()) {
+    if running.configuration.is_some() {
+        if has_quorum(observation) {
+            return Step::Wait("no recovery needed: a replica with all writes is available".to_owned());
+        }
+    } else if can_elect(observation, running) {
         return Step::Wait("no recovery needed: a majority is available and elects a leader".to_owned());
     }
     if let Some((other, most)) = most_up_to_date(observation)
@@ -66,10 +67,6 @@ pub fn plan_recovery(
         action: Action::Recover { node: node.name.clone(), member: survivor },
         reason: format!("continuing with only member {survivor} on {}, as set in spec.recovery", node.name),
     }
-}
-
-fn is_running(observation: &Observation, member: &crate::membership::Member) -> bool {
-    observation.node(&member.node).is_some_and(|node| node.running_as(member.id).is_some())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::Action;
 use crate::membership::observation::{Member, Observation};
-use crate::membership::quorum::{has_caught_up, majority_of};
+use crate::membership::quorum::{has_caught_up, quorums};
 
 /// What must happen before a node is restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,14 +11,14 @@ pub enum Restart {
     Now,
     /// The node is the leader: transfer leadership first.
     TransferFirst(Action),
-    /// The partition would lose its majority. Contains the reason, as a message for users.
+    /// The partition would lose its quorum. Contains the reason, as a message for users.
     NotYet(String),
 }
 
 /// Plans the restart of a node, as far as one partition is concerned. `prefers` returns whether a node is a preferred
 /// new leader.
 ///
-/// Without the node, the voters that have caught up must still be a majority of all voters. A single voter can always
+/// Without the node, the voters that have caught up must still be enough for a new leader. A single voter can always
 /// be restarted, because it could never be restarted otherwise.
 pub fn plan_restart(observation: &Observation, node: &str, prefers: impl Fn(&str) -> bool) -> Restart {
     let Some((leader_node, leader)) = observation.leader() else {
@@ -32,7 +32,7 @@ pub fn plan_restart(observation: &Observation, node: &str, prefers: impl Fn(&str
     let others = voters.iter().filter(|voter| voter.node != node);
     let ready: Vec<&Member> =
         others.copied().filter(|voter| has_caught_up(observation, leader, voter)).collect();
-    let needed = majority_of(voters.len());
+    let needed = quorums(leader, voters.len()).election;
     if ready.len() < needed {
         return Restart::NotYet(format!(
             "without {node}, only {} of {} voters would be available and caught up, but {needed} are required",

@@ -3,8 +3,8 @@
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
 use crate::membership::observation::{Member, Node, Observation, Replica, Running};
 use crate::membership::quorum::{
-    CAUGHT_UP_ENTRIES, check_majority, has_caught_up, is_known_to_be_removed, lag, voters_with,
-    voters_without, was_removed,
+    CAUGHT_UP_ENTRIES, check_promotion, check_removal, has_caught_up, is_known_to_be_removed, lag,
+    was_removed,
 };
 use crate::message::join_names;
 
@@ -57,7 +57,7 @@ impl WithLeader<'_> {
     /// Plans the removal of a member. Returns an error with the reason if the removal is not safe now.
     fn remove(&self, member: &Member, reason: String) -> Result<Option<Step>, String> {
         if member.votes {
-            check_majority(self.observation, self.leader, voters_without(self.leader, member.id))?;
+            check_removal(self.observation, self.leader, member)?;
         }
         let leader = self.node.name.clone();
         Ok(act(Action::Remove { leader, member: member.id }, reason))
@@ -81,8 +81,7 @@ impl WithLeader<'_> {
         if !has_caught_up(self.observation, self.leader, learner) {
             return wait(self.why_behind(learner));
         }
-        let voters = voters_with(self.leader, learner.id);
-        if let Err(why) = check_majority(self.observation, self.leader, voters) {
+        if let Err(why) = check_promotion(self.observation, self.leader, learner.id) {
             return wait(format!("cannot promote the learner on {} yet: {why}", learner.node));
         }
         let (leader, member) = (self.node.name.clone(), learner.id);
@@ -103,6 +102,9 @@ impl WithLeader<'_> {
             }
             Some(Replica::Running(_)) if lag(self.leader, member) > CAUGHT_UP_ENTRIES => {
                 format!("{name} is catching up: {} entries behind", lag(self.leader, member))
+            }
+            Some(Replica::Running(_)) if member.votes && self.leader.excludes(member.id) => {
+                format!("{name} is not a backup yet")
             }
             Some(Replica::Running(_)) => format!("the leader has not heard from {name} recently"),
         }

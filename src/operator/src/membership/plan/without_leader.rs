@@ -1,11 +1,11 @@
 //! Planning for a partition without a leader: it is not bootstrapped yet, elects a leader, or has lost its majority.
 
-use synod_types::MemberId;
+use synod_types::{MemberId, Quorums};
 
 use super::{Action, Step, act, all_failed, all_stalled, names, wait, waiting};
 use crate::membership::bootstrap_configuration::BootstrapConfiguration;
-use crate::membership::observation::{Node, Observation, Replica, Running};
-use crate::membership::quorum::majority_of;
+use crate::membership::observation::{Node, Observation, Replica};
+use crate::membership::quorum::has_quorum;
 use crate::message::join_names;
 
 /// What to do when a majority has lost its data.
@@ -90,18 +90,23 @@ impl WithoutLeader<'_> {
         (!initial_members.is_empty()).then_some(Step::Bootstrap { initial_members })
     }
 
-    /// The most up-to-date replica.
-    fn newest(&self) -> Option<&Running> {
-        let running = self.observation.running().map(|(_, running)| running);
-        running.max_by_key(|running| (running.applied, running.term))
+    /// How many of `voters` must run so that the partition gets a leader. The first primary waits for all of them.
+    fn needed(&self, voters: usize) -> usize {
+        match self.observation.newest() {
+            Some(newest) if newest.configuration.is_some() => voters,
+            Some(newest) => Quorums::of(voters, newest.accept_quorum).election,
+            None => {
+                let accept_quorum = self.bootstrap_configuration.and_then(|it| it.accept_quorum);
+                Quorums::of(voters, accept_quorum.unwrap_or(0)).election
+            }
+        }
     }
 
-    /// The voters of the most up-to-date replica that can lead. If no replica is running, the initial members.
+    /// The voters of the most up-to-date replica. If no replica is running, the initial members.
     fn voters(&self) -> Vec<Voter<'_>> {
         let voter = |id, name| Voter { id, name, node: self.observation.node(name) };
-        if let Some(newest) = self.newest() {
-            let can_lead = |id| newest.configured.is_empty() || newest.configured.contains(&id);
-            let voters = newest.members.iter().filter(|member| member.votes && can_lead(member.id));
+        if let Some(newest) = self.observation.newest() {
+            let voters = newest.members.iter().filter(|member| member.votes);
             return voters.map(|member| voter(member.id, &member.node)).collect();
         }
         let initial_members = self
@@ -121,7 +126,7 @@ impl WithoutLeader<'_> {
             .filter(|voter| voter.waits() && bootstrap_configuration.is_initial_member(voter.id));
         let nodes: Vec<_> = waiting.map(|voter| voter.name.to_owned()).collect();
         let running = voters.iter().filter(|voter| voter.runs()).count();
-        let needed = majority_of(voters.len());
+        let needed = self.needed(voters.len());
         if nodes.is_empty() || running >= needed || running + nodes.len() < needed {
             return None;
         }
@@ -147,23 +152,40 @@ impl WithoutLeader<'_> {
         Some(Step::Stuck { problem, next: RECOVER.to_owned() })
     }
 
+    /// With protocol `Log`: checks whether a replica that can become the primary is available.
+    pub(super) fn primary(&self) -> Option<Step> {
+        self.observation.configuration()?;
+        if has_quorum(self.observation) {
+            return wait("electing a leader");
+        }
+        let problem = "no available replica is known to have all acknowledged writes";
+        let mut missing = self.nodes(can_return);
+        let without_node = self.voters().into_iter().filter(|voter| voter.node.is_none());
+        missing.extend(without_node.map(|voter| voter.name.to_owned()));
+        if !missing.is_empty() {
+            return wait(format!("{problem}: {}", self.waiting_for(&missing)));
+        }
+        let cause = all_failed(self.observation.nodes.iter());
+        let cause = cause.as_deref().unwrap_or("the others have lost their data");
+        Some(Step::Stuck { problem: format!("{problem}: {cause}"), next: RECOVER.to_owned() })
+    }
+
     /// Some replicas have data, but there is no leader. Checks whether enough voters are available to elect one.
     pub(super) fn quorum(&self) -> Step {
         let voters = self.voters();
         let alive = voters.iter().filter(|voter| voter.runs()).count();
         let missing = voters.iter().filter(|voter| voter.can_return());
         let missing: Vec<_> = missing.map(|voter| voter.name).collect();
-        // With a primary and backups, each member of the configuration can continue alone.
-        let has_backups = self.newest().is_some_and(|newest| !newest.configured.is_empty());
-        let needed = if has_backups { 1 } else { majority_of(voters.len()) };
+        let needed = self.needed(voters.len());
+        let quorum = if needed > Quorums::of(voters.len(), 0).election { "quorum" } else { "majority" };
         if alive >= needed {
             return Step::Wait("electing a leader".to_owned());
         }
         let problem = format!("{alive} of {} voters are available, but {needed} are required", voters.len());
         if alive + missing.len() >= needed {
-            return Step::Wait(format!("no majority: {problem}; {}", self.waiting_for(&missing)));
+            return Step::Wait(format!("no {quorum}: {problem}; {}", self.waiting_for(&missing)));
         }
-        let lost = "the majority is permanently lost";
+        let lost = format!("the {quorum} is permanently lost");
         let problem = match all_failed(self.observation.nodes.iter()) {
             None => format!("{lost}: {problem}; the others have lost their data"),
             Some(failures) => format!("{lost}: {problem}; {failures}"),

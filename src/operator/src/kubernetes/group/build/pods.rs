@@ -10,7 +10,10 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
-use synod_api::{AccessType, AuditLevel, PartitionGroupSpec, PodSpec, RaftSpec, TlsType, labels, names};
+use synod_api::{
+    AccessType, AuditLevel, PartitionGroupSpec, PodSpec, ProtocolOptions, ProtocolType, TlsType, labels,
+    names,
+};
 use synod_types::PartitionId;
 
 use super::super::{ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope};
@@ -173,8 +176,8 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
     };
     let host =
         format!("$(SYNOD_POD).{}.{}.svc", names::headless_service(&scope.name, partition), scope.namespace);
-    let RaftSpec { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes } =
-        spec.protocol.raft();
+    let ProtocolOptions { heartbeat_ms, election_timeout_ms, snapshot_log_bytes, log_tail_bytes } =
+        spec.protocol.options().cloned().unwrap_or_default();
     let mut variables = vec![
         EnvVar { name: "SYNOD_POD".to_owned(), value_from: Some(own_name), ..EnvVar::default() },
         value("SYNOD_NODE_NAME", format!("{}/$(SYNOD_POD)", scope.namespace)),
@@ -192,6 +195,9 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
         value("SYNOD_LOG_TAIL_BYTES", log_tail_bytes.to_string()),
         value("SYNOD_LOG_FORMAT", "json".to_owned()),
     ];
+    if spec.protocol.protocol != ProtocolType::Raft {
+        variables.push(value("SYNOD_PROTOCOL", spec.protocol.protocol.as_str().to_owned()));
+    }
     if encrypts(spec) {
         variables.push(value("SYNOD_TLS_DIR", TLS_PATH.to_owned()));
     }

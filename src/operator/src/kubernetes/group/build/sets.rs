@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
-use synod_api::{PartitionGroupSpec, VolumePolicy, labels, names};
+use synod_api::{PartitionGroupSpec, ProtocolType, VolumePolicy, labels, names};
 
 use super::super::Scope;
 use super::{PartitionSize, metadata, pod_labels, pods};
@@ -68,10 +68,13 @@ fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) ->
         storage_class_name: storage.storage_class_name.clone(),
         ..PersistentVolumeClaimSpec::default()
     };
-    let annotations = BTreeMap::from([
+    let mut annotations = BTreeMap::from([
         (labels::DATA_OF.to_owned(), scope.data_of.clone()),
         (labels::PARTITIONS.to_owned(), spec.partitions.to_string()),
     ]);
+    if spec.protocol.protocol != ProtocolType::Raft {
+        annotations.insert(labels::PROTOCOL.to_owned(), format!("{:?}", spec.protocol.protocol));
+    }
     // The StatefulSet controller labels the claims.
     PersistentVolumeClaim {
         metadata: ObjectMeta { annotations: Some(annotations), ..metadata(names::VOLUME, BTreeMap::new()) },

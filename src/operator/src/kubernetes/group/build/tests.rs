@@ -343,3 +343,19 @@ fn pods_mount_the_certificate_of_their_partition_and_no_ca_key() {
     assert_eq!(pod["containers"][0]["volumeMounts"].as_array().unwrap().len(), 1);
     assert!(!environment(&plain).contains_key("SYNOD_TLS_DIR"));
 }
+
+#[test]
+fn protocol_and_its_options_apply_to_replicas() {
+    let options = "{heartbeatMs: 20, electionTimeoutMs: 300, snapshotLogBytes: 2000000, logTailBytes: 7}";
+    for (protocol, field) in [("Log", "log"), ("Paxos", "paxos")] {
+        let spec = format!("{{partitions: 2, protocol: {{type: {protocol}, {field}: {options}}}}}");
+        let set = json_of(&built(&spec).sets[0]);
+        let variables = environment(&set);
+        let names =
+            ["PROTOCOL", "HEARTBEAT_MS", "ELECTION_TIMEOUT_MS", "SNAPSHOT_LOG_BYTES", "LOG_TAIL_BYTES"];
+        let values = names.map(|name| variables[&format!("SYNOD_{name}")].as_str());
+        assert_eq!(values, [field, "20", "300", "2000000", "7"]);
+        let claim = &set["spec"]["volumeClaimTemplates"][0];
+        assert_eq!(claim["metadata"]["annotations"][labels::PROTOCOL], protocol);
+    }
+}

@@ -142,6 +142,7 @@ fn status_of_a_settled_group_is_ready_and_stable() {
     }
     assert_eq!((status.observed_generation, status.replicas, status.ready_members), (Some(4), 3, 3));
     assert_eq!(status.summary.members, "3/3");
+    assert_eq!(status.fault_tolerance, "the loss of 1 replica of each partition");
     let partition = &status.partitions[0];
     assert_eq!((partition.phase, partition.leader.as_deref()), (PartitionPhase::Serving, Some("1")));
     assert_eq!(partition.members[1].node, "sample-p0-1");

@@ -1,0 +1,157 @@
+//! The [registers](crate::membership::register) of groups with protocol `Log`, in `status.configurations`.
+//!
+//! - Only this module writes the field, on the condition that the group has the version that it has just read from the API
+//!   server. The reconciliation applies the rest of the status without the field, so it cannot overwrite it.
+//! - Every operator does this, with or without the lease. So a failover does not wait for a reconciliation, nor for the
+//!   lease of an operator that has failed together with the primary.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams};
+use kube::runtime::reflector::ObjectRef;
+use kube::{Api, ResourceExt as _};
+use serde_json::json;
+use synod_api::{Configuration, PartitionGroup, ProtocolType};
+use tokio::time::{interval, sleep, timeout};
+
+use super::super::cache::GroupQueue;
+use super::lookup::find_objects;
+use super::observe::{Connections, connect};
+use super::{Context, Scope, certificates};
+use crate::membership::Nodes;
+use crate::membership::register::{self, Poller};
+
+/// Owner of the field. It must differ from that of the other fields.
+const FIELD_MANAGER: &str = "synod-configurations";
+
+/// Interval of the search for new groups, and delay after an error.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Number of polls after which the pods and certificates of a group are read from the cache again.
+const POLLS_PER_LOOKUP: usize = 5;
+
+/// Timeout of a compare-and-swap.
+const SWAP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serves the registers of all groups. A group whose register has changed is added to `queue`.
+pub(in super::super) async fn serve(context: &Context, queue: &GroupQueue) -> Infallible {
+    let (mut served, mut running) = (BTreeSet::new(), FuturesUnordered::new());
+    let mut search = interval(PAUSE);
+    loop {
+        tokio::select! {
+            Some(uid) = running.next() => drop(served.remove(&uid)),
+            _ = search.tick() => {
+                for group in context.cache.groups.state() {
+                    let is_log = group.spec.protocol.protocol == ProtocolType::Log;
+                    if is_log && served.insert(group.uid().unwrap_or_default()) {
+                        running.push(Register::new(context, queue, &group).serve());
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The content of the register of a group.
+pub(super) fn configurations(group: &PartitionGroup) -> &[Configuration] {
+    group.status.as_ref().map_or(&[], |status| &status.configurations)
+}
+
+/// The register of one group.
+struct Register<'a> {
+    context: &'a Context,
+    queue: &'a GroupQueue,
+    scope: Scope,
+    object: ObjectRef<PartitionGroup>,
+    /// The content that the API server has last confirmed.
+    stored: Vec<Configuration>,
+    poller: Poller,
+}
+
+impl<'a> Register<'a> {
+    fn new(context: &'a Context, queue: &'a GroupQueue, group: &PartitionGroup) -> Self {
+        let (scope, object) = (Scope::of(group), ObjectRef::from_obj(group));
+        Self { context, queue, scope, object, stored: Vec::new(), poller: Poller::default() }
+    }
+
+    fn cached(&self) -> Option<Arc<PartitionGroup>> {
+        self.context.cache.groups.get(&self.object).filter(|group| self.is_of(group))
+    }
+
+    fn is_of(&self, group: &PartitionGroup) -> bool {
+        group.metadata.uid.as_ref() == Some(&self.scope.uid)
+    }
+
+    /// Serves the register until its group is deleted. Returns the UID of the group.
+    async fn serve(mut self) -> String {
+        let connections = Connections::default();
+        while let Some(group) = self.cached() {
+            let now = Timestamp::now().as_second();
+            let certificates = certificates::reconcile(self.context, &self.scope, &group, true, now).await;
+            let objects = find_objects(&self.context.cache, &group);
+            let nodes: Vec<_> = objects
+                .iter()
+                .map(|partition| connect(&self.scope, &connections, partition, &certificates))
+                .collect();
+            for _ in 0..POLLS_PER_LOOKUP {
+                self.poll(&nodes).await;
+            }
+        }
+        self.scope.uid
+    }
+
+    /// Stores what the replicas propose, and reports the result. Sends no request to the API server if nothing changes.
+    async fn poll(&mut self, nodes: &[Nodes]) {
+        let group = self.scope.label();
+        let observations = self.poller.poll(&group, nodes).await;
+        let next = register::next(&self.stored, &observations);
+        let Some(cached) = self.cached() else { return };
+        let mut has_changed = false;
+        if next != self.stored || configurations(&cached) != self.stored {
+            let swapped = timeout(SWAP_TIMEOUT, self.swap(next)).await;
+            match swapped.unwrap_or_else(|elapsed| Err(kube::Error::Service(elapsed.into()))) {
+                Ok(stored) => (has_changed, self.stored) = (stored != self.stored, stored),
+                // The next poll reads the group again.
+                Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => {}
+                Err(error) => {
+                    tracing::warn!(group, %error, "cannot change primaries or backups, will retry");
+                    sleep(PAUSE).await;
+                }
+            }
+        }
+        register::report(&group, &self.stored, &observations, nodes).await;
+        if has_changed {
+            self.poller = Poller::default();
+            self.queue.push(self.object.clone());
+        }
+    }
+
+    /// Writes `next` if the register still has the content on which it is based. Returns the content afterwards.
+    async fn swap(&self, next: Vec<Configuration>) -> Result<Vec<Configuration>, kube::Error> {
+        let api: Api<PartitionGroup> = Api::namespaced(self.context.client.clone(), &self.scope.namespace);
+        let mut group = api.get(&self.scope.name).await?;
+        if !self.is_of(&group) {
+            return Ok(Vec::new());
+        }
+        if configurations(&group) == self.stored && next != self.stored {
+            let patch = json!({
+                "metadata": {"resourceVersion": group.resource_version()},
+                "status": {"configurations": next},
+            });
+            let parameters =
+                PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+            // Only the response counts: with an older CRD, the API server drops the field.
+            group = api.patch_status(&self.scope.name, &parameters, &Patch::Merge(&patch)).await?;
+            for configuration in configurations(&group).iter().filter(|it| !self.stored.contains(it)) {
+                tracing::info!(group = self.scope.label(), ?configuration, "changed primary or backups");
+            }
+        }
+        Ok(configurations(&group).to_vec())
+    }
+}

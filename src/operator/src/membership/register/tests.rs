@@ -1,0 +1,71 @@
+//! Tests of the changes of the register, in the notation of [scenarios](crate::membership::scenario).
+
+use synod_types::{LogIndex, Term};
+
+use super::*;
+use crate::membership::has_quorum;
+use crate::membership::scenario::{configuration, observation};
+
+/// Two voters. `change` applies to the second node.
+fn pair(nodes: &str, change: impl FnOnce(&mut Running)) -> [Observation; 1] {
+    let mut observation = observation(nodes, "a1 b2");
+    if let Replica::Running(running) = &mut observation.nodes[1].replica {
+        change(running);
+    }
+    [observation]
+}
+
+#[test]
+fn proposal_replaces_only_the_configuration_that_it_is_based_on() {
+    let takeover = configuration(6, 3, &[2]);
+    let seen = pair("a=down b=backup:2", |b| b.proposal = Some(Box::new(takeover.clone())));
+    assert_eq!(next(&[configuration(5, 2, &[1, 2])], &seen), [takeover]);
+    for (what, stored) in [
+        ("the primary was faster", vec![configuration(6, 2, &[1])]),
+        ("another history", vec![configuration(5, 2, &[1, 2, 3])]),
+        ("restored from a backup", vec![configuration(3, 2, &[1, 2])]),
+        ("lost", Vec::new()),
+    ] {
+        assert_eq!(next(&stored, &seen), stored, "{what}");
+    }
+}
+
+#[test]
+fn missing_configuration_is_rebuilt_from_the_most_up_to_date_logs() {
+    let both = "a=restarted:1 b=restarted:2";
+    assert_eq!(next(&[], &pair(both, |_| {})), [configuration(2, 4, &[1, 2])]);
+    assert_eq!(next(&[], &pair(both, |b| b.last = LogIndex(9))), [configuration(2, 4, &[2])]);
+    assert_eq!(next(&[], &pair(both, |b| b.last_term = Term(2))), [configuration(2, 4, &[2])]);
+    assert_eq!(next(&[], &pair(both, |b| b.applied = LogIndex(1))), []);
+    assert_eq!(next(&[], &pair("a=waiting:1 b=restarted:2", |_| {})), [configuration(2, 4, &[2])]);
+    for lost in ["down", "uninitialized", "waiting:9", "failed:1"] {
+        assert_eq!(next(&[], &pair(&format!("a={lost} b=restarted:2"), |_| {})), [], "{lost}");
+    }
+}
+
+#[test]
+fn running_primary_stays_when_the_register_is_lost() {
+    // The second node has responded later.
+    let seen = pair("a=primary:1 b=excluded:2", |b| b.last = LogIndex(9));
+    assert_eq!(next(&[], &seen), [configuration(7, 4, &[1])]);
+    assert_eq!(next(&[configuration(4, 2, &[1, 2])], &seen), [configuration(7, 4, &[1])]);
+}
+
+#[test]
+fn recovered_replica_becomes_the_primary() {
+    let stored = [configuration(5, 2, &[1])];
+    assert_eq!(next(&stored, &pair("a=uninitialized b=excluded:2", |_| {})), stored);
+    let recovered = pair("a=uninitialized b=restarted:2", |b| {
+        b.members.remove(0);
+        b.term = Term(1_000);
+    });
+    assert_eq!(next(&stored, &recovered), [configuration(7, 1_002, &[2])]);
+}
+
+#[test]
+fn backup_is_no_quorum_without_the_register() {
+    let [mut seen] = pair("a=uninitialized b=backup:2", |_| {});
+    assert!(has_quorum(&seen));
+    forget(&mut seen);
+    assert!(!has_quorum(&seen));
+}
