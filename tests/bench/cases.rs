@@ -16,6 +16,8 @@ pub(crate) enum Set {
     Etcd,
     /// The types of primitives, compared with the map. Synod only.
     Types,
+    /// Protocol Log with two replicas, compared with Raft with three.
+    Protocols,
     /// The cost of a write depending on the number of clients, value sizes, keys, watchers and sessions. Synod only.
     Growth,
     /// Overload and disturbances: a client with large values, a watch that is never read, snapshots. Synod only.
@@ -29,6 +31,7 @@ impl Set {
             Self::Compare => COMPARE,
             Self::Etcd => ETCD,
             Self::Types => TYPES,
+            Self::Protocols => PROTOCOLS,
             Self::Growth => GROWTH,
             Self::Bad => BAD,
         };
@@ -43,6 +46,7 @@ impl Set {
     pub(crate) const fn systems(self) -> &'static [System] {
         match self {
             Self::Compare | Self::Etcd => &[System::Synod, System::Etcd],
+            Self::Protocols => &[System::Synod, System::Log],
             Self::Types | Self::Growth | Self::Bad => &[System::Synod],
         }
     }
@@ -140,6 +144,12 @@ const TYPES: &[Case] = &[
     case("type: lock, acquire and release", "lock", 64),
 ];
 
+/// How the names of the loads for protocols begin.
+pub(crate) const PROTOCOL: &str = "protocol: ";
+
+const PROTOCOLS: &[Case] =
+    &[case("protocol: put, 64 clients", "put", 64), case("protocol: put, 256 clients", "put", 256)];
+
 const GROWTH: &[Case] = &[
     case("1 client", "put", 1),
     case("4 clients", "put", 4),
@@ -199,7 +209,7 @@ impl<'a> Load<'a> {
     /// etcd's documentation recommends more connections. Synod's client uses one stream for each.
     const fn connections(system: System) -> u32 {
         match system {
-            System::Synod => 4,
+            System::Synod | System::Log => 4,
             System::Etcd => 16,
         }
     }
@@ -210,7 +220,7 @@ impl<'a> Load<'a> {
         let system = if servers.serves_etcd_clients { System::Etcd } else { servers.system };
         let mut command = Command::new(binaries.load(system));
         match system {
-            System::Synod => self.add_synod_arguments(&mut command, servers),
+            System::Synod | System::Log => self.add_synod_arguments(&mut command, servers),
             System::Etcd => self.add_etcd_arguments(&mut command, servers),
         }
         let most = Self::connections(system);

@@ -88,7 +88,7 @@ struct Arguments {
 }
 
 /// The sets of loads of `make bench`.
-const DEFAULT_SETS: [Set; 3] = [Set::Compare, Set::Etcd, Set::Types];
+const DEFAULT_SETS: [Set; 4] = [Set::Compare, Set::Etcd, Set::Types, Set::Protocols];
 
 /// The compared figures, and where to find them in the output of a load generator.
 const FIGURES: [(&str, &str); 4] = [
@@ -145,8 +145,10 @@ fn main() -> anyhow::Result<()> {
         println!("Measuring only Synod: etcd requires Go in the PATH, see https://go.dev/dl");
     }
     selected.retain(|(set, _)| binaries.has_etcd() || !set.uses_etcd_client());
-    let systems: Vec<_> =
-        [System::Synod, System::Etcd].into_iter().filter(|&system| binaries.has(system)).collect();
+    let systems: Vec<_> = [System::Synod, System::Log, System::Etcd]
+        .into_iter()
+        .filter(|&system| binaries.has(system))
+        .collect();
 
     let mut results = Results {
         version: VERSION,
@@ -172,6 +174,7 @@ fn main() -> anyhow::Result<()> {
     }
     print!("{}", summary::table(&results.probes, &results.measurements));
     print!("{}", summary::types(&results.measurements));
+    print!("{}", summary::protocols(&results.measurements));
     if !arguments.no_file {
         std::fs::create_dir_all(&dir)?;
         let file = dir.join(format!("{}-{}.json", results.date, results.commit));
@@ -202,8 +205,13 @@ fn turn(
         let case = load.case;
         let running = case.disturbance.begin(binaries, &servers)?;
         let before = servers.syncs();
+        let incomplete_polls = || servers.register.as_ref().map(|register| register.incomplete_polls());
+        let incomplete_before = incomplete_polls();
         let result = generate(load.command(binaries, &servers))?;
         drop(running);
+        if incomplete_polls() != incomplete_before {
+            println!("  warning: the backup was excluded during the next load, so its figures are too good");
+        }
         let syncs = servers.syncs().zip(before).map(|(after, before)| after - before);
         println!("  {:36} {}", case.name, summary::line(&result));
         if set == Set::Compare || case.name != Case::FILL.name {

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use synod_client::admin::{Admin, BootstrapRequest, Member, MemberRole, ReplicaName};
+use synod_tests::running::Register;
 use synod_types::{Limits, PartitionId, slot_count};
 
-const MEMBERS: usize = 3;
 /// The group in Synod.
 pub(crate) const NAMESPACE: &str = "default";
 pub(crate) const GROUP: &str = "bench";
@@ -25,6 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[serde(rename_all = "lowercase")]
 pub(crate) enum System {
     Synod,
+    /// Synod with protocol `Log` and two members.
+    Log,
     Etcd,
 }
 
@@ -58,7 +60,7 @@ impl Binaries {
     }
 
     pub(crate) const fn has(&self, system: System) -> bool {
-        matches!(system, System::Synod) || self.has_etcd()
+        !matches!(system, System::Etcd) || self.has_etcd()
     }
 
     fn server(&self, system: System) -> &Path {
@@ -101,6 +103,7 @@ impl MemberConfig {
         let Self { number, client, peer, admin, metrics, etcd, dir } = self;
         let (name, dir) = (format!("node-{number}"), dir.display());
         match system {
+            System::Log => [self.arguments(System::Synod, all), vec!["--protocol=log".to_owned()]].concat(),
             System::Synod => vec![
                 "node".to_owned(),
                 format!("--name={name}"),
@@ -141,11 +144,12 @@ pub(crate) struct Servers {
     pub(crate) serves_etcd_clients: bool,
     members: Vec<MemberConfig>,
     children: Vec<Child>,
+    pub(crate) register: Option<Register>,
     dir: PathBuf,
 }
 
 impl Servers {
-    /// Starts three members with empty directories and waits for a leader. `partitions` applies to Synod only.
+    /// Starts the members with empty directories and waits for a leader. `partitions` applies to Synod only.
     pub(crate) fn start(
         binaries: &Binaries,
         system: System,
@@ -157,9 +161,16 @@ impl Servers {
         if dir.exists() {
             fs::remove_dir_all(&dir)?;
         }
-        let members = members(&dir)?;
-        let mut servers =
-            Self { system, partitions, serves_etcd_clients, members: Vec::new(), children: Vec::new(), dir };
+        let members = members(&dir, if system == System::Log { 2 } else { 3 })?;
+        let mut servers = Self {
+            system,
+            partitions,
+            serves_etcd_clients,
+            members: Vec::new(),
+            children: Vec::new(),
+            register: None,
+            dir,
+        };
         for member in &members {
             fs::create_dir_all(&member.dir)?;
             let log = fs::File::create(member.dir.with_extension("log"))?;
@@ -173,7 +184,7 @@ impl Servers {
         }
         servers.members = members;
         servers.wait_until(|member| TcpStream::connect(("127.0.0.1", member.client)).is_ok())?;
-        if system == System::Synod {
+        if system != System::Etcd {
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
                 for partition in 0..partitions {
                     servers.bootstrap(partition, partitions).await?;
@@ -181,11 +192,17 @@ impl Servers {
                 anyhow::Ok(())
             })?;
         }
+        if system == System::Log {
+            let admins =
+                (0..).map(|number| format!("node-{number}")).zip(servers.admin_endpoints()).collect();
+            servers.register =
+                Some(Register::start(format!("{NAMESPACE}/{GROUP}"), partitions as usize, admins));
+        }
         let leader = match system {
-            System::Synod => "synod_replica_leader{",
+            System::Synod | System::Log => "synod_replica_leader{",
             System::Etcd => "etcd_server_has_leader ",
         };
-        let leaders = if system == System::Synod { f64::from(partitions) } else { 1.0 };
+        let leaders = if system == System::Etcd { 1.0 } else { f64::from(partitions) };
         servers.wait_until(|_| servers.sum(leader).is_some_and(|sum| sum >= leaders))?;
         Ok(servers)
     }
@@ -226,6 +243,7 @@ impl Servers {
             // Allow the sessions of the load generator in addition to the idle ones, and as much history as etcd.
             limits: Some((&Limits { sessions: 1_000_000, state_bytes: 8 << 30, ..Limits::default() }).into()),
             bootstrapped_ms: 1,
+            accept_quorum: 0,
         };
         for admin in admins {
             admin.bootstrap(request.clone()).await?;
@@ -251,7 +269,7 @@ impl Servers {
     /// Number of log syncs by all members so far, according to their metrics.
     pub(crate) fn syncs(&self) -> Option<u64> {
         let name = match self.system {
-            System::Synod => "synod_replica_log_sync_seconds_count{",
+            System::Synod | System::Log => "synod_replica_log_sync_seconds_count{",
             System::Etcd => "etcd_disk_wal_fsync_duration_seconds_count ",
         };
         self.sum(name).map(|syncs| syncs as u64)
@@ -299,11 +317,10 @@ impl Drop for Servers {
     }
 }
 
-/// Three members with free ports.
-fn members(dir: &Path) -> anyhow::Result<Vec<MemberConfig>> {
+/// Members with free ports.
+fn members(dir: &Path, count: usize) -> anyhow::Result<Vec<MemberConfig>> {
     // Hold all ports until all are known, so that they differ.
-    let ports: Vec<_> =
-        (0..5 * MEMBERS).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+    let ports: Vec<_> = (0..5 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
     let ports: Vec<_> =
         ports.iter().map(|port| Ok(port.local_addr()?.port())).collect::<std::io::Result<_>>()?;
     let member = |(number, ports): (usize, &[u16])| MemberConfig {

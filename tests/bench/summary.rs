@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::cases::{MAP_PUT, TYPE};
+use crate::cases::{MAP_PUT, PROTOCOL, TYPE};
 use crate::probe::Probe;
 use crate::servers::System;
 use crate::{FIGURES, Measurement};
@@ -75,11 +75,12 @@ fn shown(spread: Option<Spread>, digits: usize) -> String {
     }
 }
 
-/// A table of all measurements, except those of the types.
+/// A table of all measurements, except those of the types and protocols.
 pub(crate) fn table(probes: &[Probe], measurements: &[Measurement]) -> String {
     let mut table = String::new();
     let mut cases = cases(measurements);
-    cases.retain(|case| !case.starts_with(TYPE));
+    cases.retain(|case| !case.starts_with(TYPE) && !case.starts_with(PROTOCOL));
+    let systems = [System::Synod, System::Etcd];
     if !cases.is_empty() {
         let _ = writeln!(
             table,
@@ -89,12 +90,12 @@ pub(crate) fn table(probes: &[Probe], measurements: &[Measurement]) -> String {
     }
     for case in cases {
         for (name, pointer) in FIGURES {
-            row(&mut table, measurements, case, name, |result| result.pointer(pointer)?.as_f64());
+            row(&mut table, measurements, systems, case, name, |result| result.pointer(pointer)?.as_f64());
         }
-        row(&mut table, measurements, case, "events/s", events_per_second);
-        row(&mut table, measurements, case, "resident MiB", resident_mebi);
+        row(&mut table, measurements, systems, case, "events/s", events_per_second);
+        row(&mut table, measurements, systems, case, "resident MiB", resident_mebi);
         if case.ends_with("sessions") || case.ends_with("leases") {
-            row(&mut table, measurements, case, "% of a core", busiest_percent);
+            row(&mut table, measurements, systems, case, "% of a core", busiest_percent);
         }
     }
     if let Some(floor) = Spread::of(probes.iter().map(Probe::floor_us).collect()) {
@@ -111,18 +112,34 @@ pub(crate) fn table(probes: &[Probe], measurements: &[Measurement]) -> String {
 fn row(
     table: &mut String,
     measurements: &[Measurement],
+    systems: [System; 2],
     case: &str,
     name: &str,
     figure: impl Fn(&Value) -> Option<f64>,
 ) {
-    let synod = figures(measurements, case, System::Synod, &figure);
-    let etcd = figures(measurements, case, System::Etcd, &figure);
-    if synod.iter().chain(&etcd).all(|figure| *figure == 0.0) {
+    let [first, second] = systems.map(|system| figures(measurements, case, system, &figure));
+    if first.iter().chain(&second).all(|figure| *figure == 0.0) {
         return;
     }
-    let ratio = shown(ratios(&synod, &etcd), 2);
-    let (synod, etcd) = (shown(Spread::of(synod), 0), shown(Spread::of(etcd), 0));
-    let _ = writeln!(table, "{case:30}{name:16}{synod:>26}{etcd:>26}{ratio:>26}");
+    let ratio = shown(ratios(&first, &second), 2);
+    let (first, second) = (shown(Spread::of(first), 0), shown(Spread::of(second), 0));
+    let _ = writeln!(table, "{case:30}{name:16}{first:>26}{second:>26}{ratio:>26}");
+}
+
+/// A table that compares the protocols.
+pub(crate) fn protocols(measurements: &[Measurement]) -> String {
+    let mut table = String::new();
+    for case in cases(measurements).into_iter().filter(|case| case.starts_with(PROTOCOL)) {
+        if table.is_empty() {
+            let [log, raft] = ["Log, 2 replicas", "Raft, 3 replicas"];
+            let _ = writeln!(table, "\n{:30}{:16}{log:>26}{raft:>26}{:>26}", "load", "figure", "ratio");
+        }
+        for (name, pointer) in FIGURES {
+            let figure = |result: &Value| result.pointer(pointer)?.as_f64();
+            row(&mut table, measurements, [System::Log, System::Synod], case, name, figure);
+        }
+    }
+    table
 }
 
 /// A table of the primitive types: their rates, also relative to the puts of a map in the same round.

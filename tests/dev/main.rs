@@ -6,4 +6,5 @@ mod lifecycle;
 mod limits;
 mod malformed_connections;
 mod manifests;
+mod protocols;
 mod startup_errors;

@@ -7,6 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use synod_tests::running::protocol;
 
 use crate::datastore::{Kills, is_interruption};
 
@@ -49,7 +50,17 @@ impl Namespace {
         [&["--namespace", &self.name], arguments].concat()
     }
 
+    /// Creates or changes objects. Groups get the protocol under test.
     pub(crate) fn apply(&self, manifest: &str) {
+        let selected = format!("type: {}", protocol());
+        self.apply_unchanged(&if manifest.contains("protocol:") || protocol() == "Raft" {
+            manifest.replace("type: Raft", &selected)
+        } else {
+            manifest.replace("\n  partitions:", &format!("\n  protocol: {{{selected}}}\n  partitions:"))
+        });
+    }
+
+    pub(crate) fn apply_unchanged(&self, manifest: &str) {
         run(&self.within(&["apply", "-f", "-"]), Some(manifest));
     }
 

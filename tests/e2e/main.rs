@@ -12,6 +12,7 @@ mod lifecycle;
 mod many_objects;
 mod node_failures;
 mod operator;
+mod protocols;
 mod quorum;
 mod reconciliation;
 mod sample;

@@ -12,7 +12,7 @@ use crate::workload::under_load;
 
 /// Disconnects or reconnects the network of a node. Returns false if the cluster is not the local one of
 /// `tests/e2e/cluster`.
-fn set_disconnected(node: &str, is_disconnected: bool) -> bool {
+pub(crate) fn set_disconnected(node: &str, is_disconnected: bool) -> bool {
     let done =
         Command::new("ip").args(["link", "set", node, if is_disconnected { "down" } else { "up" }]).status();
     done.is_ok_and(|done| done.success())

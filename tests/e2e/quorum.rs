@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use synod_tests::running::protocol;
 
 use crate::SMALL;
 use crate::kubectl::{Namespace, condition, is_ready, kubectl, members};
@@ -12,6 +13,11 @@ const KEYS: usize = 20;
 
 fn ids(group: &Value) -> BTreeSet<String> {
     members(group, 0).into_iter().map(|(id, _)| id).collect()
+}
+
+/// Creates a group that needs a majority. With protocol `Log`, it would need none.
+fn create_group(namespace: &Namespace) {
+    if protocol() == "Log" { namespace.apply_unchanged(SMALL) } else { namespace.apply(SMALL) }
 }
 
 /// Deletes the volumes and pods of members.
@@ -34,7 +40,7 @@ fn recover(namespace: &Namespace, survivor: &str) {
 #[test]
 fn partition_recovers_from_a_lost_majority_only_if_the_spec_names_the_survivor() {
     let namespace = Namespace::new("recovery");
-    namespace.apply(SMALL);
+    create_group(&namespace);
     namespace.wait_ready("small", 60);
     for key in 0..KEYS {
         namespace.synod(&["map", "put", "kept", &key.to_string(), &format!("value {key}")]);
@@ -109,7 +115,7 @@ impl Drop for Cordoned {
 #[test]
 fn recovery_request_is_ignored_while_a_majority_might_come_back() {
     let namespace = Namespace::new("no-recovery");
-    namespace.apply(SMALL);
+    create_group(&namespace);
     namespace.wait_ready("small", 60);
     namespace.synod(&["map", "put", "kept", "key", "value"]);
     let before = namespace.get("partitiongroup/small");

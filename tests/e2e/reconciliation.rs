@@ -14,7 +14,7 @@ fn invalid_spec_is_rejected_with_the_fix() {
     for (from, to, error) in [
         ("partitions: 1", "partitions: 1, replicas: 2", "use 1 or 3"),
         ("{name: small}", "{name: small-p0}", "use a name that does not end in -p<number>"),
-        ("partitions: 1", "partitions: 1, protocol: {type: Paxos}", "use Raft"),
+        ("partitions: 1", "partitions: 1, protocol: {acceptQuorum: 2}", "use type Paxos"),
         ("whenDeleted: Retain", "size: 10Mi", "use at least 1Gi"),
     ] {
         let manifest = SMALL.replace(
@@ -25,7 +25,7 @@ fn invalid_spec_is_rejected_with_the_fix() {
         let (applied, output) = namespace.try_kubectl(&["apply", "-f", "-"], Some(&manifest));
         assert!(!applied && output.contains(error), "{to}: {output}");
     }
-    namespace.apply(SMALL);
+    namespace.apply_unchanged(SMALL);
     let (patched, text) = namespace.try_kubectl(
         &["patch", "partitiongroup/small", "--type=merge", "--patch", r#"{"spec": {"partitions": 2}}"#],
         None,

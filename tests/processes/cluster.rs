@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
-use synod_tests::running::{Dev, eventually, is_running};
+use synod_tests::running::{Dev, eventually, is_running, protocol};
 
 use crate::view::{GROUP, NodeAddress, PARTITIONS, View};
 
@@ -16,15 +16,20 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a group and waits until it is ready.
-    pub(crate) async fn start(spec: &str) -> Self {
+    /// Starts a group and waits until it is ready. `options` are those of the protocol under test.
+    pub(crate) async fn start(options: &str) -> Self {
+        Self::with_protocol(protocol(), options).await
+    }
+
+    pub(crate) async fn with_protocol(protocol: &str, options: &str) -> Self {
+        let spec = format!("  protocol: {{type: {protocol}, {}: {{{options}}}}}\n", protocol.to_lowercase());
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("group.yaml");
         let head = format!(
             "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: {GROUP}}}\nspec:\n  \
              partitions: {PARTITIONS}\n  replicas: 3\n"
         );
-        std::fs::write(&file, head + spec).unwrap();
+        std::fs::write(&file, head + &spec).unwrap();
         let arguments = vec![file.to_str().unwrap().to_owned()];
         let dev = ready(dir.path(), &arguments).await;
         Self { view: view(&dev), dir, arguments, dev }

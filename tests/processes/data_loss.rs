@@ -10,12 +10,12 @@ use crate::view::{PARTITIONS, Seen};
 use crate::watchers::Watchers;
 
 /// Small enough for the log to be truncated during the test.
-const SPEC: &str = "  protocol: {type: Raft, raft: {snapshotLogBytes: 1048576, logTailBytes: 0}}\n";
+const OPTIONS: &str = "snapshotLogBytes: 1048576, logTailBytes: 0";
 const VALUE_BYTES: usize = 8 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn f08_member_that_lost_its_data_is_replaced_from_a_snapshot() {
-    let cluster = Cluster::start(SPEC).await;
+    let cluster = Cluster::start(OPTIONS).await;
     let watchers = Watchers::start(&cluster.view).await;
     let load = Load::start(&cluster.view, VALUE_BYTES).await;
     let agreement = Agreement::start(&cluster.view);
@@ -28,6 +28,7 @@ async fn f08_member_that_lost_its_data_is_replaced_from_a_snapshot() {
         })
         .await;
 
+    cluster.view.wait_until_healthy().await;
     let affected = cluster.view.leader(0).await;
     let members = |seen: &[Seen]| -> Vec<u64> {
         let own = seen.iter().filter(|seen| seen.node == affected);

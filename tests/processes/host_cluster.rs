@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::future::try_join_all;
 use synod_client::Result;
 use synod_client::admin::{BootstrapRequest, Member, ReplicaName};
-use synod_tests::running::{Host, Network, address, binary};
+use synod_tests::running::{Host, Network, Register, address, binary, protocol};
 use synod_types::{PartitionId, slot_count};
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
@@ -57,6 +57,9 @@ pub(crate) fn run_on_hosts(options: Options, test: impl AsyncFnOnce(&mut HostClu
     // A thread cannot leave a network namespace that it has joined, so use a new thread.
     let run = move || {
         hosts[CLIENTS].join_network();
+        let admins = view.nodes.iter().map(|node| (node.name.clone(), node.admin.clone())).collect();
+        let _register =
+            (protocol() == "Log").then(|| Register::start(format!("default/{GROUP}"), PARTITIONS, admins));
         let mut cluster =
             HostCluster { nodes: (0..NODES).map(|_| None).collect(), network, hosts, view, options, dir };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -112,6 +115,7 @@ impl HostCluster {
                 slots: slot_count(partitions).unwrap(),
                 limits: None,
                 bootstrapped_ms: u64::try_from(now.as_millis()).unwrap(),
+                accept_quorum: 0,
             };
             try_join_all(admins.iter().map(|(_, admin)| admin.bootstrap(request.clone()))).await?;
         }
@@ -126,6 +130,7 @@ impl HostCluster {
         let mut command = self.hosts[node].command(binary());
         command.args(["node", "--exit-with-parent", "--name", &name(node), "--data-dir"]);
         command.arg(self.hosts[node].data_dir());
+        command.args(["--protocol", &protocol().to_lowercase()]);
         command.args(["--client-listen", &listen(5678), "--peer-listen", &listen(5680)]);
         command
             .args(["--admin-listen", &listen(5681), "--metrics-listen", &listen(9090)])

@@ -45,3 +45,24 @@ async fn no_acknowledged_write_is_lost_when_processes_are_killed() {
     watchers.check(&last, &acknowledged).await;
     agreement.check(&cluster.view).await;
 }
+
+/// A short run for each of the other protocols.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_and_paxos_stay_linearizable_when_a_leader_is_killed() {
+    for protocol in ["Log", "Paxos"] {
+        println!("protocol {protocol}");
+        let cluster = Cluster::with_protocol(protocol, "").await;
+        let watchers = Watchers::start(&cluster.view).await;
+        let load = Load::start(&cluster.view, 1).await;
+        let agreement = Agreement::start(&cluster.view);
+        load.record.progress(PROGRESS).await;
+        cluster.kill(&[cluster.view.leader(0).await]).await;
+        load.record.progress(PROGRESS).await;
+        cluster.view.wait_until_healthy().await;
+
+        let record = load.record.clone();
+        let last = load.finish().await;
+        watchers.check(&last, &check_history(&record.history())).await;
+        agreement.check(&cluster.view).await;
+    }
+}

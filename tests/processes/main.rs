@@ -3,6 +3,8 @@
 //!
 //! The checkers of `synod-testkit` verify the recorded history: no acknowledged write is lost, every operation is
 //! executed once, no read is stale, watches receive every change once and in order, and a lock has only one holder.
+//!
+//! `SYNOD_TEST_PROTOCOL=log` or `paxos` runs the tests with that protocol instead of Raft.
 
 mod agreement;
 mod cluster;

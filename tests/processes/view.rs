@@ -98,8 +98,12 @@ impl View {
     pub(crate) async fn wait_until_healthy(&self) {
         self.wait_for("every replica runs", |seen| {
             let running = seen.iter().filter(|seen| {
-                let Replica { leader, members, .. } = &seen.replica;
-                seen.replica.phase() == Phase::Running && *leader != 0 && members.len() == 3
+                let Replica { leader, members, configuration, .. } = &seen.replica;
+                let has_all_backups = configuration.as_ref().is_none_or(|known| known.members.len() == 3);
+                seen.replica.phase() == Phase::Running
+                    && *leader != 0
+                    && members.len() == 3
+                    && has_all_backups
             });
             let nodes: BTreeSet<_> = seen.iter().map(|seen| &seen.node).collect();
             (running.count() == 3 * PARTITIONS && nodes.len() == 3).then_some(())

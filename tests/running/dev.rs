@@ -47,6 +47,14 @@ pub struct State {
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 pub struct Group {
     pub nodes: Vec<Node>,
+    #[serde(default)]
+    pub configurations: Vec<Configuration>,
+}
+
+/// The primary of a partition and its backups in `state.yaml`.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub struct Configuration {
+    pub members: Vec<u64>,
 }
 
 /// A node in `state.yaml`.

@@ -4,8 +4,10 @@ mod binary;
 mod dev;
 mod host;
 mod network;
+mod protocol;
 
 pub use binary::{binary, example};
 pub use dev::{Dev, Group, Node, Output, Ports, State, eventually, is_running};
 pub use host::Host;
 pub use network::{Link, Network, address};
+pub use protocol::{Register, protocol};
