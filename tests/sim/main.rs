@@ -2,7 +2,7 @@
 //!
 //! - `make sim SEED=42` replays one seed and prints its event log.
 //! - `make soak SEEDS=100000` runs many seeds, starting from `SYNOD_SIM_FIRST`.
-//! - With `SYNOD_SIM_PROTOCOL=log`, both use a primary and backups instead of Raft.
+//! - With `SYNOD_SIM_PROTOCOL=log` or `paxos`, both use that protocol instead of Raft.
 
 #![allow(
     clippy::unwrap_used,
@@ -29,6 +29,9 @@ const SEEDS: u64 = 500;
 /// Number of seeds in a normal test run with a primary and backups.
 const LOG_SEEDS: u64 = 500;
 
+/// Number of seeds in a normal test run with Paxos.
+const PAXOS_SEEDS: u64 = 300;
+
 /// Seeds that once found a bug, with a description.
 const KNOWN_SEEDS: &str = include_str!("seeds");
 
@@ -40,6 +43,7 @@ fn number(name: &str) -> Option<u64> {
 fn requested_protocol() -> ProtocolKind {
     match std::env::var("SYNOD_SIM_PROTOCOL").as_deref() {
         Ok("log") => ProtocolKind::Log,
+        Ok("paxos") => ProtocolKind::Paxos,
         _ => ProtocolKind::Raft,
     }
 }
@@ -73,6 +77,13 @@ fn invariants_hold_with_a_primary_and_backups() {
     summary.assert_no_violation();
 }
 
+#[test]
+fn invariants_hold_with_flexible_quorums() {
+    let summary = run_all(ProtocolKind::Paxos, 0..PAXOS_SEEDS);
+    println!("{summary}");
+    summary.assert_no_violation();
+}
+
 fn missing(summary: &Summary) -> Vec<&'static str> {
     let injected: &BTreeMap<Fault, u64> = &summary.injected;
     Fault::ALL.iter().filter(|fault| !injected.contains_key(fault)).map(|fault| fault.as_str()).collect()
@@ -85,7 +96,7 @@ fn known_bugs_stay_fixed() {
 
 #[test]
 fn same_seed_gives_same_run() {
-    let protocols = [ProtocolKind::Raft, ProtocolKind::Log];
+    let protocols = [ProtocolKind::Raft, ProtocolKind::Log, ProtocolKind::Paxos];
     let runs = [1, 2, 3, 1_000_003, u64::MAX].map(|seed| protocols.map(|protocol| (protocol, seed)));
     for (protocol, seed) in runs.into_iter().flatten() {
         let (once, again) = (run_with(protocol, seed, true), run_with(protocol, seed, true));

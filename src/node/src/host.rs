@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError, RwLock};
 
-use synod_protocol::{Protocol, ProtocolKind, Start, log, raft};
+use synod_protocol::{Protocol, Start};
 use synod_replica::{BootstrapConfiguration, ClientId, Replica};
 use synod_storage::disk::Disk;
 use synod_storage::identity::{Identity, Stage};
@@ -211,12 +211,7 @@ impl Host {
 
     fn start_protocol(&self, member: MemberId, start: Start) -> Result<Box<dyn Protocol>, Error> {
         let (now, options) = (SystemClock.now(), self.config.raft.clone());
-        let started = match self.config.protocol {
-            ProtocolKind::Raft => {
-                raft::Raft::new(now, member, options, start).map(|raft| Box::new(raft) as _)
-            }
-            ProtocolKind::Log => log::Log::new(now, member, options, start).map(|log| Box::new(log) as _),
-        };
+        let started = self.config.protocol.start(now, member, options, start);
         started.map_err(|error| Error::new(ErrorCode::Corrupt, error.to_string()))
     }
 

@@ -6,6 +6,7 @@
 //!
 //! - [`raft`]: Raft, based on the `raft` crate, with our own leader leases.
 //! - [`log`]: a primary with backups, based on PacificA. Two replicas survive the loss of one.
+//! - [`paxos`]: multi-Paxos with flexible quorums. Writes need fewer replicas, and elections need more.
 //!
 //! Every implementation keeps these invariants, provided that the caller follows the rules of [`Protocol`]:
 //! - Two members never commit different entries at the same index.
@@ -17,18 +18,22 @@
 
 mod configuration;
 mod contract;
+mod kind;
 mod lease;
 pub mod log;
 mod membership;
 mod message;
 mod options;
+pub mod paxos;
 pub mod raft;
+mod replication;
 
 pub use configuration::Configuration;
 pub use contract::{
     Entry, EntryKind, HardState, Leadership, Output, Persist, Progress, Protocol, ReadReady, Rejected, Role,
     SnapshotMetadata, Start, Status, Token,
 };
+pub use kind::ProtocolKind;
 pub use membership::{Change, Membership};
-pub use message::{Message, MessageKind, ProtocolKind, StateCheck};
+pub use message::{Message, MessageKind, StateCheck};
 pub use options::Options;

@@ -8,7 +8,7 @@ use crate::Rejected;
 /// The members of a group, as configured by the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// The voters. Commits and elections need a majority of them.
+    /// The voters. Commits and elections need a quorum of them.
     pub voters: Vec<MemberId>,
     /// Members that receive the log and do not vote.
     pub learners: Vec<MemberId>,
@@ -18,6 +18,9 @@ pub struct Membership {
     pub learners_next: Vec<MemberId>,
     /// Whether the leader ends joint consensus automatically.
     pub auto_leave: bool,
+    /// With Paxos: how many voters must store an entry; see [`Quorums`](synod_types::Quorums). 0 means a majority, and is the
+    /// value with other protocols. It never changes after the bootstrap.
+    pub accept_quorum: u32,
 }
 
 impl Membership {

@@ -6,20 +6,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Term};
 
-use crate::{Entry, SnapshotMetadata};
+use crate::{Entry, ProtocolKind, Rejected, SnapshotMetadata};
 
 /// A message between members. Raft uses all fields, with the meaning that they have in `eraftpb::Message`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
     /// The protocol of the sender. Members of another protocol reject the message.
     pub protocol: ProtocolKind,
+    /// The accept quorum of the sender. Members with another one reject the message.
+    pub accept_quorum: u32,
     /// The number of the message type; see [`MessageKind`].
     pub kind: u32,
     /// The sender.
     pub from: MemberId,
     /// The receiver.
     pub to: MemberId,
-    /// The sender's term. In a pre-vote request, the term for which the sender would campaign.
+    /// The sender's term. In a pre-vote request of Raft, the term for which the sender would campaign.
     pub term: Term,
     /// The term of the entry at `index`.
     pub log_term: Term,
@@ -51,18 +53,7 @@ pub struct Message {
     pub state_check: Option<StateCheck>,
 }
 
-/// A replication protocol.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ProtocolKind {
-    /// A majority elects a leader: [`Raft`](crate::raft::Raft).
-    #[default]
-    Raft,
-    /// A primary with backups: [`Log`](crate::log::Log).
-    Log,
-}
-
-/// The message types that code outside the protocols must distinguish. The numbers are those of the `raft` crate and are
-/// sent to other members.
+/// The message types. The numbers are those of the `raft` crate and are sent to other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum MessageKind {
@@ -70,6 +61,8 @@ pub enum MessageKind {
     Append = 3,
     /// The response to an append.
     AppendResponse = 4,
+    /// A candidate requests a vote.
+    VoteRequest = 5,
     /// The response to a vote request.
     VoteResponse = 6,
     /// The offer of a snapshot.
@@ -78,6 +71,27 @@ pub enum MessageKind {
     Heartbeat = 8,
     /// The response to a heartbeat.
     HeartbeatResponse = 9,
+    /// The leader asks its successor to campaign.
+    Transfer = 14,
+    /// A pre-vote request: a candidate asks whether it would receive a vote.
+    Poll = 17,
+    /// The response to a poll.
+    PollResponse = 18,
+}
+
+impl MessageKind {
+    const FROM_LEADER: [Self; 4] = [Self::Append, Self::Heartbeat, Self::Snapshot, Self::Transfer];
+    const RESPONSES: [Self; 4] =
+        [Self::AppendResponse, Self::HeartbeatResponse, Self::VoteResponse, Self::PollResponse];
+    const FROM_CANDIDATE: [Self; 2] = [Self::Poll, Self::VoteRequest];
+
+    pub(crate) fn is_from_leader(self) -> bool {
+        Self::FROM_LEADER.contains(&self)
+    }
+
+    pub(crate) fn is_response(self) -> bool {
+        Self::RESPONSES.contains(&self)
+    }
 }
 
 /// The state of a member after one log entry. Part of heartbeats and their responses. The protocols ignore it.
@@ -93,6 +107,17 @@ impl Message {
     /// Whether the message has this type.
     pub const fn has_kind(&self, kind: MessageKind) -> bool {
         self.kind == kind as u32
+    }
+
+    /// The type, if this version knows it.
+    pub(crate) fn known_kind(&self) -> Option<MessageKind> {
+        let kinds = MessageKind::FROM_LEADER.into_iter().chain(MessageKind::RESPONSES);
+        kinds.chain(MessageKind::FROM_CANDIDATE).find(|kind| self.has_kind(*kind))
+    }
+
+    /// The error with which the message is dropped.
+    pub(crate) fn invalid(&self, problem: &str) -> Rejected {
+        Rejected::Invalid(format!("the message from member {} to member {} {problem}", self.from, self.to))
     }
 
     /// Whether the message grants the receiver a vote in its term.
@@ -111,6 +136,7 @@ impl Message {
         };
         Some(Self {
             protocol: self.protocol,
+            accept_quorum: self.accept_quorum,
             kind: kind as u32,
             from: self.to,
             to: self.from,

@@ -5,7 +5,7 @@ use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
 use synod_protocol::{Change, Rejected, Role, Status};
-use synod_types::{Error, ErrorCode, FeatureLevel, Limits, LogIndex, MemberId, Monotonic};
+use synod_types::{Error, ErrorCode, FeatureLevel, Limits, LogIndex, MemberId, Monotonic, Quorums};
 
 use crate::Effect;
 use crate::event::Admin;
@@ -47,7 +47,7 @@ impl Replica {
                 .check_caught_up(member)
                 .and_then(|()| self.change_membership(request, member, &Change::Promote(member))),
             Admin::Remove(member) => self
-                .check_majority_without(member)
+                .check_quorum_without(member)
                 .and_then(|()| self.change_membership(request, member, &Change::Remove(member))),
             Admin::Transfer(to) => self.transfer(request, to),
             Admin::RaiseFeatureLevel(level) => self.raise_feature_level(request, level),
@@ -130,9 +130,9 @@ impl Replica {
         Err(Error::new(ErrorCode::Conflict, message))
     }
 
-    /// Checks that a majority of the other voters has caught up. The operator checks this too, but earlier: voters can
+    /// Checks that a quorum of the other voters has caught up. The operator checks this too, but earlier: voters can
     /// have failed since, or another operator can have removed one.
-    fn check_majority_without(&self, removed: MemberId) -> Result<(), Error> {
+    fn check_quorum_without(&self, removed: MemberId) -> Result<(), Error> {
         let Status { progress, membership, commit, configuration, .. } = self.protocol.status();
         if configuration.is_some() {
             // A primary needs no majority. The protocol first replaces the configuration by one without the member.
@@ -147,12 +147,15 @@ impl Replica {
         };
         let others: Vec<_> = membership.voters.iter().filter(|voter| **voter != removed).collect();
         let available = others.iter().copied().filter(has_caught_up).count();
-        if others.is_empty() || others.len() == membership.voters.len() || available > others.len() / 2 {
+        let quorums = Quorums::of(others.len(), membership.accept_quorum);
+        // The removal of a lost voter makes an election easier, so it needs only enough voters to be committed.
+        let needed = if has_caught_up(&&removed) { quorums.election } else { quorums.write };
+        if others.is_empty() || others.len() == membership.voters.len() || available >= needed {
             return Ok(());
         }
         let message = format!(
-            "cannot remove member {removed}: only {available} of the other {} voters have caught up, wait for a \
-             majority",
+            "cannot remove member {removed}: only {available} of the other {} voters have caught up, wait for \
+             {needed}",
             others.len()
         );
         Err(Error::new(ErrorCode::Conflict, message))

@@ -16,12 +16,14 @@ pub fn message_to_wire(message: Message) -> peer::Message {
     let body = match message.protocol {
         ProtocolKind::Raft => peer::message::Body::Raft(replication_to_wire(message)),
         ProtocolKind::Log => peer::message::Body::Log(replication_to_wire(message)),
+        ProtocolKind::Paxos => peer::message::Body::Paxos(replication_to_wire(message)),
     };
     peer::Message { group: 0, partition: 0, from, to, body: Some(body) }
 }
 
 fn replication_to_wire(message: Message) -> peer::Replication {
     peer::Replication {
+        accept_quorum: message.accept_quorum,
         kind: message.kind,
         term: message.term.get(),
         log_term: message.log_term.get(),
@@ -51,6 +53,7 @@ pub fn message_from_wire(message: peer::Message) -> Result<Message, Error> {
     let (protocol, body) = match message.body {
         Some(peer::message::Body::Raft(body)) => (ProtocolKind::Raft, body),
         Some(peer::message::Body::Log(body)) => (ProtocolKind::Log, body),
+        Some(peer::message::Body::Paxos(body)) => (ProtocolKind::Paxos, body),
         None => {
             let message = "this version of Synod does not support the message";
             return Err(Error::new(ErrorCode::Invalid, message));
@@ -59,6 +62,7 @@ pub fn message_from_wire(message: peer::Message) -> Result<Message, Error> {
     let entries = body.entries.into_iter().map(entry_from_wire).collect::<Result<_, _>>()?;
     Ok(Message {
         protocol,
+        accept_quorum: body.accept_quorum,
         kind: body.kind,
         from: MemberId(message.from),
         to: MemberId(message.to),
@@ -124,6 +128,7 @@ pub(crate) fn membership_to_wire(membership: &Membership) -> log::Membership {
         voters_outgoing: ids(&membership.voters_outgoing),
         learners_next: ids(&membership.learners_next),
         auto_leave: membership.auto_leave,
+        accept_quorum: membership.accept_quorum,
     }
 }
 
@@ -135,5 +140,6 @@ pub(crate) fn membership_from_wire(membership: &log::Membership) -> Membership {
         voters_outgoing: ids(&membership.voters_outgoing),
         learners_next: ids(&membership.learners_next),
         auto_leave: membership.auto_leave,
+        accept_quorum: membership.accept_quorum,
     }
 }

@@ -42,6 +42,7 @@ impl Partition {
         let now = Monotonic::from_nanos(1);
         let slots = SlotTable::new(1).unwrap();
         let bootstrap_configuration = BootstrapConfiguration {
+            accept_quorum: 0,
             configuration: Configuration {
                 group: "default/bench".into(),
                 limits: Limits::default(),

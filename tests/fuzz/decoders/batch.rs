@@ -24,7 +24,9 @@ fn machine() -> Machine {
         feature_level: FIRST_LEVEL,
     };
     let mut store = MemoryStore::default();
-    BootstrapConfiguration { configuration, members: Vec::new() }.write(&mut store).unwrap();
+    BootstrapConfiguration { accept_quorum: 0, configuration, members: Vec::new() }
+        .write(&mut store)
+        .unwrap();
     Machine::load(Box::new(store), History::default(), Features::default()).unwrap()
 }
 

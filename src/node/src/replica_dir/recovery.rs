@@ -68,7 +68,8 @@ impl ReplicaDir {
         let machine = Machine::load(Box::new(store), history, self.features)?;
         let metadata = metadata_of(&machine);
         // An older snapshot has other members and cannot be used.
-        if metadata.membership != Membership::of_voters([identity.member]) {
+        let accept_quorum = metadata.membership.accept_quorum;
+        if metadata.membership != (Membership { accept_quorum, ..Membership::of_voters([identity.member]) }) {
             return Err(gone().into());
         }
         self.clear_log()?;

@@ -239,7 +239,7 @@ fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfigu
         bootstrapped_at: LogTime(bootstrapped_ms),
         feature_level: FIRST_LEVEL,
     };
-    Ok(BootstrapConfiguration { configuration, members })
+    Ok(BootstrapConfiguration { accept_quorum: 0, configuration, members })
 }
 
 async fn describe(handle: &ReplicaHandle) -> Replica {

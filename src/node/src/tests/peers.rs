@@ -48,6 +48,7 @@ impl Numbers {
             voters_outgoing: some(),
             learners_next: some(),
             auto_leave: true,
+            accept_quorum: 0,
         };
         SnapshotMetadata { index: self.near(index), term: self.near(term), membership: Some(membership) }
     }
@@ -72,6 +73,7 @@ impl Numbers {
             reject_hint: self.near(index),
             context: Bytes::from(vec![1; self.below(40)]),
             priority: self.next() as i64 - (1 << 40),
+            accept_quorum: 0,
             promise_ms: self.below(1_000) as u64,
             state_check: (self.below(4) == 0).then(|| StateCheck {
                 log_index: self.near(index),

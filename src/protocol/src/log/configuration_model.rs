@@ -7,10 +7,10 @@
 //! |---|---|
 //! | `Event::Write` | the caller, with `Configuration::can_replace` |
 //! | `State::learn` | `Log::adopt`, `Log::lead_if_configured` |
-//! | `State::commit` | `Log::advance_commit`, `Log::required_members` |
+//! | `State::commit` | `Replication::advance_commit`, `Log::required_members` |
 //! | `Event::Remove`, `Event::Add` | `Log::next_members` |
 //! | `Event::TakeOver` | `Log::next_primary` |
-//! | `State::receive` | `Log::append` |
+//! | `State::receive` | `Replication::append` |
 //! | `State::restart` | `Log::new` |
 //!
 //! **Messages and proposals** are never deleted. Each can arrive late, repeatedly, never, and in any order. A log is a list

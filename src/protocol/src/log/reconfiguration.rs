@@ -9,6 +9,7 @@ use std::time::Duration;
 use synod_types::{MemberId, Monotonic, Term};
 
 use super::Log;
+use crate::replication::{Peer, Quorum};
 use crate::{Configuration, Protocol as _, Rejected};
 
 /// Number of ticks without a heartbeat that confirm the suspicion that the primary has crashed.
@@ -38,13 +39,24 @@ impl Reconfiguration {
 
 impl Log {
     /// The members without which nothing is committed.
-    pub(super) fn required_members(&self) -> Vec<MemberId> {
+    fn required_members(&self) -> Quorum {
         let proposed = self.reconfiguration.proposal.iter().flat_map(|proposal| &proposal.members);
         let others = proposed.chain(&self.reconfiguration.returning);
         let mut members: Vec<_> = self.configuration.members.iter().chain(others).copied().collect();
         members.sort_unstable();
         members.dedup();
-        members
+        Quorum { needed: members.len(), members }
+    }
+
+    /// Adapts the commit rule to a change of the configuration or of a proposal.
+    fn update_members(&mut self) {
+        let Some(primary) = &self.core.primary else { return };
+        let quorum = self.required_members();
+        if quorum.members.iter().any(|member| !primary.required().any(|required| required == member)) {
+            // The promises of the others do not bind the new member.
+            self.core.revoke_lease();
+        }
+        self.core.require(vec![quorum]);
     }
 
     /// Processes the content of the register.
@@ -56,9 +68,9 @@ impl Log {
         let is_open = |proposal: &Configuration| proposal.epoch > configuration.epoch;
         self.reconfiguration.proposal = self.reconfiguration.proposal.take().filter(is_open);
         self.enter_term(configuration.term);
-        if self.leader.is_none() {
+        if self.core.leader.is_none() {
             // Gives the new primary time to start.
-            self.backup.silent_ticks = 0;
+            self.core.backup.silent_ticks = 0;
         }
         self.update_members();
     }
@@ -67,17 +79,21 @@ impl Log {
     /// durable: otherwise this member could lead in it again after a restart, with different entries.
     pub(super) fn lead_if_configured(&mut self) {
         if self.can_lead_soon()
-            && self.promise.blocks(self.id, self.now).is_none()
-            && self.disk.durable_term() >= self.term
+            && self.core.promise.blocks(self.core.id, self.core.now).is_none()
+            && self.core.is_term_durable()
         {
-            self.lead();
+            self.spent_term = self.core.term;
+            self.core.lead(vec![self.required_members()]);
         }
     }
 
     /// Whether the register names this member as the primary of a term in which it has not led.
     fn can_lead_soon(&self) -> bool {
         let Configuration { primary, term, .. } = self.configuration;
-        self.primary.is_none() && primary == self.id && term == self.term && term > self.spent_term
+        self.core.primary.is_none()
+            && primary == self.core.id
+            && term == self.core.term
+            && term > self.spent_term
     }
 
     pub(super) fn is_taking_over(&self) -> bool {
@@ -86,39 +102,39 @@ impl Log {
 
     /// Stops leading. This member can lead again only in a later term.
     pub(super) fn stop_leading(&mut self) {
-        if self.primary.take().is_some() {
-            self.leader = None;
+        if self.core.primary.take().is_some() {
+            self.core.leader = None;
             (self.reconfiguration.proposal, self.reconfiguration.returning) = (None, None);
-            self.backup.silent_ticks = 0;
+            self.core.backup.silent_ticks = 0;
         }
     }
 
     /// Processes the hint that a member has probably crashed. If it is the primary, the backups take turns to replace it.
     pub(super) fn suspect_primary(&mut self, member: MemberId) {
-        if self.primary.is_some() || self.leader != Some(member) {
+        if self.core.primary.is_some() || self.core.leader != Some(member) {
             return;
         }
-        self.leader = None;
-        let confirmed_at = self.now + self.options.tick * SUSPICION_TICKS;
+        self.core.leader = None;
+        let confirmed_at = self.core.now + self.core.options.tick * SUSPICION_TICKS;
         let backups = self.configuration.members.iter().filter(|backup| **backup != member);
-        let turn = backups.take_while(|backup| **backup != self.id).count();
+        let turn = backups.take_while(|backup| **backup != self.core.id).count();
         let turn = u32::try_from(turn).unwrap_or(u32::MAX);
-        let free_at = self.promise.blocks(self.id, self.now).unwrap_or(self.now);
+        let free_at = self.core.promise.blocks(self.core.id, self.core.now).unwrap_or(self.core.now);
         self.reconfiguration.take_over_at =
-            Some(confirmed_at.max(free_at) + self.options.campaign_stagger * turn);
+            Some(confirmed_at.max(free_at) + self.core.options.campaign_stagger * turn);
     }
 
     /// When [`Log::reconfigure`] must be called, apart from ticks.
     pub(super) fn reconfiguration_due(&self) -> Option<Monotonic> {
-        let free_at = self.promise.blocks(self.id, self.now).filter(|_| self.can_lead_soon());
+        let free_at = self.core.promise.blocks(self.core.id, self.core.now).filter(|_| self.can_lead_soon());
         free_at.or(self.reconfiguration.take_over_at)
     }
 
     /// Proposes a new configuration if one is needed and none is proposed.
     pub(super) fn reconfigure(&mut self) {
-        if self.reconfiguration.take_over_at.is_some_and(|at| at <= self.now) {
+        if self.reconfiguration.take_over_at.is_some_and(|at| at <= self.core.now) {
             self.reconfiguration.take_over_at = None;
-            self.backup.silent_ticks = self.options.election_ticks;
+            self.core.backup.silent_ticks = self.core.options.election_ticks;
         }
         if self.is_isolated() {
             return self.stop_leading();
@@ -131,7 +147,7 @@ impl Log {
             self.reconfiguration.returning = returning;
             self.update_members();
         }
-        let next = if self.primary.is_some() { self.next_members() } else { self.next_primary() };
+        let next = if self.core.primary.is_some() { self.next_members() } else { self.next_primary() };
         if let Some(next) = next {
             self.propose_configuration(next);
         }
@@ -148,66 +164,68 @@ impl Log {
 
     /// Whether this primary cannot commit anything, and cannot change that. Another member might lead already.
     fn is_isolated(&self) -> bool {
-        let timeout = self.options.election_ticks.saturating_mul(2);
-        self.primary.as_ref().is_some_and(|primary| {
+        let timeout = self.core.options.election_ticks.saturating_mul(2);
+        self.core.primary.as_ref().is_some_and(|primary| {
             let is_lost =
                 |member: &MemberId| primary.peers.get(member).is_some_and(|peer| peer.pace.is_lost(timeout));
-            primary.required.iter().any(is_lost) || primary.pace.is_lost(timeout)
+            primary.required().any(is_lost) || primary.pace.is_lost(timeout)
         })
     }
 
     /// A configuration with another primary, if the current one is silent or must start a new term.
     fn next_primary(&self) -> Option<Configuration> {
         let current = &self.configuration;
-        let is_own = current.primary == self.id;
-        let is_silent = self.backup.silent_ticks >= self.options.election_ticks;
-        if !current.members.contains(&self.id)
+        let is_own = current.primary == self.core.id;
+        let is_silent = self.core.backup.silent_ticks >= self.core.options.election_ticks;
+        if !current.members.contains(&self.core.id)
             || self.can_lead_soon()
-            || self.promise.blocks(self.id, self.now).is_some()
-            || self.leader.is_some() && !is_silent
+            || self.core.promise.blocks(self.core.id, self.core.now).is_some()
+            || self.core.leader.is_some() && !is_silent
             || !is_own && !is_silent
         {
             return None;
         }
-        let next = current.with_primary(self.id, self.next_term());
+        let next = current.with_primary(self.core.id, self.next_term());
         Some(if is_own { next } else { next.without(current.primary) })
     }
 
     fn next_term(&self) -> Term {
-        Term(self.term.max(self.configuration.term).get().saturating_add(1))
+        Term(self.core.term.max(self.configuration.term).get().saturating_add(1))
     }
 
     fn is_leaving(&self, member: MemberId) -> bool {
-        self.reconfiguration.leaving.is_some_and(|(leaving, until)| leaving == member && until > self.now)
+        self.reconfiguration
+            .leaving
+            .is_some_and(|(leaving, until)| leaving == member && until > self.core.now)
     }
 
     /// A member outside the configuration that has kept pace for a while.
     fn next_returning(&self) -> Option<MemberId> {
-        let primary = self.primary.as_ref()?;
+        let primary = self.core.primary.as_ref()?;
         // A member that is being removed from the group must not return.
-        if primary.last_change > self.applied || !self.is_settled_leader() {
+        if self.core.is_changing_members() || !self.is_settled_leader() {
             return None;
         }
         let returns = |member: &&MemberId| {
-            let is_steady = |peer: &super::peer::Peer| peer.pace.is_steady(self.options.election_ticks);
+            let is_steady = |peer: &Peer| peer.pace.is_steady(self.core.options.election_ticks);
             !self.configuration.members.contains(member)
                 && !self.is_leaving(**member)
                 && primary.peers.get(member).is_some_and(is_steady)
         };
-        self.membership.voters.iter().find(returns).copied()
+        self.core.membership.voters.iter().find(returns).copied()
     }
 
     /// A configuration without lost backups, or with the returning member when it has all committed entries.
     fn next_members(&self) -> Option<Configuration> {
-        let (primary, current) = (self.primary.as_ref()?, &self.configuration);
-        let timeout = self.options.election_ticks;
+        let (primary, current) = (self.core.primary.as_ref()?, &self.configuration);
+        let timeout = self.core.options.election_ticks;
         let is_lost = |member: &&MemberId| {
             self.is_leaving(**member)
                 || primary.peers.get(member).is_some_and(|peer| peer.pace.is_lost(timeout))
         };
         let kept: Vec<_> = current.members.iter().filter(|member| !is_lost(member)).copied().collect();
         if primary.pace.is_lost(timeout)
-            && let Some(successor) = kept.iter().find(|member| **member != self.id)
+            && let Some(successor) = kept.iter().find(|member| **member != self.core.id)
         {
             // The own disk delays all writes. The successor removes this member if necessary.
             return Some(current.with_primary(*successor, self.next_term()));
@@ -216,13 +234,13 @@ impl Log {
             return Some(current.with_members(kept));
         }
         let returning = self.reconfiguration.returning?;
-        let has_all = primary.peers.get(&returning).is_some_and(|peer| peer.matched >= self.commit);
+        let has_all = primary.peers.get(&returning).is_some_and(|peer| peer.matched >= self.core.commit);
         has_all.then(|| current.with_members(kept.into_iter().chain([returning])))
     }
 
     /// Excludes a backup from the configuration, so that it can be removed from the group.
     pub(super) fn dismiss(&mut self, member: MemberId) {
-        self.reconfiguration.leaving = Some((member, self.now + LEAVING));
+        self.reconfiguration.leaving = Some((member, self.core.now + LEAVING));
         self.reconfigure();
     }
 
@@ -233,10 +251,10 @@ impl Log {
 
     /// Proposes another primary.
     pub(super) fn hand_over(&mut self, to: MemberId) -> Result<(), Rejected> {
-        if self.primary.is_none() {
+        if self.core.primary.is_none() {
             return Err(Rejected::NotLeader);
         }
-        if to == self.id {
+        if to == self.core.id {
             return Ok(());
         }
         if !self.configuration.members.contains(&to) {

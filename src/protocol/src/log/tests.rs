@@ -6,6 +6,7 @@ mod random;
 
 use self::group::{Group, id, ms};
 use super::*;
+use crate::{HardState, MessageKind};
 
 #[test]
 fn group_starts_with_the_first_member_as_primary_and_replicates() {
@@ -49,7 +50,7 @@ fn reads_need_no_log_entry() {
     group.run(ms(200));
     let last = group.get(1).log.status().last_index;
     assert!(group.reads_at_once(1, 1), "the lease is valid");
-    group.get(1).log.options.lease = ms(0);
+    group.get(1).log.core.options.lease = ms(0);
     group.run(ms(300));
     assert!(!group.reads_at_once(1, 2), "without a lease, the backup must confirm the read");
     group.run_until("the read is confirmed", |group| group.has_read(1, 2));

@@ -73,7 +73,7 @@ pub(super) fn decode(data: &Bytes) -> Result<(ConfChangeV2, Bytes), Rejected> {
 ///
 /// This way, the configuration that a member uses is at most one step old. The majorities of two such configurations
 /// always overlap.
-pub(super) fn proven_commit(entries: &[Entry]) -> LogIndex {
+pub(crate) fn proven_commit(entries: &[Entry]) -> LogIndex {
     let mut changes = entries.iter().rev().filter(|entry| entry.kind == EntryKind::Membership);
     changes.nth(1).map_or(LogIndex(0), |entry| entry.index)
 }
@@ -87,8 +87,23 @@ pub fn membership_after(
     before: SnapshotMetadata,
     entry: &Entry,
 ) -> Result<(Membership, Bytes), Rejected> {
+    let accept_quorum = before.membership.accept_quorum;
     let start = Start { snapshot: before, ..Start::default() };
-    Raft::new(Monotonic::default(), member, Options::default(), start)?.apply_membership(entry)
+    let (membership, context) =
+        Raft::new(Monotonic::default(), member, Options::default(), start)?.apply_membership(entry)?;
+    Ok((Membership { accept_quorum, ..membership }, context))
+}
+
+/// Applies a membership entry to a sorted list of voters. An invalid entry changes nothing: it stops the member when it is
+/// committed.
+pub(crate) fn apply_to_voters(entry: &Entry, voters: &mut Vec<MemberId>) {
+    for step in WireChange::decode(entry.data.clone()).unwrap_or_default().steps {
+        let member = MemberId(step.member);
+        voters.retain(|voter| *voter != member);
+        if step.kind == ConfChangeType::AddNode as i32 {
+            voters.insert(voters.partition_point(|voter| *voter < member), member);
+        }
+    }
 }
 
 impl Raft {

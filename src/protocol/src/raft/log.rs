@@ -233,6 +233,7 @@ pub(super) fn membership_from_raft(state: &ConfState) -> Membership {
         voters_outgoing: sorted(&state.voters_outgoing),
         learners_next: sorted(&state.learners_next),
         auto_leave: state.auto_leave,
+        accept_quorum: 0,
     }
 }
 

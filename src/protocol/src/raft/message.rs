@@ -40,6 +40,7 @@ impl Message {
             message.snapshot.as_ref().map(|snapshot| log::metadata_from_raft(snapshot.get_metadata()));
         Self {
             protocol: ProtocolKind::Raft,
+            accept_quorum: 0,
             kind: message.msg_type as u32,
             from: MemberId(message.from),
             to: MemberId(message.to),
@@ -101,6 +102,9 @@ impl Message {
         let offered = self.snapshot.as_ref().filter(|snapshot| snapshot.index.get() > 0);
         match () {
             () if self.from.get() == 0 || self.from == self.to => Some("has an invalid sender"),
+            () if self.accept_quorum != 0 && self.protocol != ProtocolKind::Paxos => {
+                Some("has an accept quorum")
+            }
             () if self.term.get() == 0 => Some("has no term"),
             () if self.log_term > self.term || self.commit_term > self.term => {
                 Some("refers to entries of a later term")
@@ -134,6 +138,9 @@ impl Message {
         if snapshot.index > SNAPSHOT_INDEX_MAX {
             return Some("offers a snapshot with an impossible index");
         }
+        if snapshot.membership.accept_quorum != self.accept_quorum {
+            return Some("offers a snapshot with another accept quorum");
+        }
         (!is_valid_membership(&snapshot.membership)).then_some("offers a snapshot with an invalid membership")
     }
 
@@ -150,7 +157,8 @@ impl Message {
 
 /// Whether the membership is valid. The crate panics on invalid ones.
 fn is_valid_membership(membership: &Membership) -> bool {
-    let Membership { voters, learners, voters_outgoing, learners_next, auto_leave } = membership;
+    let Membership { voters, learners, voters_outgoing, learners_next, auto_leave, accept_quorum: _ } =
+        membership;
     let names_each_once = [voters, learners, voters_outgoing, learners_next].into_iter().all(|members| {
         let distinct: BTreeSet<_> = members.iter().collect();
         distinct.len() == members.len() && !members.contains(&MemberId(0))

@@ -234,13 +234,16 @@ pub struct BootstrapConfiguration {
     pub configuration: Configuration,
     /// The initial voters.
     pub members: Vec<Member>,
+    /// See [`Membership::accept_quorum`].
+    pub accept_quorum: u32,
 }
 
 impl BootstrapConfiguration {
     /// The log position of the initial state: entry 1 of term 1, which is never proposed.
     pub fn metadata(&self) -> SnapshotMetadata {
         let voters = self.members.iter().map(|member| MemberId(member.id));
-        SnapshotMetadata { index: LogIndex(1), term: Term(1), membership: Membership::of_voters(voters) }
+        let membership = Membership { accept_quorum: self.accept_quorum, ..Membership::of_voters(voters) };
+        SnapshotMetadata { index: LogIndex(1), term: Term(1), membership }
     }
 
     /// Writes the initial state into an empty store.

@@ -277,7 +277,8 @@ impl Machine {
         applied.position = Position(applied.position.get().saturating_add(GAP));
         let log_index = LogIndex(applied.log_index.get().saturating_add(GAP));
         self.history = History::after(applied.position);
-        let voters = Membership::of_voters([MemberId(member.id)]);
+        let accept_quorum = self.members.membership().accept_quorum;
+        let voters = Membership { accept_quorum, ..Membership::of_voters([MemberId(member.id)]) };
         self.members.change(&mut *self.store, voters, &member.encode_to_vec().into())?;
         self.finish(log_index, Term(term.get().saturating_add(GAP)))
     }

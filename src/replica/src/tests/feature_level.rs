@@ -29,10 +29,11 @@ fn with_unknown_field(operation: Operation) -> Bytes {
 }
 
 fn machine(features: Features, feature_level: FeatureLevel) -> Result<Machine, Error> {
-    let BootstrapConfiguration { configuration, members } = bootstrap_configuration(Limits::default());
+    let BootstrapConfiguration { configuration, members, accept_quorum } =
+        bootstrap_configuration(Limits::default());
     let configuration = Configuration { feature_level, ..configuration };
     let mut store = MemoryStore::default();
-    BootstrapConfiguration { configuration, members }.write(&mut store).unwrap();
+    BootstrapConfiguration { configuration, members, accept_quorum }.write(&mut store).unwrap();
     Machine::load(Box::new(store), History::default(), features)
 }
 

@@ -76,6 +76,7 @@ struct Partition {
 fn bootstrap_configuration(limits: Limits) -> BootstrapConfiguration {
     let slots = SlotTable::new(1).unwrap();
     BootstrapConfiguration {
+        accept_quorum: 0,
         configuration: Configuration {
             group: "default/sample".into(),
             limits,

@@ -109,6 +109,7 @@ impl World {
         // meaningless.
         let has_lease = !self.plan.has(super::plan::Fault::ClockJump);
         let step = Step {
+            protocol: self.plan.protocol,
             now,
             member: process.member,
             replica: &process.replica,

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_proto::session::v1::Request;
-use synod_protocol::{Entry, EntryKind, Membership, Persist, Start, Token};
+use synod_protocol::{Entry, EntryKind, Membership, Persist, ProtocolKind, Start, Token};
 use synod_replica::{BootstrapConfiguration, ClientId, Effect, Replica};
 use synod_storage::state::Fault;
-use synod_types::{Error, LogIndex, MemberId, Monotonic, SessionId};
+use synod_types::{Error, LogIndex, MemberId, Monotonic, Quorums, SessionId};
 
 use super::committed_log::{Committed, CommittedLog};
 use super::invariants::capacity::Capacity;
@@ -52,6 +52,7 @@ pub(super) struct InvariantChecker {
 
 /// One step of a replica: the state after [`Replica::flush`], before its effects are carried out.
 pub(super) struct Step<'a> {
+    pub(super) protocol: ProtocolKind,
     pub(super) now: Monotonic,
     pub(super) member: MemberId,
     pub(super) replica: &'a Replica,
@@ -189,12 +190,14 @@ impl InvariantChecker {
         }
         if let Some(members) = step.configured {
             durable_commit::check_all(&entry, members, &self.shadows)?;
+        } else if step.protocol == ProtocolKind::Paxos {
+            durable_commit::check(&entry, [self.membership(); 2], &self.shadows)?;
         } else {
             let after = step.replica.machine().members().membership();
             durable_commit::check(&entry, [step.membership, after], &self.shadows)?;
         }
         let (timers, writes, holders) = (&self.timers, &self.writes, &mut self.holders);
-        self.committed_log.commit(step.now, entry, |committed_log, committed: Committed<'_>| {
+        self.committed_log.commit(step.now, entry.clone(), |committed_log, committed: Committed<'_>| {
             state_hash::check_index(committed_log)?;
             exactly_once::check(committed_log, &committed)?;
             capacity::check_committed(committed_log, &committed)?;
@@ -206,6 +209,10 @@ impl InvariantChecker {
             self.contents.check(committed_log, &committed)?;
             for watcher in &mut self.keyspace_watchers {
                 watcher.check(committed_log.machine(), &committed)?;
+            }
+            if step.protocol == ProtocolKind::Paxos {
+                // Flexible quorums of two memberships need not intersect. Instead, a change must be durable on both.
+                return durable_commit::check(&entry, [committed.membership.1; 2], &self.shadows);
             }
             quorums::check(committed.membership.0, committed.membership.1)
         })
@@ -231,7 +238,12 @@ impl InvariantChecker {
         self.committed_log.machine().members().membership()
     }
 
-    /// Whether a majority of the voters has durably recorded that the last membership change is committed.
+    /// How many out of this many voters elect a leader.
+    pub(super) fn election_quorum(&self, voters: usize) -> usize {
+        Quorums::of(voters, self.membership().accept_quorum).election
+    }
+
+    /// Whether an election quorum has durably recorded that the last membership change is committed.
     pub(super) fn is_membership_durable(&self) -> bool {
         let voters = &self.membership().voters;
         let knows = |member: &&MemberId| {
@@ -239,7 +251,7 @@ impl InvariantChecker {
                 .get(member)
                 .is_some_and(|shadow| shadow.knows_committed(self.committed_log.last_change()))
         };
-        voters.iter().filter(knows).count() > voters.len() / 2
+        voters.iter().filter(knows).count() >= self.election_quorum(voters.len())
     }
 
     /// Whether any log contains an uncommitted membership entry.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use synod_node::LogWriter;
-use synod_protocol::{Protocol, ProtocolKind, log, raft};
 use synod_replica::Replica;
 use synod_storage::identity::{Identity, Stage as IdentityStage};
 use synod_types::{Error, ErrorCode};
@@ -82,17 +81,7 @@ impl World {
             format_args!("starts as member {member}: snapshot at {snapshot}, log up to {last:?}"),
         );
         let options = self.random.pick(&self.plan.raft).unwrap_or_default();
-        let started = match self.plan.protocol {
-            ProtocolKind::Raft => {
-                let started = raft::Raft::new(local, member, options, opened.start);
-                started.map(|raft| Box::new(raft) as Box<dyn Protocol>)
-            }
-            ProtocolKind::Log => {
-                let started = log::Log::new(local, member, options, opened.start);
-                started.map(|log| Box::new(log) as Box<dyn Protocol>)
-            }
-        };
-        let protocol = match started {
+        let protocol = match self.plan.protocol.start(local, member, options, opened.start) {
             Ok(protocol) => protocol,
             Err(why) => {
                 return self.cannot_start(node, &Error::new(ErrorCode::Corrupt, why.to_string()));

@@ -339,8 +339,8 @@ impl World {
         may
     }
 
-    /// Whether a node can lose its data. At most a minority of the voters can be without data at a time. With a primary and
-    /// backups, one of them must keep its data. No data can be lost during a membership change, or while a majority could
+    /// Whether a node can lose its data. Enough voters for an election must keep their data. With a primary and
+    /// backups, one of them must keep its data. No data can be lost during a membership change, or while these voters could
     /// still forget the last change.
     fn can_lose_data(&self, node: usize) -> bool {
         let membership = self.checker.membership();
@@ -356,7 +356,8 @@ impl World {
             return self.configurations_keep_data(&whole);
         }
         let voters = &membership.voters;
-        voters.iter().filter(|voter| whole.contains(voter)).count() > voters.len() / 2
+        voters.iter().filter(|voter| whole.contains(voter)).count()
+            >= self.checker.election_quorum(voters.len())
     }
 
     pub(super) fn heal(&mut self, heal: Heal) {

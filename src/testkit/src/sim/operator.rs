@@ -165,7 +165,7 @@ impl World {
         self.operator.pending.is_some() || self.operator.last_arrival >= self.now
     }
 
-    /// Whether the majority after a change would need a replica that runs on damaged data. No operator can know that, so
+    /// Whether an election after a change would need a replica that runs on damaged data. No operator can know that, so
     /// such a run would have more faults than a partition tolerates.
     fn depends_on_damaged_disk(&self, request: &Admin) -> bool {
         let mut voters: BTreeSet<MemberId> = self.checker.membership().voters.iter().copied().collect();
@@ -177,7 +177,7 @@ impl World {
         let votes = |node: &&Node| node.working().is_some_and(|process| voters.contains(&process.member));
         let (damaged, whole): (Vec<_>, Vec<_>) =
             self.nodes.iter().filter(votes).partition(|node| node.is_damaged);
-        !damaged.is_empty() && whole.len() <= voters.len() / 2
+        !damaged.is_empty() && whole.len() < self.checker.election_quorum(voters.len())
     }
 
     /// The leader with the highest term that is currently visible.

@@ -124,6 +124,8 @@ faults! {
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) protocol: ProtocolKind,
+    /// 0 means a majority.
+    pub(super) accept_quorum: u32,
     pub(super) replicas: usize,
     /// Number of additional nodes without an initial replica.
     pub(super) spares: usize,
@@ -162,6 +164,7 @@ impl Plan {
         let request_bytes = if random.one_in(8) { 4_096 * random.between(2, 16) } else { 4_096 };
         Self {
             protocol: ProtocolKind::Raft,
+            accept_quorum: 0,
             replicas: random.pick(&[1, 2, 3, 3, 3, 3, 4, 5]).unwrap_or(3),
             spares: if has(Fault::Membership) { 2 } else { 0 },
             clients: random.between(2, 5) as usize,
@@ -182,6 +185,13 @@ impl Plan {
     pub(super) fn with_backups(self, random: &mut SeededRandom) -> Self {
         let replicas = random.pick(&[1, 2, 2, 2, 3, 3]).unwrap_or(2);
         Self { protocol: ProtocolKind::Log, replicas, ..self }
+    }
+
+    /// The same configuration with Paxos. In most groups, writes need less than a majority.
+    pub(super) fn with_flexible_quorums(self, random: &mut SeededRandom) -> Self {
+        let replicas = random.pick(&[1, 2, 3, 4, 4, 5, 5, 5]).unwrap_or(5);
+        let accept_quorum = random.pick(&[0, 1, 2, 2, 2, 2, 3]).unwrap_or(2);
+        Self { protocol: ProtocolKind::Paxos, accept_quorum, replicas, ..self }
     }
 
     pub(super) fn has(&self, fault: Fault) -> bool {

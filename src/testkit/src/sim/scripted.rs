@@ -290,6 +290,7 @@ impl ScriptedRun {
 fn plan(scenario: Scenario) -> Plan {
     Plan {
         protocol: ProtocolKind::Raft,
+        accept_quorum: 0,
         replicas: scenario.replicas,
         spares: scenario.spares,
         clients: 4,

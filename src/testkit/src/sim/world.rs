@@ -138,6 +138,7 @@ impl World {
         let plan = match protocol {
             ProtocolKind::Raft => Plan::of(&mut random),
             ProtocolKind::Log => Plan::of(&mut random).with_backups(&mut random),
+            ProtocolKind::Paxos => Plan::of(&mut random).with_flexible_quorums(&mut random),
         };
         Self::of(plan, random, trace)
     }
@@ -293,6 +294,7 @@ fn bootstrap_configuration(plan: &Plan, members: Vec<Member>) -> Result<Bootstra
             feature_level: Features::simulated(!plan.has(Fault::Upgrade)).supported(),
         },
         members,
+        accept_quorum: plan.accept_quorum,
     })
 }
 

@@ -68,7 +68,7 @@ fn replica(disk: &SimDisk) -> Identity {
         feature_level: FIRST_LEVEL,
     };
     let members = vec![Member { id: identity.member.get(), node: "node-1".into(), ..Member::default() }];
-    let bootstrap = BootstrapConfiguration { configuration, members };
+    let bootstrap = BootstrapConfiguration { accept_quorum: 0, configuration, members };
     dir.bootstrap(&identity, &bootstrap, &mut SameId).unwrap();
     let identity = dir.identity().unwrap().unwrap();
     let (mut wal, _) = dir.open_log(&identity, LogIndex(0), u64::MAX).unwrap();

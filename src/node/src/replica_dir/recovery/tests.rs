@@ -31,6 +31,7 @@ fn follower() -> (SimDisk, Identity) {
     let identity = replica_dir.prepare(NODE, "default/sample", 0, &mut SystemRandom).unwrap();
     let member = |id, number| Member { id, node: format!("node-{number}"), ..Member::default() };
     let bootstrap_configuration = BootstrapConfiguration {
+        accept_quorum: 0,
         configuration: Configuration {
             group: "default/sample".to_owned(),
             limits: Limits::default(),

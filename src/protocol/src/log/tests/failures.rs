@@ -137,7 +137,7 @@ fn unreachable_register_stops_only_reconfiguration() {
 #[test]
 fn lost_appends_that_are_no_longer_in_memory_are_replaced_by_a_snapshot() {
     let mut group = Group::new(&[1, 2]);
-    group.get(1).log.options.appends_in_flight_max = 2;
+    group.get(1).log.core.options.appends_in_flight_max = 2;
     group.run(ms(200));
     group.cuts.insert((id(1), id(2)));
     for _ in 0..5 {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::super::*;
-use crate::Persist;
+use crate::replication::INITIAL_INDEX;
+use crate::{Persist, ReadReady};
 
 pub(super) fn id(number: u64) -> MemberId {
     MemberId(number)
@@ -219,12 +220,12 @@ impl Group {
     /// A term has one leader, and while one has a lease, no other member leads in a later term.
     fn check_leases(&mut self) {
         let leaders: Vec<_> =
-            self.members.iter().filter(|(_, member)| member.log.primary.is_some()).collect();
+            self.members.iter().filter(|(_, member)| member.log.core.primary.is_some()).collect();
         for (number, member) in &leaders {
-            let term = member.log.term;
+            let term = member.log.core.term;
             assert_eq!(*self.leaders.entry(term).or_insert(**number), **number, "two leaders of {term}");
             let has_lease = member.log.lease_until().is_some_and(|until| self.now < until);
-            let is_replaced = leaders.iter().any(|(_, other)| other.log.term > term);
+            let is_replaced = leaders.iter().any(|(_, other)| other.log.core.term > term);
             assert!(!has_lease || !is_replaced, "member {number} has a lease and was replaced");
         }
     }
@@ -290,8 +291,8 @@ impl Member {
 
     /// Takes a snapshot after the last applied entry, and keeps no entry before it.
     pub(super) fn save_snapshot(&mut self) {
-        let index = self.log.applied;
-        let term = self.log.entries.term(index).unwrap();
+        let index = self.log.core.applied;
+        let term = self.log.core.entries.term(index).unwrap();
         let snapshot = SnapshotMetadata { index, term, membership: self.membership.clone() };
         self.log.snapshot_saved(snapshot.clone(), index.next());
         self.disk.entries.retain(|entry| entry.index > index);

@@ -38,6 +38,7 @@ impl Random {
             learners: self.members(),
             voters_outgoing: self.members(),
             learners_next: self.members(),
+            accept_quorum: 0,
             auto_leave: self.next().is_multiple_of(2),
         };
         Some(SnapshotMetadata { index: LogIndex(self.near(last)), term: Term(self.near(term)), membership })
@@ -67,6 +68,7 @@ impl Random {
             if self.next().is_multiple_of(2) { self.entries(index, message_term) } else { Vec::new() };
         Message {
             protocol: ProtocolKind::Raft,
+            accept_quorum: 0,
             kind,
             from: id(self.one_of(from)),
             to,

@@ -1,5 +1,6 @@
 //! An entry is committed only when it is durable on a majority; in a joint membership, on a majority of both the old
-//! and the new voters (Raft §5.3 and §6; F1 in the list of faults: acknowledged before durable).
+//! and the new voters (Raft §5.3 and §6; F1 in the list of faults: acknowledged before durable). With Paxos, the accept
+//! quorum is enough.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +20,14 @@ pub(in crate::sim) fn check(
     let has = |member: &MemberId| {
         shadows.get(member).is_some_and(|shadow| shadow.durable.holds(entry.index, entry.term))
     };
-    let majority_has = |voters: &[MemberId]| {
-        voters.is_empty() || voters.iter().filter(|member| has(member)).count() > voters.len() / 2
-    };
     let fits = |membership: &&Membership| {
-        majority_has(&membership.voters) && majority_has(&membership.voters_outgoing)
+        [&membership.voters, &membership.voters_outgoing].into_iter().all(|voters| {
+            let (stored, accept_quorum) =
+                (voters.iter().filter(|member| has(member)).count(), membership.accept_quorum);
+            voters.is_empty()
+                || stored > voters.len() / 2
+                || (accept_quorum > 0 && stored >= accept_quorum as usize)
+        })
     };
     if memberships.iter().any(fits) {
         return Ok(());

@@ -6,7 +6,7 @@
 //! | [`election_safety`] | a term has at most one leader |
 //! | [`log_matching`] | equal index and term implies equal logs up to there |
 //! | [`leader_completeness`] | a leader has every entry that was committed before |
-//! | [`durable_commit`] | committed entries are durable on a majority |
+//! | [`durable_commit`] | committed entries are durable on a quorum |
 //! | [`committed_entries`] | committed entries never change and are the same on all members |
 //! | [`monotonic`] | term, commit index, applied index and log time never decrease |
 //! | [`failed_sync`] | a failed sync never counts as successful |

@@ -8,15 +8,15 @@ use crate::Options;
 
 /// The replication progress of one member.
 #[derive(Debug)]
-pub(super) struct Peer {
+pub(crate) struct Peer {
     /// The last entry that is durable on the member, together with everything before it. It is in the log of this primary.
-    pub(super) matched: LogIndex,
+    pub(crate) matched: LogIndex,
     /// The next entry to send.
     pub(super) next: LogIndex,
     pub(super) flow: Flow,
     /// The last entry of each append that was not acknowledged.
     in_flight: VecDeque<LogIndex>,
-    pub(super) pace: Pace,
+    pub(crate) pace: Pace,
 }
 
 /// How entries are sent.
@@ -109,7 +109,7 @@ impl Peer {
 
 /// How well a member keeps pace with the log, in ticks.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// The last entry in the log at an earlier tick.
     goal: LogIndex,
     /// Number of ticks for which the member has lacked that entry.
@@ -144,12 +144,12 @@ impl Pace {
     }
 
     /// Whether the member has delayed writes, or has not responded, for this many ticks.
-    pub(super) const fn is_lost(&self, ticks: usize) -> bool {
+    pub(crate) const fn is_lost(&self, ticks: usize) -> bool {
         self.late >= ticks || self.silent >= ticks
     }
 
     /// Whether the member has kept pace for this many ticks.
-    pub(super) const fn is_steady(&self, ticks: usize) -> bool {
+    pub(crate) const fn is_steady(&self, ticks: usize) -> bool {
         self.steady >= ticks
     }
 }

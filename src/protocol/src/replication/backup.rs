@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId};
 
-use super::Log;
+use super::Replication;
 use crate::{Entry, Message, MessageKind, Rejected, SnapshotMetadata};
 
 /// What this member knows about the log of the current primary, and what it owes to it.
 #[derive(Debug, Default)]
-pub(super) struct Backup {
+pub(crate) struct Backup {
     /// Up to this entry, the log is that of the primary.
     verified: LogIndex,
     /// The last entry that was acknowledged.
@@ -18,15 +18,14 @@ pub(super) struct Backup {
     /// The last heartbeat round that was not answered yet.
     round: Option<Bytes>,
     /// Number of ticks without a message from the primary.
-    pub(super) silent_ticks: usize,
+    pub(crate) silent_ticks: usize,
 }
 
-impl Log {
+impl Replication {
     /// Records that a member leads in the current term, and that it is alive.
     pub(super) fn follow(&mut self, primary: MemberId) -> &mut Self {
         self.leader = Some(primary);
         self.backup.silent_ticks = 0;
-        self.reconfiguration.primary_is_alive();
         self
     }
 
@@ -73,7 +72,7 @@ impl Log {
         self.output.send.push((message.from, response));
     }
 
-    /// Promises not to lead for a while.
+    /// Promises to support no other leader for a while.
     pub(super) fn heartbeat(&mut self, message: &Message) -> Result<(), Rejected> {
         // The primary sends only a commit index that this member has acknowledged.
         let (last, _) = self.entries.last();
@@ -112,7 +111,7 @@ impl Log {
     /// the primary and follow an earlier one.
     pub(super) fn respond(&mut self) {
         let Some(leader) = self.leader.filter(|leader| *leader != self.id) else { return };
-        if self.disk.durable_term() < self.term {
+        if !self.is_term_durable() {
             return;
         }
         if let Some(context) = self.backup.round.take() {

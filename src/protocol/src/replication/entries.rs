@@ -4,19 +4,21 @@ use std::collections::VecDeque;
 
 use synod_types::{LogIndex, Term};
 
-use crate::{Entry, SnapshotMetadata};
+use crate::{Entry, EntryKind, SnapshotMetadata};
 
 /// Accounts for index, term and framing of an entry in a message.
 const ENTRY_OVERHEAD_BYTES: u64 = 16;
 
 /// The tail of the log, and the latest snapshot.
 #[derive(Debug)]
-pub(super) struct Entries {
+pub(crate) struct Entries {
     /// Index and term of the entry before the first one in `entries`.
     before: (LogIndex, Term),
     entries: VecDeque<Entry>,
     /// The total size of their data.
     bytes: u64,
+    /// The membership changes among them.
+    changes: VecDeque<Entry>,
     /// The latest snapshot that can be sent to a member.
     snapshot: SnapshotMetadata,
 }
@@ -24,13 +26,14 @@ pub(super) struct Entries {
 impl Entries {
     /// Creates the log from a snapshot and the entries after it. Entries that the snapshot includes are dropped.
     pub(super) fn new(snapshot: SnapshotMetadata, entries: Vec<Entry>) -> Self {
-        let entries: VecDeque<_> = entries.into_iter().filter(|entry| entry.index > snapshot.index).collect();
-        let bytes = entries.iter().map(data_bytes).sum();
-        Self { before: (snapshot.index, snapshot.term), entries, bytes, snapshot }
+        let before = (snapshot.index, snapshot.term);
+        let mut log = Self { before, entries: VecDeque::new(), changes: VecDeque::new(), bytes: 0, snapshot };
+        entries.into_iter().filter(|entry| entry.index > before.0).for_each(|entry| log.push(entry));
+        log
     }
 
     /// Index and term of the last entry.
-    pub(super) fn last(&self) -> (LogIndex, Term) {
+    pub(crate) fn last(&self) -> (LogIndex, Term) {
         self.entries.back().map_or(self.before, |entry| (entry.index, entry.term))
     }
 
@@ -45,7 +48,7 @@ impl Entries {
     }
 
     /// The term of an entry; `None` if it does not exist or is no longer in memory.
-    pub(super) fn term(&self, index: LogIndex) -> Option<Term> {
+    pub(crate) fn term(&self, index: LogIndex) -> Option<Term> {
         if index == self.before.0 {
             return Some(self.before.1);
         }
@@ -79,14 +82,23 @@ impl Entries {
         self.entries.iter().skip(self.offset(first).unwrap_or(0))
     }
 
+    /// The membership changes after `index`.
+    pub(crate) fn changes_after(&self, index: LogIndex) -> impl Iterator<Item = &Entry> {
+        self.changes.iter().filter(move |change| change.index > index)
+    }
+
     /// Appends the next entry.
     pub(super) fn push(&mut self, entry: Entry) {
         self.bytes += data_bytes(&entry);
+        if entry.kind == EntryKind::Membership {
+            self.changes.push_back(entry.clone());
+        }
         self.entries.push_back(entry);
     }
 
     /// Removes this entry and everything after it.
     pub(super) fn truncate(&mut self, from: LogIndex) {
+        self.changes.retain(|change| change.index < from);
         while let Some(removed) = self.entries.pop_back_if(|entry| entry.index >= from) {
             self.bytes -= data_bytes(&removed);
         }
@@ -115,6 +127,7 @@ impl Entries {
 
     fn remove_first(&mut self, keep_from: LogIndex) -> bool {
         let Some(first) = self.entries.pop_front_if(|entry| entry.index < keep_from) else { return false };
+        self.changes.pop_front_if(|change| change.index == first.index);
         self.before = (first.index, first.term);
         self.bytes -= data_bytes(&first);
         true

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use synod_types::{LogIndex, Term};
+use synod_types::LogIndex;
 
 use super::entries::Entries;
 use crate::{HardState, Persist, SnapshotMetadata, Token};
@@ -12,7 +12,7 @@ use crate::{HardState, Persist, SnapshotMetadata, Token};
 pub(super) struct Disk {
     /// The last entry that is durable, together with everything before it.
     durable: LogIndex,
-    durable_term: Term,
+    durable_state: HardState,
     /// Oldest first.
     writes: VecDeque<Write>,
     last_token: Token,
@@ -29,7 +29,7 @@ struct Write {
     token: Token,
     /// The last entry that is valid and durable after this write.
     last: LogIndex,
-    term: Term,
+    hard_state: HardState,
 }
 
 impl Disk {
@@ -37,7 +37,7 @@ impl Disk {
     pub(super) const fn new(last: LogIndex, hard_state: HardState) -> Self {
         Self {
             durable: last,
-            durable_term: hard_state.term,
+            durable_state: hard_state,
             writes: VecDeque::new(),
             last_token: 0,
             unwritten_from: LogIndex(last.get() + 1),
@@ -51,9 +51,9 @@ impl Disk {
         self.durable
     }
 
-    /// The latest term that is durable.
-    pub(super) const fn durable_term(&self) -> Term {
-        self.durable_term
+    /// The latest hard state that is durable.
+    pub(super) const fn durable_state(&self) -> HardState {
+        self.durable_state
     }
 
     /// Records that the entries from `from` on were replaced.
@@ -81,13 +81,13 @@ impl Disk {
         writes_commit: bool,
     ) -> Option<Persist> {
         let (last, _) = entries.last();
-        let has_new_term = hard_state.term != self.hard_state.term;
+        let has_new_vote = (hard_state.term, hard_state.vote) != (self.hard_state.term, self.hard_state.vote);
         let writes_commit = writes_commit && hard_state.commit != self.hard_state.commit;
-        if last < self.unwritten_from && self.snapshot.is_none() && !has_new_term && !writes_commit {
+        if last < self.unwritten_from && self.snapshot.is_none() && !has_new_vote && !writes_commit {
             return None;
         }
         self.last_token += 1;
-        self.writes.push_back(Write { token: self.last_token, last, term: hard_state.term });
+        self.writes.push_back(Write { token: self.last_token, last, hard_state });
         let new_entries = entries.since(self.unwritten_from).cloned().collect();
         self.unwritten_from = last.next();
         let has_changed = std::mem::replace(&mut self.hard_state, hard_state) != hard_state;
@@ -103,7 +103,7 @@ impl Disk {
     pub(super) fn persisted(&mut self, token: Token) {
         while let Some(write) = self.writes.pop_front_if(|write| write.token <= token) {
             self.durable = self.durable.max(write.last);
-            self.durable_term = self.durable_term.max(write.term);
+            self.durable_state = write.hard_state;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Heartbeat rounds of the primary. A round that every required member has acknowledged renews the lease and confirms the
+//! Heartbeat rounds of the primary. A round that the quorums have acknowledged renews the lease and confirms the
 //! reads that waited for it.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use synod_types::{LogIndex, MemberId, Monotonic};
 
+use super::Quorum;
 use crate::ReadReady;
 use crate::lease::Lease;
 
@@ -14,8 +15,8 @@ const OPEN_MAX: usize = 64;
 
 /// The rounds that are not confirmed yet, the lease, and the reads.
 #[derive(Debug, Default)]
-pub(super) struct Rounds {
-    pub(super) lease: Lease,
+pub(crate) struct Rounds {
+    pub(crate) lease: Lease,
     open: VecDeque<Round>,
     /// The largest context of the reads that wait for the next round.
     pub(super) waiting: Option<u64>,
@@ -55,9 +56,12 @@ impl Rounds {
         }
     }
 
-    /// Confirms the latest round that all of these members have acknowledged.
-    pub(super) fn confirm(&mut self, backups: &[MemberId]) {
-        let is_confirmed = |round: &Round| backups.iter().all(|member| round.acknowledged.contains(member));
+    /// Confirms the latest round that the quorums have acknowledged. The primary counts as a member.
+    pub(super) fn confirm(&mut self, primary: MemberId, quorums: &[Quorum]) {
+        let is_confirmed = |round: &Round| {
+            let agrees = |member| member == primary || round.acknowledged.contains(&member);
+            quorums.iter().all(|quorum| quorum.is_reached(&agrees))
+        };
         let Some((number, index)) = self
             .open
             .iter()
@@ -75,7 +79,7 @@ impl Rounds {
         self.ready.extend(context.map(|context| ReadReady { context, index }));
     }
 
-    /// Revokes the lease, because more members must confirm the rounds from now on. The reads wait for the next round.
+    /// Revokes the lease, because other members must confirm the rounds from now on. The reads wait for the next round.
     pub(super) fn revoke(&mut self) {
         self.lease.revoke();
         let contexts = self.open.drain(..).filter_map(|round| round.context);

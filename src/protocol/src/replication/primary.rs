@@ -1,5 +1,4 @@
-//! The part of the primary: it appends entries, sends them to all members, and commits what every member of the
-//! configuration has on disk.
+//! The part of the primary: it appends entries, sends them to all members, and commits what its quorums have on disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,28 +6,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_types::{LogIndex, MemberId, Monotonic};
 
-use super::Log;
 use super::peer::{Flow, Pace, Peer};
 use super::rounds::Rounds;
-use crate::{Entry, EntryKind, Message, MessageKind, Protocol as _, Rejected};
+use super::{Quorum, Replication};
+use crate::{Entry, EntryKind, Message, MessageKind, Rejected};
 
 /// Maximum extra delay until the others learn that an entry is committed.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// The state of a primary.
 #[derive(Debug)]
-pub(super) struct Primary {
+pub(crate) struct Primary {
     /// The first entry of this term.
     pub(super) first: LogIndex,
-    /// All other members, in the configuration or not.
-    pub(super) peers: BTreeMap<MemberId, Peer>,
-    /// The members without which nothing is committed: those of the configuration, and of a proposed one.
-    pub(super) required: Vec<MemberId>,
-    pub(super) rounds: Rounds,
+    /// All other members, in a quorum or not.
+    pub(crate) peers: BTreeMap<MemberId, Peer>,
+    /// Commits, reads and the lease need all of these.
+    pub(crate) quorums: Vec<Quorum>,
+    pub(crate) rounds: Rounds,
     /// How fast the own disk is.
-    pub(super) pace: Pace,
-    /// The last membership change in the log.
-    pub(super) last_change: LogIndex,
+    pub(crate) pace: Pace,
     /// The size of the entries of this term that are not committed.
     uncommitted_bytes: u64,
     /// The commit index that was last sent to all members.
@@ -38,57 +35,66 @@ pub(super) struct Primary {
 }
 
 impl Primary {
+    /// The members of the quorums.
+    pub(crate) fn required(&self) -> impl Iterator<Item = &MemberId> {
+        self.quorums.iter().flat_map(|quorum| &quorum.members)
+    }
+
     /// The last entry that all members have.
     pub(super) fn least_matched(&self) -> Option<LogIndex> {
         self.peers.values().map(|peer| peer.matched).min()
     }
 }
 
-impl Log {
+impl Replication {
     /// Starts to lead in the current term. Its first entry commits all earlier ones.
-    pub(super) fn lead(&mut self) {
-        self.spent_term = self.term;
+    pub(crate) fn lead(&mut self, quorums: Vec<Quorum>) {
         self.leader = Some(self.id);
         let (last, _) = self.entries.last();
-        let changes = self.entries.since(self.applied.next());
-        let changes = changes.filter(|entry| entry.kind == EntryKind::Membership);
         self.primary = Some(Primary {
             first: last.next(),
             peers: BTreeMap::new(),
-            required: Vec::new(),
+            quorums,
             rounds: Rounds::default(),
             pace: Pace::default(),
-            last_change: changes.last().map_or(LogIndex(0), |entry| entry.index),
             uncommitted_bytes: 0,
             commit_sent: self.commit,
             commit_due: None,
         });
-        self.update_members();
+        self.update_peers();
         self.push_entry(EntryKind::Normal, Bytes::new());
         self.begin_round();
     }
 
-    /// Adapts the progress and the commit rule to a change of the configuration, of a proposal or of the membership.
-    pub(super) fn update_members(&mut self) {
-        let required = self.required_members();
+    /// Replaces the quorums of the primary.
+    pub(crate) fn require(&mut self, quorums: Vec<Quorum>) {
+        let Some(primary) = &mut self.primary else { return };
+        primary.quorums = quorums;
+        self.update_peers();
+        self.advance_commit();
+    }
+
+    /// Revokes the lease of the primary until a new round is confirmed.
+    pub(crate) fn revoke_lease(&mut self) {
+        if let Some(primary) = &mut self.primary {
+            primary.rounds.revoke();
+        }
+    }
+
+    /// Adapts the progress to a change of the quorums or of the membership.
+    pub(super) fn update_peers(&mut self) {
         let (last, _) = self.entries.last();
         let Some(primary) = &mut self.primary else { return };
         let mut members = self.membership.all();
-        members.extend(&required);
+        members.extend(primary.required());
         members.retain(|member| *member != self.id);
         primary.peers.retain(|member, _| members.contains(member));
         for member in members {
             primary.peers.entry(member).or_insert_with(|| Peer::new(last));
         }
-        if required.iter().any(|member| !primary.required.contains(member)) {
-            // The promises of the others do not bind the new member.
-            primary.rounds.revoke();
-        }
-        primary.required = required;
-        self.advance_commit();
     }
 
-    pub(super) fn propose_entry(&mut self, kind: EntryKind, data: Bytes) -> Result<LogIndex, Rejected> {
+    pub(crate) fn propose_entry(&mut self, kind: EntryKind, data: Bytes) -> Result<LogIndex, Rejected> {
         let Some(primary) = &self.primary else { return Err(Rejected::NotLeader) };
         let is_first = primary.uncommitted_bytes == 0;
         let bytes = primary.uncommitted_bytes.saturating_add(data.len() as u64);
@@ -109,17 +115,19 @@ impl Log {
         index
     }
 
-    /// Commits what every required member has on disk.
+    /// Commits what the quorums have on disk.
     pub(super) fn advance_commit(&mut self) {
         let Some(primary) = &mut self.primary else { return };
         let durable = self.disk.durable();
-        let matched = |member: &MemberId| match primary.peers.get(member) {
+        let matched = |member| match primary.peers.get(&member) {
             Some(peer) => peer.matched,
-            None if *member == self.id => durable,
+            None if member == self.id => durable,
             None => LogIndex(0),
         };
-        let commit = primary.required.iter().map(matched).min().unwrap_or_default();
-        if commit <= self.commit {
+        let commit =
+            primary.quorums.iter().map(|quorum| quorum.last_stored(&matched)).min().unwrap_or_default();
+        // A later leader can replace an entry of an earlier term, unless one of this term follows it on the quorums.
+        if commit <= self.commit || commit < primary.first {
             return;
         }
         let first = self.commit.next().max(primary.first);
@@ -256,8 +264,7 @@ impl Log {
 
     fn confirm_rounds(&mut self) {
         let Some(primary) = &mut self.primary else { return };
-        let backups = primary.required.iter().copied().filter(|member| *member != self.id);
-        primary.rounds.confirm(&backups.collect::<Vec<_>>());
+        primary.rounds.confirm(self.id, &primary.quorums);
     }
 
     /// Counts a tick for all members, and sends heartbeats.
