@@ -174,7 +174,7 @@ impl EventLoop {
     fn step(&self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
         let mut held = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
         let mut worker = held.take()?;
-        // A panic is a bug. It must neither stop the other replicas of the node nor block their clients.
+        // A panic is a bug, and ends the program `synod`. Where it unwinds, as in an embedded group, it must not block clients.
         let result = catch_unwind(AssertUnwindSafe(move || {
             worker.step(mail);
             worker
