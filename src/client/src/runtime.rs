@@ -1,7 +1,6 @@
 //! The Tokio runtimes of a client.
 
 use std::sync::{Mutex, PoisonError};
-use std::thread;
 
 use synod_types::ErrorCode;
 use tokio::runtime::{Builder, EnterGuard, Handle};
@@ -32,25 +31,25 @@ impl Runtime {
     /// they are not lost while tasks of the program block or use all threads of their runtime.
     ///
     /// # Errors
-    /// [`ErrorCode::Unavailable`] if the thread cannot be started.
+    /// [`ErrorCode::Unavailable`] if the runtime cannot be created.
     pub(crate) fn background() -> Result<Self> {
-        static BACKGROUND: Mutex<Option<Runtime>> = Mutex::new(None);
+        static BACKGROUND: Mutex<Option<(Runtime, tokio::runtime::Runtime)>> = Mutex::new(None);
         let mut background = BACKGROUND.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(running) = &*background {
+        if let Some((running, _)) = &*background {
             return Ok(running.clone());
         }
         let failed = |error: std::io::Error| {
             Error::new(ErrorCode::Unavailable, format!("cannot start the thread that renews locks: {error}"))
         };
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
-        let handle = runtime.handle().clone();
-        let run = move || runtime.block_on(std::future::pending::<()>());
-        thread::Builder::new().name("synod locks".to_owned()).spawn(run).map_err(failed)?;
+        // Unlike a runtime for the current thread, this one needs no system call to wake a task while it is busy.
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).thread_name("synod locks").enable_all().build();
+        let runtime = runtime.map_err(failed)?;
         let started = {
-            let _current = handle.enter();
+            let _current = runtime.enter();
             Self::current()
         };
-        Ok(background.insert(started).clone())
+        Ok(background.insert((started, runtime)).0.clone())
     }
 
     /// Starts a task on this runtime.

@@ -106,8 +106,8 @@ fn run(
         }
         registry::create(store, &environment, primitive, create, Lifetime::WhileInUse, changes)?;
     }
-    let may_be_cache = found.is_none_or(|found| found.is_cache);
-    let mut cache = if may_be_cache { Cache::read(&*store, primitive)? } else { None };
+    let is_cache = found.is_some_and(|found| found.is_cache);
+    let mut cache = if is_cache { Cache::read(&*store, primitive)? } else { None };
     let before = cache.as_ref().map(Cache::size);
     let mut context = Context::new(store, environment, primitive, changes).with_cache(cache.as_mut());
     let response = state_machine(kind).apply(&mut context, command);
@@ -139,10 +139,11 @@ fn remove_unused(
 ) -> Outcome<()> {
     let view = View::new(&*store, environment, primitive);
     if !state_machine(kind).is_in_use(&view)?
-        && registry::is_temporary(store, primitive)?
+        && let Some(description) = registry::description_of(store, primitive)?
+        && description.temporary
         && !fences::is_guarded(&view)?
     {
-        registry::delete(store, primitive)?;
+        registry::remove(store, &description)?;
     }
     Ok(())
 }

@@ -105,7 +105,7 @@ impl View<'_> {
 
     /// The value of a record.
     pub(crate) fn get(&self, record: Record, subkey: &[u8]) -> Result<Option<Blob>, Fault> {
-        self.store.get(Table::Data, &keys::data(self.primitive, record, subkey))
+        self.store.get(Table::Data, &keys::data_inline(self.primitive, record, subkey))
     }
 
     /// A structured record. `name` describes it in the fault that is returned if it cannot be decoded.
@@ -312,7 +312,7 @@ impl<'a> Context<'a> {
 
     /// Sets a record.
     pub(crate) fn put(&mut self, record: Record, subkey: &[u8], value: &[u8]) -> Result<(), Fault> {
-        self.store.put(Table::Data, &keys::data(self.records, record, subkey), value).map(|_| ())
+        self.store.put(Table::Data, &keys::data_inline(self.records, record, subkey), value).map(|_| ())
     }
 
     /// Sets a structured record.
@@ -330,7 +330,7 @@ impl<'a> Context<'a> {
 
     /// Removes a record.
     pub(crate) fn delete(&mut self, record: Record, subkey: &[u8]) -> Result<(), Fault> {
-        self.store.delete(Table::Data, &keys::data(self.records, record, subkey)).map(|_| ())
+        self.store.delete(Table::Data, &keys::data_inline(self.records, record, subkey)).map(|_| ())
     }
 
     /// Rejects data of `added_bytes` if the partition is full. Only for commands that do not always add data.

@@ -113,6 +113,7 @@
 //!
 //! What must not go here: the meaning of the data. This module only defines the byte layout.
 
+use smallvec::SmallVec;
 use synod_storage::state::KeyRange;
 use synod_types::{Index, LogTime, PrimitiveId, SessionId};
 
@@ -281,13 +282,17 @@ pub(crate) fn parse_timer(key: &[u8]) -> Option<(Timer, PrimitiveId, &[u8])> {
     Some((timer, PrimitiveId(u64::from_be_bytes(*primitive)), subkey))
 }
 
-/// A key of `Data`.
-pub(crate) fn data(primitive: PrimitiveId, record: Record, subkey: &[u8]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(9 + subkey.len());
-    key.extend_from_slice(&primitive.get().to_be_bytes());
+/// As [`data`], for a key that is only borrowed. It usually needs no allocation.
+pub(crate) fn data_inline(primitive: PrimitiveId, record: Record, subkey: &[u8]) -> SmallVec<[u8; 96]> {
+    let mut key = SmallVec::from_slice(&primitive.get().to_be_bytes());
     key.push(record as u8);
     key.extend_from_slice(subkey);
     key
+}
+
+/// A key of `Data`.
+pub(crate) fn data(primitive: PrimitiveId, record: Record, subkey: &[u8]) -> Vec<u8> {
+    data_inline(primitive, record, subkey).to_vec()
 }
 
 /// The records of one kind in one primitive whose subkey starts with `prefix`.
@@ -315,7 +320,8 @@ pub(crate) fn subkey_number(subkey: &[u8]) -> Option<u64> {
     subkey.try_into().ok().map(u64::from_be_bytes)
 }
 
-fn tagged(tag: u8, number: u64) -> [u8; 9] {
+/// A byte, and a number after it.
+pub(crate) fn tagged(tag: u8, number: u64) -> [u8; 9] {
     let mut key = [tag; 9];
     let (_, rest) = key.split_at_mut(1);
     rest.copy_from_slice(&number.to_be_bytes());

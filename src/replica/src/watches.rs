@@ -208,6 +208,7 @@ impl Watches {
     /// Delivers one new change to the watches that select it.
     fn deliver(&mut self, recorded: &Recorded, deliveries: &mut BTreeMap<WatchId, Vec<Bytes>>) {
         let Some(by_key) = self.index.get(&recorded.primitive) else { return };
+        let mut shared = None;
         for id in by_key.watching(recorded.key()) {
             let (Some(watch), Some(client)) = (self.watches.get_mut(&id), self.clients.get_mut(&id.0)) else {
                 continue;
@@ -221,7 +222,7 @@ impl Watches {
                 client.behind.insert(id.1);
                 continue;
             }
-            let event = recorded.encoded();
+            let event = shared.get_or_insert_with(|| recorded.encoded()).clone();
             client.bytes_in_flight += event.len();
             watch.position = recorded.position;
             deliveries.entry(id).or_default().push(event);

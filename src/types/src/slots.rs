@@ -107,6 +107,9 @@ impl SlotTable {
 
     /// The partition of a key.
     pub fn partition_of(&self, key: &[u8]) -> PartitionId {
+        if self.partitions == 1 {
+            return PartitionId(0);
+        }
         let slot = slot_of(key, self.slots);
         self.moved.get(&slot).copied().unwrap_or(PartitionId(u32::from(slot.0) % self.partitions))
     }

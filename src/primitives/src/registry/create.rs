@@ -79,8 +79,7 @@ pub(crate) fn create(
         temporary,
         options: command.options,
     };
-    let mut by_name = vec![FORMAT];
-    by_name.extend_from_slice(&primitive.get().to_be_bytes());
+    let by_name = keys::tagged(FORMAT, primitive.get());
     store.put(Table::Registry, &keys::registry_id(primitive), &encode(&description))?;
     store.put(Table::Registry, &keys::registry_name(application.as_str(), name.as_str()), &by_name)?;
     Ok(CreateResponse { created: true })

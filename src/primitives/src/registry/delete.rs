@@ -1,6 +1,6 @@
 //! `delete`: removes a primitive from the registry after its contents were deleted. Writes only to `Registry`.
 
-use synod_proto::primitive::v1::DeleteResponse;
+use synod_proto::primitive::v1::{DeleteResponse, Description};
 use synod_storage::state::{StateStore, Table};
 use synod_types::PrimitiveId;
 
@@ -14,9 +14,15 @@ pub(crate) fn delete(store: &mut dyn StateStore, primitive: PrimitiveId) -> Outc
         return Ok(DeleteResponse { deleted: false });
     };
     cache::forget(store, primitive)?;
-    store.delete(Table::Registry, &keys::registry_id(primitive))?;
-    store.delete(Table::Registry, &keys::registry_name(&description.application, &description.name))?;
+    remove(store, &description)?;
     Ok(DeleteResponse { deleted: true })
+}
+
+/// Removes a primitive that has no state as a cache.
+pub(crate) fn remove(store: &mut dyn StateStore, description: &Description) -> Outcome<()> {
+    store.delete(Table::Registry, &keys::registry_id(PrimitiveId(description.primitive)))?;
+    store.delete(Table::Registry, &keys::registry_name(&description.application, &description.name))?;
+    Ok(())
 }
 
 #[cfg(test)]

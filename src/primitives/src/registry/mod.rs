@@ -8,7 +8,7 @@ mod delete;
 mod describe;
 
 pub(crate) use create::{Lifetime, create};
-pub(crate) use delete::delete;
+pub(crate) use delete::{delete, remove};
 pub(crate) use describe::describe;
 
 use prost::Message as _;
@@ -82,11 +82,6 @@ pub(crate) fn unknown(kind: PrimitiveKind) -> Failure {
     Failure::rejected(ErrorCode::UnknownPrimitive, format!("no such {kind} on this partition"))
 }
 
-/// Whether a primitive exists only while it is in use.
-pub(crate) fn is_temporary(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<bool> {
-    Ok(description_of(store, primitive)?.is_some_and(|description| description.temporary))
-}
-
 /// The full description of a primitive, if it exists.
 pub(crate) fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<Description>> {
     let record = store.get(Table::Registry, &keys::registry_id(primitive))?;
@@ -95,8 +90,9 @@ pub(crate) fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> O
 
 fn encode(description: &Description) -> Vec<u8> {
     let kind = u8::try_from(description.kind).unwrap_or(0);
-    let mut record = vec![FORMAT, kind, u8::from(cache::is_cache(description.options.as_ref()))];
-    record.extend_from_slice(&description.encode_to_vec());
+    let mut record = Vec::with_capacity(3 + description.encoded_len());
+    record.extend_from_slice(&[FORMAT, kind, u8::from(cache::is_cache(description.options.as_ref()))]);
+    description.encode_raw(&mut record);
     record
 }
 

@@ -17,7 +17,7 @@
 //! Snapshots contain only the newest 16 MiB: to write all of it would double the load on the disk. So the history of a
 //! restarted replica begins later.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use imbl::Vector;
 use prost::Message as _;
 use synod_primitives::Change;
@@ -39,6 +39,13 @@ const RETENTION_MS: u64 = 10_000;
 /// Maximum number of changes that are dropped at once because of their age. After a burst of writes, there are many.
 const DROPS_MAX: usize = 256;
 
+/// Size of the blocks that small changes share. With an allocation for each change, the allocator would search memory that
+/// was last used seconds ago, and is no longer in a CPU cache.
+const BLOCK_BYTES: usize = 32 << 10;
+
+/// Maximum size of a change in a block.
+const SMALL_BYTES: usize = BLOCK_BYTES / 16;
+
 /// A change and its position in the history.
 #[derive(Clone, Debug)]
 pub struct Recorded {
@@ -48,12 +55,12 @@ pub struct Recorded {
     pub primitive: PrimitiveId,
     time: LogTime,
     key_bytes: usize,
-    /// The key and the encoded event, in one allocation.
+    /// The key and the encoded event.
     content: Bytes,
 }
 
 impl Recorded {
-    fn new(position: Position, time: LogTime, change: Change) -> Self {
+    fn new(position: Position, time: LogTime, change: Change, block: &mut BytesMut) -> Self {
         let Change { index, primitive, key, event } = change;
         let event = wire::Event {
             position: position.get(),
@@ -64,7 +71,16 @@ impl Recorded {
         let mut content = Vec::with_capacity(key.len() + event.encoded_len());
         content.extend_from_slice(&key);
         event.encode_raw(&mut content);
-        Self { position, primitive, time, key_bytes: key.len(), content: content.into() }
+        let content = if content.len() <= SMALL_BYTES {
+            if block.capacity() < content.len() {
+                *block = BytesMut::with_capacity(BLOCK_BYTES);
+            }
+            block.extend_from_slice(&content);
+            block.split().freeze()
+        } else {
+            content.into()
+        };
+        Self { position, primitive, time, key_bytes: key.len(), content }
     }
 
     /// The key by which watches filter.
@@ -72,9 +88,10 @@ impl Recorded {
         self.content.get(..self.key_bytes).unwrap_or_default()
     }
 
-    /// The encoded event, shared by all watches.
+    /// The encoded event. A small one is a copy, so that a slow client does not keep a whole block in memory.
     pub fn encoded(&self) -> Bytes {
-        self.content.slice(self.key_bytes..)
+        let event = self.content.slice(self.key_bytes..);
+        if self.content.len() <= SMALL_BYTES { Bytes::copy_from_slice(&event) } else { event }
     }
 
     /// The size that counts toward the limit.
@@ -87,6 +104,8 @@ impl Recorded {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     changes: Vector<Recorded>,
+    /// The unused rest of the latest block.
+    block: BytesMut,
     bytes: u64,
     /// The position of the latest change ever recorded.
     last: Position,
@@ -127,7 +146,8 @@ impl History {
     }
 
     pub(super) fn push(&mut self, position: Position, time: LogTime, change: Change) {
-        self.append(Recorded::new(position, time, change));
+        let recorded = Recorded::new(position, time, change, &mut self.block);
+        self.append(recorded);
     }
 
     fn append(&mut self, recorded: Recorded) {

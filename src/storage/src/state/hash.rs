@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
 use super::Table;
 
-/// A 128-bit hash of a set of (table, key, value): the wrapping sum of the XXH3-128 of each.
+/// A 128-bit hash of a set of (table, key, value): the wrapping sum of the XXH3-128 of each value. Its seed is the
+/// XXH3-64 of the key, whose seed is the table.
 ///
 /// The sum does not depend on the order of writes, and a change costs one hash and one addition. It detects differences
 /// between replicas. It does not protect against an attacker who chooses content that collides.
@@ -49,12 +50,7 @@ impl StateHash {
 
 /// The hash of one pair.
 pub(super) fn pair(table: Table, key: &[u8], value: &[u8]) -> u128 {
-    let mut hasher = Xxh3Default::new();
-    hasher.update(&[table as u8]);
-    hasher.update(&(key.len() as u64).to_le_bytes());
-    hasher.update(key);
-    hasher.update(value);
-    hasher.digest128()
+    xxh3_128_with_seed(value, xxh3_64_with_seed(key, table as u64))
 }
 
 impl fmt::Display for StateHash {

@@ -1,5 +1,7 @@
 //! In-memory engine on a persistent B-tree.
 
+use std::borrow::Borrow as _;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -72,9 +74,9 @@ impl MemoryStore {
 
     /// Updates hash and size after a pair was removed. Returns whether there was one.
     fn removed(&mut self, table: Table, key: &[u8], pair: Option<&Pair>) -> bool {
-        let Some(value) = pair.map(Pair::value) else { return false };
-        self.hash.remove(table, key, &value);
-        self.bytes -= pair_bytes(table, key, &value);
+        let Some(value) = pair.map(Pair::value_slice) else { return false };
+        self.hash.remove(table, key, value);
+        self.bytes -= pair_bytes(table, key, value);
         true
     }
 
@@ -106,8 +108,10 @@ impl StateRead for MemoryStore {
 
     fn scan<'a>(&'a self, table: Table, range: KeyRange) -> Scan<'a> {
         match (range.bounds(), self.tables.get(table)) {
-            (Some(bounds), Some(tree)) => {
-                let pairs = tree.range::<_, [u8]>(bounds);
+            (Some((start, _)), Some(tree)) => {
+                // Most scans end after a few pairs. To compare these costs less than to search for the end.
+                let pairs = tree.range::<_, [u8]>((start, Bound::Unbounded));
+                let pairs = pairs.take_while(move |pair| range.ends_after((*pair).borrow()));
                 Box::new(pairs.map(|pair| Ok((pair.key(), pair.value()))))
             }
             (Some(bounds), None) => Box::new(self.chunks.range(bounds)),

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Deref, Range};
 
+use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 use super::Fault;
@@ -22,7 +23,11 @@ impl Pair {
     pub(super) fn new(key: &[u8], value: &[u8]) -> Result<Self, Fault> {
         let length = u32::try_from(key.len())
             .map_err(|_| Fault(format!("a key has {} bytes: use less than 4 GiB", key.len())))?;
-        Ok(Self(ThinArc::from_header_and_slice(length, &[key, value].concat())))
+        let mut joined = SmallVec::<[u8; 512]>::new();
+        joined.reserve_exact(key.len() + value.len());
+        joined.extend_from_slice(key);
+        joined.extend_from_slice(value);
+        Ok(Self(ThinArc::from_header_and_slice(length, &joined)))
     }
 
     fn end_of_key(&self) -> usize {
@@ -35,6 +40,10 @@ impl Pair {
 
     pub(super) fn key(&self) -> Blob {
         self.part(0..self.end_of_key())
+    }
+
+    pub(super) fn value_slice(&self) -> &[u8] {
+        self.0.slice.get(self.end_of_key()..).unwrap_or_default()
     }
 
     pub(super) fn value(&self) -> Blob {

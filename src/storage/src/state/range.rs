@@ -43,6 +43,11 @@ impl KeyRange {
         self
     }
 
+    /// Whether a key is before the end of the range.
+    pub(super) fn ends_after(&self, key: &[u8]) -> bool {
+        self.end.as_deref().is_none_or(|end| key < end)
+    }
+
     /// The lower and upper bound, unless the range is empty.
     pub(super) fn bounds(&self) -> Option<Bounds<'_>> {
         match &self.end {
