@@ -206,6 +206,9 @@ fn turn(
         drop(running);
         let syncs = servers.syncs().zip(before).map(|(after, before)| after - before);
         println!("  {:36} {}", case.name, summary::line(&result));
+        let failed = result.pointer("/operations/0/failed").and_then(Value::as_u64).unwrap_or(0);
+        let can_fail = set == Set::Bad || system == System::Etcd;
+        ensure!(failed == 0 || can_fail, "{failed} operations of \"{}\" failed: {result}", case.name);
         if set == Set::Compare || case.name != Case::FILL.name {
             measurements.push(Measurement { case: case.name.to_owned(), system, round, syncs, result });
         }

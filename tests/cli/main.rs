@@ -2,6 +2,7 @@
 
 mod atomix;
 mod atomix_failures;
+mod bench;
 mod inspection;
 mod invalid_input;
 mod primitives;

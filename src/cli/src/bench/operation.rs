@@ -27,8 +27,9 @@ const MULTIMAP_VALUES: u32 = 1_000;
 /// Number of writes after which the history of the keyspace is compacted.
 const KEYSPACE_HISTORY: i64 = 100_000;
 
-/// After how many messages of a stream the consumer reads them, on average.
+/// After how many messages of a stream the consumer reads them. It asks for more, so that it keeps up.
 const STREAM_FETCH: u64 = 100;
+const STREAM_FETCH_MAX: u64 = 128;
 
 /// Maximum length of the stream.
 const STREAM_LEN_MAX: u64 = 100_000;
@@ -167,14 +168,16 @@ pub(super) static OPERATIONS: &[Operation] = &[
         perform: |worker| {
             Box::pin(async move {
                 let stream = worker.group.stream("bench-stream");
-                stream.publish("bench", worker.value()).await?;
-                if worker.random.random_range(0..STREAM_FETCH) == 0 {
+                let published = stream.publish("bench", worker.value()).await?;
+                if published.sequence % STREAM_FETCH == 1 {
                     let options =
                         StreamOptions { max_messages: Some(STREAM_LEN_MAX), ..StreamOptions::default() };
                     stream.configure(options).await?;
                     let consumer = stream.consumer("bench").await?;
-                    let messages = consumer.fetch().max(2 * STREAM_FETCH).await?;
-                    consumer.acknowledge_all(&messages).await?;
+                    let messages = consumer.fetch().max(STREAM_FETCH_MAX).await?;
+                    if !messages.is_empty() {
+                        consumer.acknowledge_all(&messages).await?;
+                    }
                 }
                 Ok(())
             })
