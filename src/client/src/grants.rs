@@ -88,7 +88,7 @@ impl Grants {
             applications.contains(application) || failure.as_ref().is_some_and(is_denied)
         };
         let left = deadline.since(clock::now());
-        let decided = timeout(left, current.wait_for(is_decided)).await;
+        let decided = Box::pin(timeout(left, current.wait_for(is_decided))).await;
         let Current { applications, failure, .. } = match decided {
             Ok(Ok(current)) => current.clone(),
             // The runtime of the client has shut down.

@@ -41,7 +41,7 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 #[derive(Clone, Debug)]
 pub struct Group {
     shared: Arc<Shared>,
-    application: Application,
+    application: Arc<Application>,
     lane: Lane,
 }
 
@@ -137,7 +137,7 @@ impl Shared {
 impl Group {
     pub(crate) fn new(shared: Arc<Shared>, application: Application) -> Self {
         shared.grants.request(&application);
-        Self { shared, application, lane: Lane::Data }
+        Self { shared, application: Arc::new(application), lane: Lane::Data }
     }
 
     /// The full name, `namespace/name`.

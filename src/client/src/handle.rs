@@ -11,7 +11,8 @@
 //! 2. on each other partition when something is first written there.
 //!
 //! Existing ones pay nothing for this. The client sends the request immediately. Only if the server does not know the
-//! primitive, the client creates it and sends the request again, as a new request.
+//! primitive, the client creates it and sends the request again, as a new request. Such rare steps are boxed,
+//! which keeps the futures of all requests small.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,9 @@ use crate::session_liveness::SessionLiveness;
 pub(crate) struct Handle {
     pub(crate) group: Group,
     kind: PrimitiveKind,
-    name: String,
+    name: Arc<str>,
+    /// Why the name is invalid. Every request fails with it.
+    invalid: Option<Box<Error>>,
     id: PrimitiveId,
     /// Fail instead of creating the primitive.
     pub(crate) must_exist: bool,
@@ -72,7 +75,9 @@ impl Handle {
             matches!(kind, PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election);
         let group = group.with_lane(if is_owned { Lane::Ownership } else { Lane::Data });
         let consistency = Consistency::default();
-        Self { group, kind, name, id, must_exist: false, consistency, timeout, guard: None }
+        let (name, invalid) =
+            (name.as_str().into(), PrimitiveName::new(name).err().map(|error| Box::new(error.into())));
+        Self { group, kind, name, invalid, id, must_exist: false, consistency, timeout, guard: None }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -135,7 +140,7 @@ impl Handle {
         let command = self.command(operation, self.first_use());
         let mut executed = self.execute(&at, &command, scope, deadline).await;
         if is_unknown(&executed) && matches!(scope, SessionScope::Any) {
-            self.ensure_on(&at, deadline).await?;
+            Box::pin(self.ensure_on(&at, deadline)).await?;
             executed = self.execute(&at, &command, scope, deadline).await;
         }
         let Answer { result, liveness, .. } = executed?;
@@ -154,7 +159,7 @@ impl Handle {
         let command = self.command(operation, None);
         let answer = self.execute(&at, &command, SessionScope::Any, deadline).await;
         if is_unknown(&answer) {
-            self.check(deadline).await?;
+            Box::pin(self.check(deadline)).await?;
             return Ok(None);
         }
         found(answer)?.map(|answer| decode(answer.result)).transpose()
@@ -198,7 +203,7 @@ impl Handle {
             answer = at.read(query.encode_to_vec().into(), self.consistency, deadline).await;
         }
         if is_unknown(&answer) {
-            self.check(deadline).await?;
+            Box::pin(self.check(deadline)).await?;
             query.must_exist = false;
             answer = at.read(query.encode_to_vec().into(), Consistency::Linearizable, deadline).await;
         }
@@ -258,7 +263,7 @@ impl Handle {
             chunks = at.scan(scan.encode_to_vec().into(), self.consistency, deadline).await;
         }
         if is_unknown(&chunks) {
-            self.check(deadline).await?;
+            Box::pin(self.check(deadline)).await?;
             scan.must_exist = false;
             chunks = at.scan(scan.encode_to_vec().into(), Consistency::Linearizable, deadline).await;
         }
@@ -295,7 +300,7 @@ impl Handle {
         }
         let name_partition = self.group.partition(self.name_partition())?;
         let application = self.group.application().to_owned();
-        let describe = Read::Describe(Describe { application, name: self.name.clone() });
+        let describe = Read::Describe(Describe { application, name: self.name().to_owned() });
         let query = wire::Query { primitive: self.id.get(), operation: Some(describe), ..Default::default() };
         let answer = name_partition.read(query.encode_to_vec().into(), Consistency::Linearizable, deadline);
         let described: DescribeResponse = decode(answer.await.map_err(|error| self.about(error))?.result)?;
@@ -340,7 +345,7 @@ impl Handle {
         let created = at.write(command, SessionScope::Any, deadline).await;
         let created: CreateResponse = decode(created.map_err(|error| self.about(error))?.result)?;
         if created.created {
-            tracing::debug!(kind = %self.kind, name = self.name, partition = %at.id(), "primitive created");
+            tracing::debug!(kind = %self.kind, name = self.name(), partition = %at.id(), "primitive created");
         }
         Ok(())
     }
@@ -348,7 +353,7 @@ impl Handle {
     /// The command that creates the primitive.
     pub(crate) fn create(&self) -> Create {
         let application = self.group.application().to_owned();
-        Create { application, kind: self.kind.number(), name: self.name.clone(), options: None }
+        Create { application, kind: self.kind.number(), name: self.name().to_owned(), options: None }
     }
 
     /// What a write contains to create the primitive.
@@ -365,8 +370,9 @@ impl Handle {
     /// Checks the name, and waits for the permissions of the client. Returns the deadline of the request.
     async fn begin(&self) -> Result<Monotonic> {
         let deadline = self.deadline();
-        // Cheap for a valid name.
-        PrimitiveName::new(self.name.as_str())?;
+        if let Some(invalid) = &self.invalid {
+            return Err(Error::clone(invalid));
+        }
         self.group.authorized(deadline).await?;
         Ok(deadline)
     }

@@ -52,8 +52,11 @@ impl Handle {
             if !is_locked(&executed) {
                 return executed;
             }
-            let command: Command = decode(command.clone())?;
-            let locks = command.operation.as_ref().map(locks_of_command).unwrap_or_default();
+            let locks = decode::<Command>(command.clone())?
+                .operation
+                .as_ref()
+                .map(locks_of_command)
+                .unwrap_or_default();
             self.unblock(at.id(), locks, deadline).await?;
         }
     }

@@ -119,7 +119,7 @@ impl Map {
         // This client might have read the changed entry before, also if it now reads from a replica.
         if change.is_some() {
             let partitions = self.handle.partitions(self.handle.deadline());
-            let found = synod_transactions::get(&partitions, partition.get(), &key).await?;
+            let found = Box::pin(synod_transactions::get(&partitions, partition.get(), &key)).await?;
             return Ok(found.map(Versioned::from));
         }
         Ok((version != 0).then_some(Versioned { value, version: Version(version) }))
