@@ -89,7 +89,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The services of etcd have a port of their own.
     let mut own = descriptors.clone();
     own.file.iter_mut().filter(|file| is_etcd(file.name())).for_each(|file| file.service.clear());
-    fs::write(out.join("descriptors.bin"), own.encode_to_vec())?;
+    fs::write(out.join("descriptors.bin"), embedded(&own))?;
     let mut kinds = String::new();
     for message in
         descriptors.file.iter().filter(|file| file.name() == COMMANDS).flat_map(|file| &file.message_type)
@@ -123,39 +123,52 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Replaces the files of these packages, which have no services.
     let etcd = descriptors.file.into_iter().filter(|file| is_etcd(file.name())).collect();
     let etcd = FileDescriptorSet { file: etcd };
-    fs::write(out.join("etcd.bin"), etcd.encode_to_vec())?;
+    fs::write(out.join("etcd.bin"), embedded(&etcd))?;
     generator().compile_fds(etcd)?;
     generator().compile_fds(protox::compile(ATOMIX_2019_FILES, ["proto"])?)?;
     // The service `Runtime` has a method `connect`, like the clients with a transport.
     generator().build_transport(false).compile_fds(protox::compile(ATOMIX_V4, ["proto"])?)?;
-    share_unary_server(&out)
+    share_server(&out)
 }
 
-/// Makes the generated unary methods use `src/unary.rs`. If tonic generates other code one day, that module is reported as
-/// unused.
-fn share_unary_server(out: &Path) -> Result<(), Box<dyn Error>> {
-    const CALL: &str = "grpc.unary(method, req)";
+/// Makes the generated methods use `src/server.rs`. If tonic generates other code one day, that module is reported as unused.
+fn share_server(out: &Path) -> Result<(), Box<dyn Error>> {
+    const METHOD_START: &str = "#[allow(non_camel_case_types)]";
     for file in fs::read_dir(out)? {
         let path = file?.path();
         if path.extension().is_none_or(|extension| extension != "rs") {
             continue;
         }
-        let mut code = String::new();
-        for part in fs::read_to_string(&path)?.split_inclusive(CALL) {
-            match part
-                .strip_suffix(CALL)
-                .and_then(|part| part.rsplit_once("tonic_prost::ProstCodec::default()"))
-            {
-                Some((before, after)) => write!(
-                    code,
-                    "{before}crate::unary::BytesCodec{after}grpc.unary(crate::unary::Method::new(method), req)"
-                )?,
-                None => code.push_str(part),
-            }
-        }
+        let generated = fs::read_to_string(&path)?;
+        let mut parts = generated.split(METHOD_START);
+        let mut code = parts.next().unwrap_or_default().to_owned();
+        code.extend(parts.map(|part| shared_method(part).unwrap_or_else(|| format!("{METHOD_START}{part}"))));
         fs::write(path, code)?;
     }
     Ok(())
+}
+
+/// Replaces the method at the start of `code`. `None` if it has a stream of requests.
+fn shared_method(code: &str) -> Option<String> {
+    let (method, rest) = code.split_once("Ok(res)")?;
+    let rest = rest.split_once("Box::pin(fut)")?.1;
+    let shape =
+        ["unary", "server_streaming"].into_iter().find(|shape| method.contains(&format!("grpc.{shape}(")))?;
+    let handler = method.split_once("<T as ")?.1.split_once('(')?.0;
+    Some(format!(
+        "let method = crate::server::Method::new(
+            self.inner.clone(), |service, request| <T as {handler}(service, request), crate::server::encode_{shape});
+        crate::server::{shape}(method, req, (self.max_decoding_message_size, self.max_encoding_message_size)){rest}"
+    ))
+}
+
+/// The descriptors for the binary: with comments, without the other positions in the source files.
+fn embedded(descriptors: &FileDescriptorSet) -> Vec<u8> {
+    let mut descriptors = descriptors.clone();
+    for source in descriptors.file.iter_mut().filter_map(|file| file.source_code_info.as_mut()) {
+        source.location.retain(|at| at.leading_comments.is_some() || at.trailing_comments.is_some());
+    }
+    descriptors.encode_to_vec()
 }
 
 fn is_etcd(file: &str) -> bool {

@@ -17,7 +17,7 @@ mod options;
 #[cfg(feature = "samples")]
 pub mod samples;
 #[cfg(feature = "grpc")]
-mod unary;
+mod server;
 
 pub use convert::ERROR_METADATA;
 
