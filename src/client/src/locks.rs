@@ -15,7 +15,7 @@ use synod_types::{ErrorCode, Monotonic, PartitionId};
 
 use crate::clock;
 use crate::error::Result;
-use crate::handle::{Handle, decode};
+use crate::handle::Handle;
 use crate::partition::pipeline::{Answer, SessionScope};
 use crate::partition::{Consistency, Partition};
 
@@ -52,10 +52,9 @@ impl Handle {
             if !is_locked(&executed) {
                 return executed;
             }
-            let locks = decode::<Command>(command.clone())?
-                .operation
-                .as_ref()
-                .map(locks_of_command)
+            let locks = Command::decode(command.clone())
+                .ok()
+                .and_then(|command| command.operation.as_ref().map(locks_of_command))
                 .unwrap_or_default();
             self.unblock(at.id(), locks, deadline).await?;
         }

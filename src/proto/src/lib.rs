@@ -12,6 +12,7 @@
 pub mod atomix_2019;
 pub mod atomix_v4;
 mod convert;
+mod envelopes;
 mod kind;
 mod options;
 #[cfg(feature = "samples")]
