@@ -125,7 +125,7 @@ impl Handle {
         partition: PartitionId,
         operation: Write,
     ) -> Result<R> {
-        Ok(self.write_in(partition, operation, SessionScope::Any).await?.response)
+        decode(self.send_write(partition, operation, SessionScope::Any).await?.result)
     }
 
     /// Executes a command in a session.
@@ -135,6 +135,17 @@ impl Handle {
         operation: Write,
         scope: SessionScope,
     ) -> Result<Executed<R>> {
+        let Answer { result, liveness, .. } = self.send_write(partition, operation, scope).await?;
+        Ok(Executed { response: decode(result)?, liveness })
+    }
+
+    // The `send_` methods are not generic, so that all operations share their code.
+    async fn send_write(
+        &self,
+        partition: PartitionId,
+        operation: Write,
+        scope: SessionScope,
+    ) -> Result<Answer> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let command = self.command(operation, self.first_use());
@@ -143,8 +154,7 @@ impl Handle {
             Box::pin(self.ensure_on(&at, deadline)).await?;
             executed = self.execute(&at, &command, scope, deadline).await;
         }
-        let Answer { result, liveness, .. } = executed?;
-        Ok(Executed { response: decode(result)?, liveness })
+        executed
     }
 
     /// Executes a command that applies only to existing data. Returns `None` if the item or the primitive does not
@@ -154,6 +164,10 @@ impl Handle {
         partition: PartitionId,
         operation: Write,
     ) -> Result<Option<R>> {
+        self.send_write_if_exists(partition, operation).await?.map(|answer| decode(answer.result)).transpose()
+    }
+
+    async fn send_write_if_exists(&self, partition: PartitionId, operation: Write) -> Result<Option<Answer>> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let command = self.command(operation, None);
@@ -162,7 +176,7 @@ impl Handle {
             Box::pin(self.check(deadline)).await?;
             return Ok(None);
         }
-        found(answer)?.map(|answer| decode(answer.result)).transpose()
+        found(answer)
     }
 
     /// Executes a command in the background, without a result.
@@ -178,7 +192,7 @@ impl Handle {
         partition: PartitionId,
         operation: Read,
     ) -> Result<Option<R>> {
-        Ok(self.read_with_index(partition, operation).await?.map(|(response, _)| response))
+        self.send_read(partition, operation).await?.map(|answer| decode(answer.result)).transpose()
     }
 
     /// As [`Handle::read`], with the index of the last command that the response reflects.
@@ -187,6 +201,13 @@ impl Handle {
         partition: PartitionId,
         operation: Read,
     ) -> Result<Option<(R, Index)>> {
+        let Some(Answer { result, index, .. }) = self.send_read(partition, operation).await? else {
+            return Ok(None);
+        };
+        Ok(Some((decode(result)?, Index(index))))
+    }
+
+    async fn send_read(&self, partition: PartitionId, operation: Read) -> Result<Option<Answer>> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let (primitive, operation) = (self.id.get(), Some(operation));
@@ -207,8 +228,7 @@ impl Handle {
             query.must_exist = false;
             answer = at.read(query.encode_to_vec().into(), Consistency::Linearizable, deadline).await;
         }
-        let Some(Answer { result, index, .. }) = found(answer)? else { return Ok(None) };
-        Ok(Some((decode(result)?, Index(index))))
+        found(answer)
     }
 
     /// The sum of a number that a query returns on every partition.
