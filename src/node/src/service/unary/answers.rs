@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::{Event as Change, Scan, scan};
@@ -18,7 +18,7 @@ use synod_types::{Error, ErrorCode, PrimitiveKind};
 use tokio::time::timeout_at;
 use tonic::{Request, Response, Status};
 
-use super::target::Target;
+use super::target::{Addressed, Target, addressed};
 use super::{PrimitiveRequest, UnaryService, decode, is_locked};
 use crate::outbox::Outgoing;
 use crate::service::group_client::Call;
@@ -27,7 +27,10 @@ use crate::service::status;
 /// The responses of a call.
 pub(crate) type Answers<A> = BoxStream<'static, Result<A, Status>>;
 
-/// Creates a response of a watch from a position, an index and an optional event.
+/// A position, an index and an optional event.
+type Notice = (u64, u64, Option<Event>);
+
+/// Creates a response of a watch from a [`Notice`].
 type MakeAnswer<A> = fn(u64, u64, Option<Event>) -> A;
 
 /// The event of a primitive type, or `None` if it has another type.
@@ -116,18 +119,31 @@ impl UnaryService {
         filter: Filter,
         make: MakeAnswer<A>,
     ) -> Result<Response<Answers<A>>, Status> {
-        let target = Target::of_kind(&self.host, kind, request).map_err(status)?;
+        let notices = self.notices(kind, addressed(request, drop), after_position, filter).await?;
+        Ok(Response::new(
+            notices.map_ok(move |(position, index, event)| make(position, index, event)).boxed(),
+        ))
+    }
+
+    async fn notices(
+        &self,
+        kind: PrimitiveKind,
+        request: Addressed<()>,
+        after_position: u64,
+        filter: Filter,
+    ) -> Result<Answers<Notice>, Status> {
+        let (target, ()) = Target::of_kind(&self.host, kind, request).map_err(status)?;
         let seen_index = target.check().await?.0.index;
         let (call, first) = watch(&target, after_position, filter, seen_index).await?;
         let mut ready = VecDeque::new();
-        collect_answers(first, make, &mut ready);
+        collect_answers(first, &mut ready);
         let answers = futures::stream::unfold(Some((call, ready)), move |state| async move {
             let (mut call, mut ready) = state?;
             let answer = loop {
                 match ready.pop_front() {
                     Some(answer) => break answer,
                     None => match call.next().await {
-                        Ok(outgoing) => collect_answers(outgoing, make, &mut ready),
+                        Ok(outgoing) => collect_answers(outgoing, &mut ready),
                         Err(error) => break Err(interrupted(error)),
                     },
                 }
@@ -135,7 +151,7 @@ impl UnaryService {
             let continues = answer.is_ok();
             Some((answer, continues.then_some((call, ready))))
         });
-        Ok(Response::new(answers.boxed()))
+        Ok(answers.boxed())
     }
 }
 
@@ -205,21 +221,19 @@ fn chunk<A: Message + Default>(reply: Reply) -> Result<(A, bool), Status> {
 }
 
 /// Converts the output of one step of the replica: the acknowledgement, events, and the error that ends the watch.
-fn collect_answers<A>(outgoing: Outgoing, make: MakeAnswer<A>, answers: &mut VecDeque<Result<A, Status>>) {
+fn collect_answers(outgoing: Outgoing, answers: &mut VecDeque<Result<Notice, Status>>) {
     let mut ends = None;
     for Reply { index, body, .. } in outgoing.replies {
         match body {
             Some(reply::Body::Watching(Watching { position })) => {
-                answers.push_back(Ok(make(position, index, None)));
+                answers.push_back(Ok((position, index, None)));
             }
             Some(reply::Body::Error(error)) => ends = Some(Err(error.into())),
             _ => {}
         }
     }
     for delivery in outgoing.deliveries {
-        for_each_event(delivery, |position, index, event| {
-            answers.push_back(Ok(make(position, index, event)))
-        });
+        for_each_event(delivery, |position, index, event| answers.push_back(Ok((position, index, event))));
     }
     answers.extend(ends);
 }

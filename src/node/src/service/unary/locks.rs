@@ -15,7 +15,7 @@ use synod_types::{Error, ErrorCode};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::{RequestId, Target, UnaryService, result};
+use super::{RequestId, Target, UnaryService, decoded, result};
 use crate::service::status;
 
 /// The partitions of a map, for the protocol of its transactions.
@@ -53,7 +53,7 @@ impl UnaryService {
             Write::MapTransact(request) if keys.iter().any(|key| partition_of(key) != target.partition) => {
                 request.operations
             }
-            operation => return self.written(result(self.write_to(&target, id, operation).await?)?),
+            operation => return decoded(self.written(result(self.write_to(&target, id, operation).await?)?)),
         };
         if id.has_session() {
             let message = "a session belongs to one partition: send this transaction without a session, or use keys of one \
@@ -62,7 +62,7 @@ impl UnaryService {
         }
         let partitions = MapPartitions { service: self.clone(), target };
         let results = commit(&partitions, operations, partition_of).await.map_err(status)?;
-        self.written(TransactResponse { results }.encode_to_vec().into())
+        decoded(self.written(TransactResponse { results }.encode_to_vec().into()))
     }
 }
 

@@ -55,6 +55,7 @@ pub(crate) use self::answers::{Filter, watch};
 pub(crate) use self::locks::decode as decode_reply;
 pub(crate) use self::request_id::RequestId;
 pub(crate) use self::target::Target;
+use self::target::{Addressed, addressed};
 use crate::config::FRAME_BYTES_MAX;
 use crate::host::Host;
 use crate::responses::Unread;
@@ -244,8 +245,12 @@ impl UnaryService {
         request: Request<R>,
         wrap: fn(R) -> command::Operation,
     ) -> Result<Response<A>, Status> {
+        decoded(self.write_encoded(addressed(request, wrap)).await)
+    }
+
+    async fn write_encoded(&self, request: Addressed<command::Operation>) -> Result<Response<Bytes>, Status> {
         let id = RequestId::of(request.metadata()).map_err(status)?;
-        let (target, operation) = Target::of(&self.host, request, wrap).map_err(status)?;
+        let (target, operation) = Target::of_operation(&self.host, request).map_err(status)?;
         let reply = self.write_to(&target, id, operation).await?;
         let index = AppliedIndex(Index(reply.index));
         let mut response = self.written(result(reply)?)?;
@@ -254,13 +259,13 @@ impl UnaryService {
     }
 
     /// The response of a write that was executed.
-    fn written<A: Message + Default>(&self, result: Bytes) -> Result<Response<A>, Status> {
+    fn written(&self, result: Bytes) -> Result<Response<Bytes>, Status> {
         let unread = self.host.responses.reserve(result.len()).ok_or_else(|| {
             let message = "the write was executed, but there is no memory for its response: too many responses are \
                            unread";
             status(Error::ambiguous(ErrorCode::ResourceExhausted, message))
         })?;
-        respond(result, unread)
+        Ok(respond(result, unread))
     }
 
     /// Executes a linearizable read.
@@ -269,9 +274,13 @@ impl UnaryService {
         request: Request<R>,
         wrap: fn(R) -> query::Operation,
     ) -> Result<Response<A>, Status> {
-        let (target, operation) = Target::of(&self.host, request, wrap).map_err(status)?;
+        decoded(self.read_encoded(addressed(request, wrap)).await)
+    }
+
+    async fn read_encoded(&self, request: Addressed<query::Operation>) -> Result<Response<Bytes>, Status> {
+        let (target, operation) = Target::of_operation(&self.host, request).map_err(status)?;
         let (result, unread, index) = self.read_from(&target, operation).await?;
-        let mut response = respond(result, unread)?;
+        let mut response = respond(result, unread);
         response.extensions_mut().insert(index);
         Ok(response)
     }
@@ -404,13 +413,22 @@ fn result(reply: Reply) -> Result<Bytes, Status> {
 }
 
 /// A response that counts as unread until the client has received it.
-fn respond<A: Message + Default>(result: Bytes, unread: Unread) -> Result<Response<A>, Status> {
-    let mut response = Response::new(decode(result)?);
+fn respond(result: Bytes, unread: Unread) -> Response<Bytes> {
+    let mut response = Response::new(result);
     response.extensions_mut().insert(unread);
-    Ok(response)
+    response
+}
+
+fn decoded<A: Message + Default>(response: Result<Response<Bytes>, Status>) -> Result<Response<A>, Status> {
+    let (metadata, result, extensions) = response?.into_parts();
+    Ok(Response::from_parts(metadata, decode(result)?, extensions))
 }
 
 fn decode<A: Message + Default>(result: Bytes) -> Result<A, Status> {
-    A::decode(result)
-        .map_err(|_| status(Error::new(ErrorCode::Internal, "cannot decode the response of the replica")))
+    A::decode(result).map_err(undecodable)
+}
+
+#[cold]
+fn undecodable(_: prost::DecodeError) -> Status {
+    status(Error::new(ErrorCode::Internal, "cannot decode the response of the replica"))
 }

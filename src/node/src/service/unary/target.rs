@@ -17,6 +17,28 @@ use super::{PrimitiveRequest, RequestId, Routing, Typed, is_unknown};
 use crate::host::Host;
 use crate::service::group_client::{GroupClient, Retry};
 
+/// The fields of a request that determine its target.
+pub(super) struct Address {
+    reference: PrimitiveReference,
+    key: Option<String>,
+    partition: Option<u32>,
+}
+
+/// A request in a form that all methods share, so that they also share the code that serves it.
+pub(super) type Addressed<O> = Request<(Address, O)>;
+
+/// Removes the reference to the primitive from a request, and turns the rest of it into an operation.
+pub(super) fn addressed<R: PrimitiveRequest, O>(request: Request<R>, wrap: fn(R) -> O) -> Addressed<O> {
+    request.map(|mut message| {
+        let (key, partition) = match message.routing() {
+            Routing::Name => (None, None),
+            Routing::Key(key) => (Some(key.to_owned()), None),
+            Routing::Partition(partition) => (None, Some(partition)),
+        };
+        (Address { reference: message.take_reference(), key, partition }, wrap(message))
+    })
+}
+
 /// The primitive and the partition that a call is for.
 #[derive(Clone)]
 pub(crate) struct Target {
@@ -43,33 +65,38 @@ impl Target {
         request: Request<R>,
         wrap: fn(R) -> O,
     ) -> Result<(Self, O), Error> {
-        let (metadata, extensions, mut message) = request.into_parts();
-        let reference = message.take_reference();
-        let client = GroupClient::new(host, &reference.group, &metadata, &extensions)?;
-        let name = PrimitiveName::new(&*reference.name)?;
-        let partition = partition_of(host, &client, &message, &name)?;
-        let operation = wrap(message);
-        let kind =
-            operation.kind().ok_or_else(|| Error::new(ErrorCode::Internal, "the operation has no type"))?;
-        Ok((Self::new(host, client, partition, kind, reference)?, operation))
+        Self::of_operation(host, addressed(request, wrap))
     }
 
-    /// Determines the target of a request for a primitive type, and removes the reference to the primitive from it.
+    /// As [`Target::of`], for a request that is already an operation.
+    pub(super) fn of_operation<O: Typed>(
+        host: &Arc<Host>,
+        request: Addressed<O>,
+    ) -> Result<(Self, O), Error> {
+        let kind = request.get_ref().1.kind();
+        let kind = kind.ok_or_else(|| Error::new(ErrorCode::Internal, "the operation has no type"))?;
+        Self::of_kind(host, kind, request)
+    }
+
+    /// Determines the target of a request for a primitive type.
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`] for invalid names and partitions, [`ErrorCode::NotFound`] for an unknown group,
     /// [`ErrorCode::WrongPartition`] if this node does not host the partition, and those of [`GroupClient::new`].
-    pub(crate) fn of_kind<R: PrimitiveRequest>(
+    pub(super) fn of_kind<O>(
         host: &Arc<Host>,
         kind: PrimitiveKind,
-        request: Request<R>,
-    ) -> Result<Self, Error> {
-        let (metadata, extensions, mut message) = request.into_parts();
-        let reference = message.take_reference();
+        request: Addressed<O>,
+    ) -> Result<(Self, O), Error> {
+        let (metadata, extensions, (Address { reference, key, partition }, operation)) = request.into_parts();
         let client = GroupClient::new(host, &reference.group, &metadata, &extensions)?;
         let name = PrimitiveName::new(&*reference.name)?;
-        let partition = partition_of(host, &client, &message, &name)?;
-        Self::new(host, client, partition, kind, reference)
+        let slots = host.placement(client.group())?;
+        let partition = match partition {
+            Some(partition) => check_partition(&slots, partition)?,
+            None => slots.partition_of(key.as_deref().unwrap_or(name.as_str()).as_bytes()).get(),
+        };
+        Ok((Self::new(host, client, partition, kind, reference)?, operation))
     }
 
     pub(crate) fn new(
@@ -255,21 +282,6 @@ impl Target {
         });
         self.client.call(partition, body, Retry::Always).await
     }
-}
-
-/// The partition of a request.
-fn partition_of(
-    host: &Arc<Host>,
-    client: &GroupClient,
-    message: &impl PrimitiveRequest,
-    name: &PrimitiveName,
-) -> Result<u32, Error> {
-    let slots = host.placement(client.group())?;
-    Ok(match message.routing() {
-        Routing::Name => slots.partition_of(name.as_str().as_bytes()).get(),
-        Routing::Key(key) => slots.partition_of(key.as_bytes()).get(),
-        Routing::Partition(partition) => check_partition(&slots, partition)?,
-    })
 }
 
 fn check_partition(slots: &SlotTable, partition: u32) -> Result<u32, Error> {
