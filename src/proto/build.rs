@@ -1,80 +1,13 @@
 //! Compiles the `.proto` files with protox, which does not need `protoc`.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
+use std::{env, fs, io};
 
 use prost::Message as _;
 use tonic_prost_build::FileDescriptorSet;
-
-const FILES: &[&str] = &[
-    "etcd/kv.proto",
-    "etcd/auth.proto",
-    "etcd/rpc.proto",
-    "etcd/lock.proto",
-    "etcd/election.proto",
-    "synod/types/v1/types.proto",
-    "synod/access/v1/access.proto",
-    "synod/primitive/v1/reference.proto",
-    "synod/primitive/v1/cache.proto",
-    "synod/primitive/v1/command.proto",
-    "synod/counter/v1/counter.proto",
-    "synod/value/v1/value.proto",
-    "synod/map/v1/map.proto",
-    "synod/set/v1/set.proto",
-    "synod/lock/v1/lock.proto",
-    "synod/election/v1/election.proto",
-    "synod/multimap/v1/multimap.proto",
-    "synod/hash/v1/hash.proto",
-    "synod/list/v1/list.proto",
-    "synod/indexed_map/v1/indexed_map.proto",
-    "synod/queue/v1/queue.proto",
-    "synod/semaphore/v1/semaphore.proto",
-    "synod/keyspace/v1/users.proto",
-    "synod/keyspace/v1/keyspace.proto",
-    "synod/stream/v1/stream.proto",
-    "synod/bloom/v1/bloom.proto",
-    "synod/hyperloglog/v1/hyperloglog.proto",
-    "synod/count_min/v1/count_min.proto",
-    "synod/top_k/v1/top_k.proto",
-    "synod/t_digest/v1/t_digest.proto",
-    "synod/objects/v1/objects.proto",
-    "synod/session/v1/session.proto",
-    "synod/log/v1/log.proto",
-    "synod/peer/v1/peer.proto",
-    "synod/admin/v1/admin.proto",
-    "synod/controller/v1/controller.proto",
-];
-
-/// The protocol of Atomix clients of 2019.
-const ATOMIX_2019_FILES: &[&str] = &[
-    "atomix_2019/headers.proto",
-    "atomix_2019/controller.proto",
-    "atomix_2019/counter.proto",
-    "atomix_2019/election.proto",
-    "atomix_2019/lock.proto",
-    "atomix_2019/log.proto",
-    "atomix_2019/map.proto",
-    "atomix_2019/set.proto",
-    "atomix_2019/value.proto",
-];
-
-/// The runtime API of Atomix v4, which has its own server.
-const ATOMIX_V4: &[&str] = &[
-    "atomix_v4/runtime.proto",
-    "atomix_v4/counter.proto",
-    "atomix_v4/counter_map.proto",
-    "atomix_v4/election.proto",
-    "atomix_v4/indexed_map.proto",
-    "atomix_v4/list.proto",
-    "atomix_v4/lock.proto",
-    "atomix_v4/map.proto",
-    "atomix_v4/multimap.proto",
-    "atomix_v4/set.proto",
-    "atomix_v4/topic.proto",
-    "atomix_v4/value.proto",
-];
 
 /// The packages of etcd's messages that others contain.
 const ETCD_PACKAGES: [&str; 3] = ["authpb", "etcdserverpb", "mvccpb"];
@@ -84,7 +17,7 @@ const COMMANDS: &str = "synod/primitive/v1/command.proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(FILES, ["proto"])?;
+    let descriptors = protox::compile([files("proto/etcd")?, files("proto/synod")?].concat(), ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // The services of etcd have a port of their own.
     let mut own = descriptors.clone();
@@ -119,16 +52,40 @@ fn main() -> Result<(), Box<dyn Error>> {
     for package in ETCD_PACKAGES {
         synod = synod.extern_path(format!(".{package}"), format!("crate::etcd::{package}"));
     }
+    fs::write(out.join("packages.rs"), packages(&own, services))?;
     synod.compile_fds(own)?;
     // Replaces the files of these packages, which have no services.
     let etcd = descriptors.file.into_iter().filter(|file| is_etcd(file.name())).collect();
     let etcd = FileDescriptorSet { file: etcd };
     fs::write(out.join("etcd.bin"), embedded(&etcd))?;
     generator().compile_fds(etcd)?;
-    generator().compile_fds(protox::compile(ATOMIX_2019_FILES, ["proto"])?)?;
+    generator().compile_fds(protox::compile(files("proto/atomix_2019")?, ["proto"])?)?;
     // The service `Runtime` has a method `connect`, like the clients with a transport.
-    generator().build_transport(false).compile_fds(protox::compile(ATOMIX_V4, ["proto"])?)?;
+    generator().build_transport(false).compile_fds(protox::compile(files("proto/atomix_v4")?, ["proto"])?)?;
     share_server(&out)
+}
+
+/// The `.proto` files in a directory and below it, in a fixed order.
+fn files(directory: impl AsRef<Path>) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            found.extend(files(path)?);
+        } else if path.extension().is_some_and(|extension| extension == "proto") {
+            found.push(path);
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// The modules of Synod's packages that have generated code.
+fn packages(descriptors: &FileDescriptorSet, services: bool) -> String {
+    let files = descriptors.file.iter().filter(|file| services || !file.message_type.is_empty());
+    let names: BTreeSet<_> =
+        files.filter_map(|file| file.package().strip_prefix("synod.")?.strip_suffix(".v1")).collect();
+    names.into_iter().flat_map(|name| ["package!(", name, ");\n"]).collect()
 }
 
 /// Makes the generated methods use `src/server.rs`. If tonic generates other code one day, that module is reported as unused.

@@ -41,13 +41,7 @@ pub use partition_group::{
     MemberRole, MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec,
     StatusSummary,
 };
-pub use primitive::{
-    BloomOptions, CacheOptions, CountMinOptions, DeletionPolicy, EvictionPolicy, EvictionSpec,
-    KeyspaceOptions, PrimitiveKind, PrimitiveSpec, StreamOptions, StreamRetention, TDigestOptions,
-    TopKOptions,
-};
-#[cfg(feature = "kubernetes")]
-pub use primitive::{Primitive, PrimitiveStatus};
+pub use primitive::*;
 pub use problem::{Location, Problem};
 #[cfg(not(feature = "kubernetes"))]
 pub use resource::{Metadata, PartitionGroup, Primitive, Resource};

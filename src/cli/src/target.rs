@@ -4,11 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use synod_client::controller::{self, Controller};
-use synod_client::{
-    Bloom, Client, ClientBuilder, Consistency, CountMin, Counter, Election, ErrorCode, Group, Hash,
-    HyperLogLog, IndexedMap, Keyspace, List, Lock, Map, MultiMap, Objects, Queue, Semaphore, Set, Stream,
-    TDigest, TopK, Trust, Value,
-};
+use synod_client::{Client, ClientBuilder, Consistency, ErrorCode, Group, Trust};
 
 use crate::exit::{Exit, Failure};
 use crate::{input, progress};
@@ -76,7 +72,7 @@ pub(crate) struct Access {
 
     /// Fail if the primitive does not exist, instead of creating it.
     #[arg(long, global = true)]
-    existing: bool,
+    pub(crate) existing: bool,
 
     /// Read from any replica. This is faster, but can return older data.
     #[arg(long, global = true)]
@@ -87,14 +83,14 @@ pub(crate) struct Access {
     /// Commands that `synod lock run` starts have the fencing token in SYNOD_FENCE, for example:
     /// --if-fence "deploy:$SYNOD_FENCE"
     #[arg(long, global = true, value_name = "LOCK:TOKEN")]
-    if_fence: Option<LockFence>,
+    pub(crate) if_fence: Option<LockFence>,
 }
 
 /// A lock and the fencing token of one of its grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct LockFence {
-    lock: String,
-    fence: synod_client::Fence,
+pub(crate) struct LockFence {
+    pub(crate) lock: String,
+    pub(crate) fence: synod_client::Fence,
 }
 
 impl FromStr for LockFence {
@@ -272,49 +268,8 @@ pub(crate) fn process_name() -> String {
     name
 }
 
-/// Defines a method for each type of primitive that returns a handle.
-macro_rules! handles {
-    ($($name:ident: $Handle:ident),*) => {
-        impl Access {
-            $(
-                /// Returns the primitive with this name.
-                pub(crate) fn $name(&self, group: &Group, name: String) -> $Handle {
-                    let mut handle = group.$name(name).consistency(self.consistency());
-                    if let Some(LockFence { lock, fence }) = &self.if_fence {
-                        handle = handle.if_fence_of(&group.lock(lock), *fence);
-                    }
-                    if self.existing { handle.existing() } else { handle }
-                }
-            )*
-        }
-    };
-}
-
-handles!(
-    counter: Counter,
-    value: Value,
-    map: Map,
-    set: Set,
-    lock: Lock,
-    election: Election,
-    multimap: MultiMap,
-    hash: Hash,
-    list: List,
-    indexed_map: IndexedMap,
-    queue: Queue,
-    keyspace: Keyspace,
-    stream: Stream,
-    semaphore: Semaphore,
-    bloom: Bloom,
-    hyperloglog: HyperLogLog,
-    count_min: CountMin,
-    top_k: TopK,
-    t_digest: TDigest,
-    objects: Objects
-);
-
 impl Access {
-    const fn consistency(&self) -> Consistency {
+    pub(crate) const fn consistency(&self) -> Consistency {
         if self.sequential { Consistency::Sequential } else { Consistency::Linearizable }
     }
 }

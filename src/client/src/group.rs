@@ -20,10 +20,6 @@ use crate::latest_owners::LatestOwners;
 use crate::lock;
 use crate::partition::pipeline::Settings;
 use crate::partition::{LastLeader, LinkContext, Partition, StreamIdentity};
-use crate::primitives::{
-    Bloom, CountMin, Counter, Election, Hash, HyperLogLog, IndexedMap, Keyspace, List, Lock, Map, MultiMap,
-    Objects, Queue, Semaphore, Set, Stream, TDigest, TopK, Value,
-};
 use crate::resolver::{Resolver, Topology};
 use crate::runtime::Runtime;
 
@@ -189,31 +185,6 @@ impl Group {
         self.shared.topology.clone()
     }
 
-    /// Returns a handle of a counter: a signed 64-bit integer.
-    pub fn counter(&self, name: impl Into<String>) -> Counter {
-        Counter::new(self, name.into())
-    }
-
-    /// Returns a handle of a value: a single versioned byte string.
-    pub fn value(&self, name: impl Into<String>) -> Value {
-        Value::new(self, name.into())
-    }
-
-    /// Returns a handle of a map: string keys with versioned byte strings.
-    pub fn map(&self, name: impl Into<String>) -> Map {
-        Map::new(self, name.into())
-    }
-
-    /// Returns a handle of a set of strings.
-    pub fn set(&self, name: impl Into<String>) -> Set {
-        Set::new(self, name.into())
-    }
-
-    /// Returns a handle of a read-write lock with fencing tokens.
-    pub fn lock(&self, name: impl Into<String>) -> Lock {
-        Lock::new(self, name.into())
-    }
-
     /// Acquires several locks, all or none. Awaiting the result waits until all are granted.
     ///
     /// All clients acquire locks in the same order, so callers of this method never wait for each other forever. At most
@@ -229,81 +200,6 @@ impl Group {
     /// ```
     pub fn lock_all(&self, names: impl IntoIterator<Item = impl Into<String>>) -> lock::AcquireAll {
         lock::AcquireAll::new(names.into_iter().map(|name| self.lock(name).acquire()))
-    }
-
-    /// Returns a handle of a leader election.
-    pub fn election(&self, name: impl Into<String>) -> Election {
-        Election::new(self, name.into())
-    }
-
-    /// Returns a handle of a multimap: string keys with sets of strings.
-    pub fn multimap(&self, name: impl Into<String>) -> MultiMap {
-        MultiMap::new(self, name.into())
-    }
-
-    /// Returns a handle of a hash: string keys with small maps.
-    pub fn hash(&self, name: impl Into<String>) -> Hash {
-        Hash::new(self, name.into())
-    }
-
-    /// Returns a handle of a list of byte strings.
-    pub fn list(&self, name: impl Into<String>) -> List {
-        List::new(self, name.into())
-    }
-
-    /// Returns a handle of an indexed map: string keys with byte strings, in the order in which they were added.
-    pub fn indexed_map(&self, name: impl Into<String>) -> IndexedMap {
-        IndexedMap::new(self, name.into())
-    }
-
-    /// Returns a handle of a keyspace: ordered byte keys with their history.
-    pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
-        Keyspace::new(self, name.into())
-    }
-
-    /// Returns a handle of an object store: large byte strings under names.
-    pub fn objects(&self, name: impl Into<String>) -> Objects {
-        Objects::new(self, name.into())
-    }
-
-    /// Returns a handle of a queue of byte strings.
-    pub fn queue(&self, name: impl Into<String>) -> Queue {
-        Queue::new(self, name.into())
-    }
-
-    /// Returns a handle of a stream: messages with subjects, which consumers read at their own pace.
-    pub fn stream(&self, name: impl Into<String>) -> Stream {
-        Stream::new(self, name.into())
-    }
-
-    /// Returns a handle of a semaphore.
-    pub fn semaphore(&self, name: impl Into<String>) -> Semaphore {
-        Semaphore::new(self, name.into())
-    }
-
-    /// Returns a handle of a Bloom filter: remembers items in a few bits for each.
-    pub fn bloom(&self, name: impl Into<String>) -> Bloom {
-        Bloom::new(self, name.into())
-    }
-
-    /// Returns a handle of a HyperLogLog: the estimated number of different items.
-    pub fn hyperloglog(&self, name: impl Into<String>) -> HyperLogLog {
-        HyperLogLog::new(self, name.into())
-    }
-
-    /// Returns a handle of a count-min sketch: the estimated count of each item.
-    pub fn count_min(&self, name: impl Into<String>) -> CountMin {
-        CountMin::new(self, name.into())
-    }
-
-    /// Returns a handle of a list of the most frequent items.
-    pub fn top_k(&self, name: impl Into<String>) -> TopK {
-        TopK::new(self, name.into())
-    }
-
-    /// Returns a handle of a t-digest: the estimated distribution of numbers.
-    pub fn t_digest(&self, name: impl Into<String>) -> TDigest {
-        TDigest::new(self, name.into())
     }
 
     /// Waits until the client has its permissions for the application.

@@ -171,13 +171,6 @@ pub use events::{Cursor, Event, EventStream, Events};
 pub use group::Group;
 pub use ownership::{Loss, Ownership};
 pub use partition::Consistency;
-pub use primitives::{
-    Bloom, CountMin, Counter, Election, Hash, HyperLogLog, IndexedMap, Keyspace, List, Lock, Map, MultiMap,
-    Objects, Queue, Semaphore, Set, Stream, TDigest, TopK, Value, Versioned, Watched, Written,
-};
-pub use primitives::{
-    bloom, count_min, counter, election, hash, hyperloglog, indexed_map, keyspace, list, lock, map, multimap,
-    objects, queue, semaphore, set, stream, t_digest, top_k, value,
-};
+pub use primitives::*;
 pub use synod_types::{ErrorCode, Fence, PartitionId, Position, PrimitiveKind, Version};
 pub use trust::Trust;

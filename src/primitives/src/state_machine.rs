@@ -15,34 +15,30 @@ use crate::context::{Context, Failure, Outcome, View};
 use crate::item::Item;
 use crate::keys::Timer;
 use crate::scan::Listing;
-use crate::{
-    bloom, count_min, counter, election, hash, hyperloglog, indexed_map, keyspace, list, lock, map, multimap,
-    objects, queue, semaphore, set, stream, t_digest, top_k, value,
-};
 
 /// The state machine of a primitive type. A new type needs a folder with a [`StateMachine`], and a line here.
 pub(crate) const fn state_machine(kind: PrimitiveKind) -> &'static dyn StateMachine {
     match kind {
-        PrimitiveKind::Counter => &counter::Counter,
-        PrimitiveKind::Value => &value::Value,
-        PrimitiveKind::Map => &map::Map,
-        PrimitiveKind::Set => &set::Set,
-        PrimitiveKind::Lock => &lock::Lock,
-        PrimitiveKind::Election => &election::LeaderElection,
-        PrimitiveKind::MultiMap => &multimap::MultiMap,
-        PrimitiveKind::Hash => &hash::Hash,
-        PrimitiveKind::List => &list::List,
-        PrimitiveKind::IndexedMap => &indexed_map::IndexedMap,
-        PrimitiveKind::Queue => &queue::Queue,
-        PrimitiveKind::Semaphore => &semaphore::Semaphore,
-        PrimitiveKind::Keyspace => &keyspace::Keyspace,
-        PrimitiveKind::Stream => &stream::Stream,
-        PrimitiveKind::Bloom => &bloom::Bloom,
-        PrimitiveKind::HyperLogLog => &hyperloglog::HyperLogLog,
-        PrimitiveKind::CountMin => &count_min::CountMin,
-        PrimitiveKind::TopK => &top_k::TopK,
-        PrimitiveKind::TDigest => &t_digest::TDigest,
-        PrimitiveKind::Objects => &objects::Objects,
+        PrimitiveKind::Counter => &crate::counter::Counter,
+        PrimitiveKind::Value => &crate::value::Value,
+        PrimitiveKind::Map => &crate::map::Map,
+        PrimitiveKind::Set => &crate::set::Set,
+        PrimitiveKind::Lock => &crate::lock::Lock,
+        PrimitiveKind::Election => &crate::election::LeaderElection,
+        PrimitiveKind::MultiMap => &crate::multimap::MultiMap,
+        PrimitiveKind::Hash => &crate::hash::Hash,
+        PrimitiveKind::List => &crate::list::List,
+        PrimitiveKind::IndexedMap => &crate::indexed_map::IndexedMap,
+        PrimitiveKind::Queue => &crate::queue::Queue,
+        PrimitiveKind::Semaphore => &crate::semaphore::Semaphore,
+        PrimitiveKind::Keyspace => &crate::keyspace::Keyspace,
+        PrimitiveKind::Stream => &crate::stream::Stream,
+        PrimitiveKind::Bloom => &crate::bloom::Bloom,
+        PrimitiveKind::HyperLogLog => &crate::hyperloglog::HyperLogLog,
+        PrimitiveKind::CountMin => &crate::count_min::CountMin,
+        PrimitiveKind::TopK => &crate::top_k::TopK,
+        PrimitiveKind::TDigest => &crate::t_digest::TDigest,
+        PrimitiveKind::Objects => &crate::objects::Objects,
     }
 }
 

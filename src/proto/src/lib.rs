@@ -33,8 +33,8 @@ pub const GRANT_METADATA: &str = "synod-grant-bin";
 
 /// Declares `pub mod $name { pub mod v1 { … } }` around a generated file.
 macro_rules! package {
-    ($(#[$doc:meta])* $name:ident) => {
-        $(#[$doc])*
+    ($name:ident) => {
+        #[doc = concat!("The messages and services of `synod.", stringify!($name), "`.")]
         pub mod $name {
             /// Version 1.
             #[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
@@ -45,30 +45,9 @@ macro_rules! package {
     };
 }
 
-package! {
-    /// Grants, with which clients authenticate to replicas.
-    access
-}
-package! {
-    /// Administration of a node's replicas.
-    admin
-}
-package! {
-    /// The Bloom filter.
-    bloom
-}
-package! {
-    /// Discovery and management of groups and primitives.
-    controller
-}
-package! {
-    /// The count-min sketch.
-    count_min
-}
-package! {
-    /// The counter.
-    counter
-}
+// One module for each directory in `proto/synod`.
+include!(concat!(env!("OUT_DIR"), "/packages.rs"));
+
 /// The messages and services of etcd v3, with its package names.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
 pub mod etcd {
@@ -94,94 +73,4 @@ pub mod etcd {
     pub mod v3lockpb {
         include!(concat!(env!("OUT_DIR"), "/v3lockpb.rs"));
     }
-}
-
-package! {
-    /// The leader election.
-    election
-}
-package! {
-    /// The hash: a map of small maps.
-    hash
-}
-package! {
-    /// The HyperLogLog.
-    hyperloglog
-}
-package! {
-    /// The map whose entries have an index.
-    indexed_map
-}
-package! {
-    /// The keyspace: byte keys in order, with their history.
-    keyspace
-}
-package! {
-    /// The list.
-    list
-}
-package! {
-    /// The lock.
-    lock
-}
-package! {
-    /// Messages in the log and in snapshots.
-    log
-}
-package! {
-    /// The map.
-    map
-}
-package! {
-    /// The map of sets.
-    multimap
-}
-package! {
-    /// Large byte strings under names.
-    objects
-}
-package! {
-    /// Messages between replicas.
-    peer
-}
-package! {
-    /// Commands, queries and events of all primitive types.
-    primitive
-}
-package! {
-    /// The queue.
-    queue
-}
-#[cfg(feature = "grpc")]
-package! {
-    /// The semaphore. Its messages are those of the lock.
-    semaphore
-}
-package! {
-    /// The session stream.
-    session
-}
-package! {
-    /// The set.
-    set
-}
-package! {
-    /// The stream.
-    stream
-}
-package! {
-    /// The t-digest.
-    t_digest
-}
-package! {
-    /// The list of the most frequent items.
-    top_k
-}
-package! {
-    /// Messages that all services share.
-    types
-}
-package! {
-    /// The value.
-    value
 }

@@ -3,105 +3,85 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::{Error, ErrorCode};
+use crate::{Error, ErrorCode, Purpose};
 
-/// The type of a primitive. The discriminants and names are persisted and on the wire: they never change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum PrimitiveKind {
+/// Declares the types, each with its number, name and purpose, and whether it is keyed.
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $Kind:ident = $number:literal, $name:literal, $Purpose:ident, keyed: $keyed:literal;)+) => {
+        /// The type of a primitive. The discriminants and names are persisted and on the wire: they never change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(u8)]
+        pub enum PrimitiveKind {
+            $($(#[$doc])* $Kind = $number,)+
+        }
+
+        impl PrimitiveKind {
+            /// Every type, in the order of the discriminants.
+            pub const ALL: [Self; [$($number),+].len()] = [$(Self::$Kind),+];
+
+            /// The lowercase name, as in the CLI and in [`PrimitiveId::of`](crate::PrimitiveId::of).
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$Kind => $name,)+ }
+            }
+
+            /// What the type is for.
+            pub const fn purpose(self) -> Purpose {
+                match self { $(Self::$Kind => Purpose::$Purpose,)+ }
+            }
+
+            /// Whether the entries of one primitive are distributed over all partitions by key. A primitive of any other
+            /// type is stored on the partition of its name.
+            pub const fn is_keyed(self) -> bool {
+                match self { $(Self::$Kind => $keyed,)+ }
+            }
+        }
+    };
+}
+
+kinds! {
     /// A 64-bit signed number.
-    Counter = 1,
+    Counter = 1, "counter", Data, keyed: false;
     /// One versioned byte string.
-    Value = 2,
+    Value = 2, "value", Data, keyed: false;
     /// A map from strings to byte strings, distributed over all partitions by key.
-    Map = 3,
+    Map = 3, "map", Data, keyed: true;
     /// A set of strings, distributed over all partitions by element.
-    Set = 4,
+    Set = 4, "set", Data, keyed: true;
     /// A read-write lock with fencing tokens.
-    Lock = 5,
+    Lock = 5, "lock", Coordination, keyed: false;
     /// A leader election.
-    Election = 6,
+    Election = 6, "election", Coordination, keyed: false;
     /// A map from strings to sets of strings, distributed over all partitions by key.
-    MultiMap = 7,
+    MultiMap = 7, "multimap", Data, keyed: true;
     /// A map from strings to small maps, distributed over all partitions by key.
-    Hash = 8,
+    Hash = 8, "hash", Data, keyed: true;
     /// A sequence of byte strings.
-    List = 9,
+    List = 9, "list", Data, keyed: false;
     /// A map whose entries also have a permanent index.
-    IndexedMap = 10,
+    IndexedMap = 10, "indexed-map", Data, keyed: false;
     /// A queue of byte strings, which are delivered until they are acknowledged.
-    Queue = 11,
+    Queue = 11, "queue", Messaging, keyed: false;
     /// A number of permits, with fencing tokens.
-    Semaphore = 12,
+    Semaphore = 12, "semaphore", Coordination, keyed: false;
     /// Byte keys in order, with their history.
-    Keyspace = 13,
+    Keyspace = 13, "keyspace", Data, keyed: false;
     /// A log of messages with subjects, which consumers read at their own pace.
-    Stream = 14,
+    Stream = 14, "stream", Messaging, keyed: false;
     /// A set of items that can only be tested, in a few bits for each.
-    Bloom = 15,
+    Bloom = 15, "bloom", Statistics, keyed: false;
     /// The estimated number of different items.
-    HyperLogLog = 16,
+    HyperLogLog = 16, "hyperloglog", Statistics, keyed: false;
     /// The estimated count of each item.
-    CountMin = 17,
+    CountMin = 17, "count-min", Statistics, keyed: false;
     /// The most frequent items.
-    TopK = 18,
+    TopK = 18, "top-k", Statistics, keyed: false;
     /// The estimated distribution of numbers.
-    TDigest = 19,
+    TDigest = 19, "t-digest", Statistics, keyed: false;
     /// Large byte strings under names.
-    Objects = 20,
+    Objects = 20, "objects", Data, keyed: false;
 }
 
 impl PrimitiveKind {
-    /// Every type, in the order of the discriminants.
-    pub const ALL: [Self; 20] = [
-        Self::Counter,
-        Self::Value,
-        Self::Map,
-        Self::Set,
-        Self::Lock,
-        Self::Election,
-        Self::MultiMap,
-        Self::Hash,
-        Self::List,
-        Self::IndexedMap,
-        Self::Queue,
-        Self::Semaphore,
-        Self::Keyspace,
-        Self::Stream,
-        Self::Bloom,
-        Self::HyperLogLog,
-        Self::CountMin,
-        Self::TopK,
-        Self::TDigest,
-        Self::Objects,
-    ];
-
-    /// The lowercase name, as in the CLI and in [`PrimitiveId::of`](crate::PrimitiveId::of).
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Counter => "counter",
-            Self::Value => "value",
-            Self::Map => "map",
-            Self::Set => "set",
-            Self::Lock => "lock",
-            Self::Election => "election",
-            Self::MultiMap => "multimap",
-            Self::Hash => "hash",
-            Self::List => "list",
-            Self::IndexedMap => "indexed-map",
-            Self::Queue => "queue",
-            Self::Semaphore => "semaphore",
-            Self::Keyspace => "keyspace",
-            Self::Stream => "stream",
-            Self::Bloom => "bloom",
-            Self::HyperLogLog => "hyperloglog",
-            Self::CountMin => "count-min",
-            Self::TopK => "top-k",
-            Self::TDigest => "t-digest",
-            Self::Objects => "objects",
-        }
-    }
-
     /// The type with this discriminant, or `None` if there is none.
     pub fn from_number(number: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.number() == number)
@@ -110,12 +90,6 @@ impl PrimitiveKind {
     /// The discriminant.
     pub const fn number(self) -> u32 {
         self as u32
-    }
-
-    /// Whether the entries of one primitive are distributed over all partitions by key. A primitive of any other type
-    /// is stored on the partition of its name.
-    pub const fn is_keyed(self) -> bool {
-        matches!(self, Self::Map | Self::Set | Self::MultiMap | Self::Hash)
     }
 }
 

@@ -34,17 +34,3 @@ impl Purpose {
         PrimitiveKind::ALL.into_iter().filter(move |kind| kind.purpose() == self)
     }
 }
-
-impl PrimitiveKind {
-    /// What the type is for.
-    pub const fn purpose(self) -> Purpose {
-        match self {
-            Self::Counter | Self::Value | Self::Map | Self::Set | Self::MultiMap => Purpose::Data,
-            Self::Hash | Self::List | Self::IndexedMap | Self::Keyspace | Self::Objects => Purpose::Data,
-            Self::Lock | Self::Semaphore | Self::Election => Purpose::Coordination,
-            Self::Queue | Self::Stream => Purpose::Messaging,
-            Self::Bloom | Self::HyperLogLog | Self::CountMin => Purpose::Statistics,
-            Self::TopK | Self::TDigest => Purpose::Statistics,
-        }
-    }
-}

@@ -11,10 +11,7 @@ mod spec;
 #[cfg(feature = "kubernetes")]
 mod status;
 
-pub use options::{
-    BloomOptions, CacheOptions, CountMinOptions, EvictionPolicy, EvictionSpec, KeyspaceOptions,
-    StreamOptions, StreamRetention, TDigestOptions, TopKOptions,
-};
+pub use options::*;
 #[cfg(feature = "kubernetes")]
 pub use spec::Primitive;
 pub use spec::{DeletionPolicy, PrimitiveKind, PrimitiveSpec};

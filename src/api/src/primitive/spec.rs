@@ -166,9 +166,30 @@ impl crate::Primitive {
     }
 }
 
-/// The type of a primitive, with the spelling of manifests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
-pub enum PrimitiveKind {
+/// Declares the types, and their conversions from and to those of `synod_types`.
+macro_rules! kinds {
+    ($($(#[doc = $doc:tt])* $Kind:ident,)+) => {
+        /// The type of a primitive, with the spelling of manifests.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+        pub enum PrimitiveKind {
+            $($(#[doc = $doc])* $Kind,)+
+        }
+
+        impl From<PrimitiveKind> for synod_types::PrimitiveKind {
+            fn from(kind: PrimitiveKind) -> Self {
+                match kind { $(PrimitiveKind::$Kind => Self::$Kind,)+ }
+            }
+        }
+
+        impl From<synod_types::PrimitiveKind> for PrimitiveKind {
+            fn from(kind: synod_types::PrimitiveKind) -> Self {
+                match kind { $(synod_types::PrimitiveKind::$Kind => Self::$Kind,)+ }
+            }
+        }
+    };
+}
+
+kinds! {
     /// A 64-bit signed number.
     Counter,
     /// One versioned byte string.
@@ -209,60 +230,6 @@ pub enum PrimitiveKind {
     TDigest,
     /// Large byte strings under names.
     Objects,
-}
-
-impl From<PrimitiveKind> for synod_types::PrimitiveKind {
-    fn from(kind: PrimitiveKind) -> Self {
-        match kind {
-            PrimitiveKind::Counter => Self::Counter,
-            PrimitiveKind::Value => Self::Value,
-            PrimitiveKind::Map => Self::Map,
-            PrimitiveKind::Set => Self::Set,
-            PrimitiveKind::Lock => Self::Lock,
-            PrimitiveKind::Election => Self::Election,
-            PrimitiveKind::MultiMap => Self::MultiMap,
-            PrimitiveKind::Hash => Self::Hash,
-            PrimitiveKind::List => Self::List,
-            PrimitiveKind::IndexedMap => Self::IndexedMap,
-            PrimitiveKind::Queue => Self::Queue,
-            PrimitiveKind::Semaphore => Self::Semaphore,
-            PrimitiveKind::Keyspace => Self::Keyspace,
-            PrimitiveKind::Stream => Self::Stream,
-            PrimitiveKind::Bloom => Self::Bloom,
-            PrimitiveKind::HyperLogLog => Self::HyperLogLog,
-            PrimitiveKind::CountMin => Self::CountMin,
-            PrimitiveKind::TopK => Self::TopK,
-            PrimitiveKind::TDigest => Self::TDigest,
-            PrimitiveKind::Objects => Self::Objects,
-        }
-    }
-}
-
-impl From<synod_types::PrimitiveKind> for PrimitiveKind {
-    fn from(kind: synod_types::PrimitiveKind) -> Self {
-        match kind {
-            synod_types::PrimitiveKind::Counter => Self::Counter,
-            synod_types::PrimitiveKind::Value => Self::Value,
-            synod_types::PrimitiveKind::Map => Self::Map,
-            synod_types::PrimitiveKind::Set => Self::Set,
-            synod_types::PrimitiveKind::Lock => Self::Lock,
-            synod_types::PrimitiveKind::Election => Self::Election,
-            synod_types::PrimitiveKind::MultiMap => Self::MultiMap,
-            synod_types::PrimitiveKind::Hash => Self::Hash,
-            synod_types::PrimitiveKind::List => Self::List,
-            synod_types::PrimitiveKind::IndexedMap => Self::IndexedMap,
-            synod_types::PrimitiveKind::Queue => Self::Queue,
-            synod_types::PrimitiveKind::Semaphore => Self::Semaphore,
-            synod_types::PrimitiveKind::Keyspace => Self::Keyspace,
-            synod_types::PrimitiveKind::Stream => Self::Stream,
-            synod_types::PrimitiveKind::Bloom => Self::Bloom,
-            synod_types::PrimitiveKind::HyperLogLog => Self::HyperLogLog,
-            synod_types::PrimitiveKind::CountMin => Self::CountMin,
-            synod_types::PrimitiveKind::TopK => Self::TopK,
-            synod_types::PrimitiveKind::TDigest => Self::TDigest,
-            synod_types::PrimitiveKind::Objects => Self::Objects,
-        }
-    }
 }
 
 /// Whether to keep a primitive when its object is deleted.

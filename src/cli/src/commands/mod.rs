@@ -41,7 +41,10 @@ mod watching;
 
 use std::process::ExitCode;
 
+use synod_client::{Group, PrimitiveKind};
+
 use crate::exit::{Exit, Failure};
+use crate::target::{Access, LockFence};
 
 /// Runs a command and prints its error, if any.
 pub(crate) fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitCode {
@@ -53,76 +56,83 @@ pub(crate) fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitC
     result.unwrap_or_else(|failure| failure.report()).into()
 }
 
-/// A client command.
-#[derive(clap::Subcommand)]
-pub(crate) enum Command {
-    Counter(counter::Arguments),
-    Value(value::Arguments),
-    Map(map::Arguments),
-    Set(set::Arguments),
-    #[command(name = "multimap")]
-    MultiMap(multimap::Arguments),
-    Hash(hash::Arguments),
-    List(list::Arguments),
-    IndexedMap(indexed_map::Arguments),
-    Queue(queue::Arguments),
-    Keyspace(keyspace::Arguments),
-    Stream(stream::Arguments),
-    Bloom(bloom::Arguments),
-    #[command(name = "hyperloglog")]
-    HyperLogLog(hyperloglog::Arguments),
-    CountMin(count_min::Arguments),
-    TopK(top_k::Arguments),
-    TDigest(t_digest::Arguments),
-    Objects(objects::Arguments),
-    Lock(lock::Arguments),
-    Semaphore(semaphore::Arguments),
-    Election(election::Arguments),
-    Status(status::Arguments),
-    Group(group::Arguments),
-    Primitive(primitive::Arguments),
-    Member(member::Arguments),
-    Import(import::Arguments),
-    Completion(completion::Arguments),
-    #[command(hide = true)]
-    Watchdog(watchdog::Arguments),
+/// Declares all commands, from those of the primitive types.
+macro_rules! commands {
+    ($($Kind:ident: $module:ident,)+) => {
+        /// A client command.
+        #[derive(clap::Subcommand)]
+        pub(crate) enum Command {
+            $(
+                #[command(name = PrimitiveKind::$Kind.as_str())]
+                $Kind($module::Arguments),
+            )+
+            Status(status::Arguments),
+            Group(group::Arguments),
+            Primitive(primitive::Arguments),
+            Member(member::Arguments),
+            Import(import::Arguments),
+            Completion(completion::Arguments),
+            #[command(hide = true)]
+            Watchdog(watchdog::Arguments),
+        }
+
+        impl Command {
+            async fn execute(self) -> Result<Exit, Failure> {
+                match self {
+                    $(Self::$Kind(arguments) => arguments.run().await,)+
+                    Self::Status(arguments) => arguments.run().await,
+                    Self::Group(arguments) => arguments.run().await,
+                    Self::Primitive(arguments) => arguments.run().await,
+                    Self::Member(arguments) => arguments.run().await,
+                    Self::Import(arguments) => arguments.run().await,
+                    Self::Completion(arguments) => arguments.run(),
+                    Self::Watchdog(arguments) => arguments.run().await,
+                }
+            }
+        }
+
+        impl Access {$(
+            /// Returns the primitive with this name.
+            fn $module(&self, group: &Group, name: String) -> synod_client::$Kind {
+                let mut handle = group.$module(name).consistency(self.consistency());
+                if let Some(LockFence { lock, fence }) = &self.if_fence {
+                    handle = handle.if_fence_of(&group.lock(lock), *fence);
+                }
+                if self.existing { handle.existing() } else { handle }
+            }
+        )+}
+
+        // Every type has a command.
+        const _: [PrimitiveKind; PrimitiveKind::ALL.len()] = [$(PrimitiveKind::$Kind),+];
+    };
+}
+
+commands! {
+    Counter: counter,
+    Value: value,
+    Map: map,
+    Set: set,
+    MultiMap: multimap,
+    Hash: hash,
+    List: list,
+    IndexedMap: indexed_map,
+    Queue: queue,
+    Keyspace: keyspace,
+    Stream: stream,
+    Bloom: bloom,
+    HyperLogLog: hyperloglog,
+    CountMin: count_min,
+    TopK: top_k,
+    TDigest: t_digest,
+    Objects: objects,
+    Lock: lock,
+    Semaphore: semaphore,
+    Election: election,
 }
 
 impl Command {
     /// Runs the command and prints its error, if any.
     pub(crate) fn run(self) -> ExitCode {
         run(self.execute())
-    }
-
-    async fn execute(self) -> Result<Exit, Failure> {
-        match self {
-            Self::Counter(arguments) => arguments.run().await,
-            Self::Value(arguments) => arguments.run().await,
-            Self::Map(arguments) => arguments.run().await,
-            Self::Set(arguments) => arguments.run().await,
-            Self::Lock(arguments) => arguments.run().await,
-            Self::Election(arguments) => arguments.run().await,
-            Self::MultiMap(arguments) => arguments.run().await,
-            Self::Hash(arguments) => arguments.run().await,
-            Self::List(arguments) => arguments.run().await,
-            Self::IndexedMap(arguments) => arguments.run().await,
-            Self::Queue(arguments) => arguments.run().await,
-            Self::Keyspace(arguments) => arguments.run().await,
-            Self::Stream(arguments) => arguments.run().await,
-            Self::Bloom(arguments) => arguments.run().await,
-            Self::HyperLogLog(arguments) => arguments.run().await,
-            Self::CountMin(arguments) => arguments.run().await,
-            Self::TopK(arguments) => arguments.run().await,
-            Self::TDigest(arguments) => arguments.run().await,
-            Self::Objects(arguments) => arguments.run().await,
-            Self::Semaphore(arguments) => arguments.run().await,
-            Self::Status(arguments) => arguments.run().await,
-            Self::Group(arguments) => arguments.run().await,
-            Self::Primitive(arguments) => arguments.run().await,
-            Self::Member(arguments) => arguments.run().await,
-            Self::Import(arguments) => arguments.run().await,
-            Self::Completion(arguments) => arguments.run(),
-            Self::Watchdog(arguments) => arguments.run().await,
-        }
     }
 }

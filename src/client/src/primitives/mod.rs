@@ -31,32 +31,69 @@ mod sketch;
 mod waiting;
 mod watch;
 
-pub use bloom::Bloom;
-pub use count_min::CountMin;
-pub use counter::Counter;
-pub use election::Election;
-pub use hash::Hash;
-pub use hyperloglog::HyperLogLog;
-pub use indexed_map::IndexedMap;
-pub use keyspace::Keyspace;
-pub use list::List;
-pub use lock::Lock;
-pub use map::Map;
-pub use multimap::MultiMap;
-pub use objects::Objects;
-pub use queue::Queue;
-pub use semaphore::Semaphore;
-pub use set::Set;
-pub use stream::Stream;
-pub use t_digest::TDigest;
-pub use top_k::TopK;
-pub use value::Value;
 pub use watch::Watched;
 
 use bytes::Bytes;
 use synod_types::{ErrorCode, Version};
 
 use crate::error::{Error, Result};
+
+/// Exports the handle of each module, and adds the method of a group that returns it.
+macro_rules! handles {
+    ($($(#[$doc:meta])* $module:ident::$Handle:ident,)+) => {
+        $(pub use $module::$Handle;)+
+
+        impl crate::Group {$(
+            $(#[$doc])*
+            pub fn $module(&self, name: impl Into<String>) -> $Handle {
+                $Handle::new(self, name.into())
+            }
+        )+}
+    };
+}
+
+handles! {
+    /// Returns a handle of a counter: a signed 64-bit integer.
+    counter::Counter,
+    /// Returns a handle of a value: a single versioned byte string.
+    value::Value,
+    /// Returns a handle of a map: string keys with versioned byte strings.
+    map::Map,
+    /// Returns a handle of a set of strings.
+    set::Set,
+    /// Returns a handle of a read-write lock with fencing tokens.
+    lock::Lock,
+    /// Returns a handle of a leader election.
+    election::Election,
+    /// Returns a handle of a multimap: string keys with sets of strings.
+    multimap::MultiMap,
+    /// Returns a handle of a hash: string keys with small maps.
+    hash::Hash,
+    /// Returns a handle of a list of byte strings.
+    list::List,
+    /// Returns a handle of an indexed map: string keys with byte strings, in the order in which they were added.
+    indexed_map::IndexedMap,
+    /// Returns a handle of a keyspace: ordered byte keys with their history.
+    keyspace::Keyspace,
+    /// Returns a handle of an object store: large byte strings under names.
+    objects::Objects,
+    /// Returns a handle of a queue of byte strings.
+    queue::Queue,
+    /// Returns a handle of a stream: messages with subjects, which consumers read at their own pace.
+    stream::Stream,
+    /// Returns a handle of a semaphore.
+    semaphore::Semaphore,
+    /// Returns a handle of a Bloom filter: remembers items in a few bits for each.
+    bloom::Bloom,
+    /// Returns a handle of a HyperLogLog: the estimated number of different items.
+    hyperloglog::HyperLogLog,
+    /// Returns a handle of a count-min sketch: the estimated count of each item.
+    count_min::CountMin,
+    /// Returns a handle of a list of the most frequent items.
+    top_k::TopK,
+    /// Returns a handle of a t-digest: the estimated distribution of numbers.
+    t_digest::TDigest,
+}
 
 /// A byte string and its version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -189,8 +189,9 @@ use service;
 /// Declares the services of all primitive types.
 macro_rules! services {
     ($($Server:path),+ $(,)?) => {
-        /// The names of the services.
-        pub(crate) const SERVICE_NAMES: &[&str] = &[$(<$Server as tonic::server::NamedService>::NAME),+];
+        /// The names of the services: one for each type.
+        pub(crate) const SERVICE_NAMES: [&str; PrimitiveKind::ALL.len()] =
+            [$(<$Server as tonic::server::NamedService>::NAME),+];
 
         /// Adds the services to a server.
         pub(crate) fn add_services(routes: &mut RoutesBuilder, unary: &UnaryService) {
