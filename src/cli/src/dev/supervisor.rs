@@ -121,7 +121,7 @@ impl Supervisor {
             .add_service(Atomix2019Controller::server(directory.clone()))
             .add_service(health)
             .add_service(reflection.build_v1().context("cannot start gRPC reflection")?);
-        tokio::spawn(router.serve_with_incoming(synod_node::connections(listener)));
+        tokio::spawn(synod_operator::controller::serve(router, synod_node::connections(listener)));
         let ready = async {
             tokio::join!(all_ready(&directory, &run), create_all(&directory, &primitives));
             console::info(banner(&directory, &run, &primitives, started.elapsed()));

@@ -29,6 +29,7 @@ mod directory;
 mod grants;
 mod options;
 mod primitives;
+mod server;
 mod service;
 
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub use describe::{GroupView, PartitionView};
 pub use directory::Directory;
 pub use options::options_of;
 pub use primitives::{PrimitiveKey, create_primitive, delete_primitive};
+pub use server::serve;
 pub use service::ControllerService;
 
 pub use crate::channel::ClientCertificate;

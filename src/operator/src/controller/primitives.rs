@@ -294,7 +294,6 @@ async fn ask(
         wire::Error::from(Error::ambiguous(ErrorCode::Unavailable, format!("cannot reach {address}: {why}")))
     };
     let endpoint = endpoint(address, tls).map_err(|error| unavailable(&error))?;
-    let channel = endpoint.connect().await.map_err(|error| unavailable(&error))?;
     let hello = Hello {
         group: format!("{}/{}", group.0, group.1),
         partition: partition.get(),
@@ -309,8 +308,12 @@ async fn ask(
     let (_until_done, done) = oneshot::channel::<()>();
     let no_more = futures::stream::once(done).filter_map(|_| futures::future::ready(None));
     let frames = futures::stream::once(async { frame }).chain(no_more);
-    let mut client = SessionClient::new(channel);
-    let responses = client.stream(frames).await.map_err(|status| wire::Error::from_status(&status))?;
+    let mut client = SessionClient::new(endpoint.connect_lazy());
+    let responses = client.stream(frames).await.map_err(|status| {
+        // Only errors of the connection have a source.
+        std::error::Error::source(&status)
+            .map_or_else(|| wire::Error::from_status(&status), |error| unavailable(&error))
+    })?;
     let mut responses = responses.into_inner();
     while let Some(frame) = responses.next().await {
         let mut frame = frame.map_err(|status| wire::Error::from_status(&status))?;

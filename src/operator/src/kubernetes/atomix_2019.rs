@@ -93,6 +93,6 @@ pub(super) async fn serve(
     };
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let service = Atomix2019Controller::server(Arc::new(WritableDirectory { client, directory }));
-    let ended = Server::builder().add_service(service).serve_with_incoming(incoming).await;
+    let ended = crate::controller::serve(Server::builder().add_service(service), incoming).await;
     OperatorError::Serve(ended.err().map_or_else(|| "controller for Atomix clients".into(), Into::into))
 }

@@ -208,8 +208,8 @@ async fn serve(
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let server = Server::builder().add_service(service);
     let ended = match tls {
-        Some(config) => server.serve_with_incoming(controller_tls::accept(incoming, config)).await,
-        None => server.serve_with_incoming(incoming).await,
+        Some(config) => crate::controller::serve(server, controller_tls::accept(incoming, config)).await,
+        None => crate::controller::serve(server, incoming).await,
     };
     OperatorError::Serve(ended.err().map_or_else(|| "controller".into(), Into::into))
 }
