@@ -28,6 +28,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+use serde::{Deserialize, Deserializer};
+
 pub use error::ManifestError;
 pub use object::Object;
 
@@ -39,6 +41,15 @@ pub const FILE_BYTES_MAX: usize = 4 * 1_048_576;
 
 /// Maximum size of a document, in bytes. `kubectl apply` has the same limit, because it stores a copy in an annotation.
 pub const DOCUMENT_BYTES_MAX: usize = 262_144;
+
+/// Deserializes an object without validation. It takes the same way as a manifest, through a JSON value, so the binary does not
+/// contain the code for all fields once more for each format.
+///
+/// # Errors
+/// If a field has the wrong type. The message contains its path.
+pub fn deserialize<'de, D: Deserializer<'de>, K: Deserialize<'de>>(from: D) -> Result<K, D::Error> {
+    serde_path_to_error::deserialize(serde_json::Value::deserialize(from)?).map_err(serde::de::Error::custom)
+}
 
 /// An object and its location.
 #[derive(Clone, Debug, PartialEq)]

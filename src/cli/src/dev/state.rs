@@ -53,6 +53,7 @@ pub(super) struct GroupState {
     /// Time of creation, in milliseconds since 1970.
     pub(super) created_ms: u64,
     /// The last accepted manifest.
+    #[serde(deserialize_with = "synod_api::manifest::deserialize")]
     pub(super) manifest: PartitionGroup,
     pub(super) nodes: Vec<NodeState>,
     /// The port of each partition for Atomix clients of 2019. All nodes listen on it.

@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::core::DeserializeGuard;
+use kube::api::{ApiResource, DynamicObject};
 use kube::runtime::reflector::store::Writer;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::watcher::{self, Event};
@@ -199,7 +199,12 @@ impl Watches<'_> {
     {
         let (reader, writer) = reflector::store();
         let (unreadable, store) = (unreadable.clone(), reader.clone());
-        let events = kube::runtime::watcher(self.api::<DeserializeGuard<K>>(), watcher::Config::default());
+        let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
+        let api = match self.namespace {
+            Some(namespace) => Api::<DynamicObject>::namespaced_with(client, namespace, &kind),
+            None => Api::all_with(client, &kind),
+        };
+        let events = kube::runtime::watcher(api, watcher::Config::default());
         let events = events.default_backoff().filter_map(move |event| {
             let report = |object| unreadable.push(object);
             let event = event.map(|event| without_unreadable(event, &store, report)).transpose();

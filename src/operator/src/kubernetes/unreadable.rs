@@ -8,11 +8,11 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
-use kube::core::DeserializeGuard;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_api::conditions::{self, reasons};
 use synod_api::{PartitionGroup, names};
@@ -31,30 +31,33 @@ pub(super) struct Unreadable {
     problem: String,
 }
 
-/// Replaces unreadable objects in a watch event by their last readable version in the store. Returns `None` if the event
-/// is about an unreadable object without one. Calls `report` for each unreadable object.
+/// Decodes a watch event, and replaces an unreadable object by its last readable version in the store. Returns `None` if
+/// the event is about an unreadable object without one. Calls `report` for each unreadable object.
 pub(super) fn without_unreadable<K>(
-    event: watcher::Event<DeserializeGuard<K>>,
+    event: watcher::Event<DynamicObject>,
     store: &Store<K>,
     report: impl FnOnce(Unreadable),
 ) -> Option<watcher::Event<K>>
 where
-    K: Resource<DynamicType = ()> + Clone + 'static,
+    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + 'static,
 {
     let last_version = |metadata: &kube::api::ObjectMeta| {
         let name = metadata.name.as_deref().unwrap_or_default();
         let object = ObjectRef::new(name).within(metadata.namespace.as_deref().unwrap_or_default());
         store.get(&object).map(|object| (*object).clone())
     };
-    let readable = |DeserializeGuard(object): DeserializeGuard<K>| {
-        object.map_or_else(
-            |invalid| {
+    let decode = |object: &DynamicObject| -> serde_json::Result<K> {
+        synod_api::manifest::deserialize(serde_json::to_value(object)?)
+    };
+    let readable = |object: DynamicObject| {
+        decode(&object).map_or_else(
+            |error| {
                 let unreadable = Unreadable {
                     kind: K::kind(&()).into_owned(),
                     plural: K::plural(&()).into_owned(),
-                    namespace: invalid.metadata.namespace.clone().unwrap_or_default(),
-                    name: invalid.metadata.name.clone().unwrap_or_default(),
-                    problem: invalid.error,
+                    namespace: object.metadata.namespace.clone().unwrap_or_default(),
+                    name: object.metadata.name.clone().unwrap_or_default(),
+                    problem: error.to_string(),
                 };
                 let Unreadable { kind, namespace, name, problem, .. } = &unreadable;
                 tracing::warn!(
@@ -65,7 +68,7 @@ where
                     "cannot decode an object, using its last version"
                 );
                 report(unreadable);
-                last_version(&invalid.metadata)
+                last_version(&object.metadata)
             },
             Some,
         )
@@ -75,8 +78,8 @@ where
         watcher::Event::InitDone => watcher::Event::InitDone,
         watcher::Event::InitApply(object) => watcher::Event::InitApply(readable(object)?),
         watcher::Event::Apply(object) => watcher::Event::Apply(readable(object)?),
-        watcher::Event::Delete(DeserializeGuard(object)) => {
-            watcher::Event::Delete(object.or_else(|invalid| last_version(&invalid.metadata).ok_or(())).ok()?)
+        watcher::Event::Delete(object) => {
+            watcher::Event::Delete(decode(&object).ok().or_else(|| last_version(&object.metadata))?)
         }
     })
 }
