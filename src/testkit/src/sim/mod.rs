@@ -47,7 +47,6 @@ mod operator;
 mod oracles;
 mod plan;
 mod quiet;
-mod random;
 mod reader;
 mod register;
 mod schedule;
@@ -68,6 +67,7 @@ pub use scripted::{ReplicaStatus, Scenario, ScriptedRun, StepResult};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use synod_proto::samples::random;
 use synod_protocol::ProtocolKind;
 use world::World;
 

@@ -137,6 +137,19 @@ primitive_types! {
     Sketch: sketch, SketchModel, Answer<sketch::Output>, PrimitiveId;
 }
 
+impl Output {
+    /// The version of a write, or the fencing token of a grant.
+    pub const fn version(&self) -> Option<u64> {
+        use super::EntryAnswer::Written;
+        match self {
+            Self::Value(Ok(Written { version, .. }))
+            | Self::Map(Ok(map::Output::One(Written { version, .. })))
+            | Self::Lock(Ok(lock::Output::Granted(version))) => Some(*version),
+            _ => None,
+        }
+    }
+}
+
 /// The primitive types that have a model.
 pub const MODELED: [PrimitiveKind; 10] = [
     PrimitiveKind::Counter,

@@ -296,7 +296,7 @@ impl World {
 
     fn learn(&mut self, client: usize, pending: &Pending, bytes: &Bytes) {
         if let ClientRequest::Command(command) = &pending.request
-            && let Some(next) = crate::sim::operations::follow_up(command, bytes)
+            && let Some(next) = synod_proto::samples::follow_up(command, bytes)
         {
             self.clients[client].workload.follow_up = Some(next);
         }

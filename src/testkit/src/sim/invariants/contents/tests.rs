@@ -1,12 +1,12 @@
 //! Runs each model with longer sequences than one simulation has, and shows that it can fail.
 
 use synod_primitives::{Placement, apply, fire_timer};
-use synod_proto::samples::Samples;
+use synod_proto::samples::{Samples, follow_up, make_plausible};
 use synod_storage::state::MemoryStore;
 use synod_types::{Limits, LogTime, PartitionId, Position, Sequence, SessionId, SlotTable};
 
 use super::*;
-use crate::sim::operations::{create, follow_up, make_plausible};
+use crate::sim::operations::create;
 use crate::sim::random::SeededRandom;
 use crate::sim::workload::primitive;
 

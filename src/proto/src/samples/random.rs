@@ -1,4 +1,4 @@
-//! The seeded random number generator of the simulator. Every random decision of a run comes from the seed.
+//! The seeded random number generator of tests. Every random decision of a run comes from the seed.
 
 use std::time::Duration;
 
@@ -48,6 +48,16 @@ impl SeededRandom {
     /// True with this probability, in parts per million.
     pub fn chance(&mut self, per_million: u32) -> bool {
         per_million != 0 && self.below(1_000_000) < u64::from(per_million)
+    }
+
+    /// The position of a random weight. Its probability is proportional to the weight.
+    pub fn weighted(&mut self, weights: &[u64]) -> usize {
+        let (number, mut sum) = (self.below(weights.iter().sum()), 0);
+        let is_chosen = |weight: &u64| {
+            sum += weight;
+            number < sum
+        };
+        weights.iter().position(is_chosen).unwrap_or(0)
     }
 
     /// A random element; `None` if there are none.

@@ -1,9 +1,10 @@
-//! Random requests of every primitive type, for tests.
+//! Random requests of every operation, valid or not.
 //!
 //! They are built from the descriptors of the messages, so every operation is covered without code of its own. The names of
 //! fields decide which values are likely: few keys, so that requests conflict, and versions that might exist.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use prost::Message as _;
 use prost::bytes::BufMut as _;
@@ -12,29 +13,22 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use synod_types::PrimitiveKind;
 
+use super::Samples;
 use crate::DESCRIPTORS;
 use crate::primitive::v1::{Command, Options, Query, command, options, query};
 
 /// A source of random numbers: returns a number below the bound, or 0 if the bound is 0.
 pub type Random<'a> = &'a mut dyn FnMut(u64) -> u64;
 
-/// Generates requests.
-#[derive(Clone, Debug)]
-pub struct Samples {
-    messages: BTreeMap<String, DescriptorProto>,
-}
-
-impl Default for Samples {
-    fn default() -> Self {
-        let files = FileDescriptorSet::decode(DESCRIPTORS).unwrap_or_default().file;
-        let mut messages = BTreeMap::new();
-        for file in files {
-            let package = format!(".{}", file.package());
-            add_messages(&package, file.message_type, &mut messages);
-        }
-        Self { messages }
+/// All messages by their full name.
+static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
+    let mut messages = BTreeMap::new();
+    for file in FileDescriptorSet::decode(DESCRIPTORS).unwrap_or_default().file {
+        let package = format!(".{}", file.package());
+        add_messages(&package, file.message_type, &mut messages);
     }
-}
+    messages
+});
 
 fn add_messages(scope: &str, found: Vec<DescriptorProto>, messages: &mut BTreeMap<String, DescriptorProto>) {
     for mut message in found {
@@ -68,7 +62,7 @@ impl Samples {
         index: u64,
         random: Random<'_>,
     ) -> Option<Vec<u8>> {
-        let fields = &self.messages.get(&format!(".synod.primitive.v1.{message}"))?.field;
+        let fields = &MESSAGES.get(&format!(".synod.primitive.v1.{message}"))?.field;
         let number = |field: &&FieldDescriptorProto| u32::try_from(field.number()).unwrap_or(0);
         let of_kind: Vec<_> = fields.iter().filter(|field| number(field) / 100 == kind.number()).collect();
         let field = of_kind.get(usize::try_from(random(of_kind.len() as u64)).ok()?)?;
@@ -79,7 +73,7 @@ impl Samples {
 
     fn message(&self, name: &str, index: u64, random: Random<'_>) -> Vec<u8> {
         let mut encoded = Vec::new();
-        let Some(message) = self.messages.get(name) else { return encoded };
+        let Some(message) = MESSAGES.get(name) else { return encoded };
         let is_choice =
             |field: &&FieldDescriptorProto| field.oneof_index.is_some() && !field.proto3_optional();
         let choices: Vec<_> = message.field.iter().filter(is_choice).collect();

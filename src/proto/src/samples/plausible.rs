@@ -1,0 +1,60 @@
+//! Makes samples fit together, within a command and between commands.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::Operation;
+use crate::primitive::v1::Command;
+use crate::{objects, queue};
+
+/// The size of all chunks of objects.
+const CHUNK_BYTES: usize = 4;
+
+/// Adapts samples whose fields depend on each other. Without this, nearly all of them are rejected.
+pub fn make_plausible(mut sample: Operation) -> Operation {
+    match &mut sample {
+        Operation::SemaphoreAcquire(acquire) => {
+            (acquire.reentrant, acquire.lock_delay_ms, acquire.call) = (false, 0, 0);
+            acquire.outlives_session &= acquire.lease_ms.is_some();
+            acquire.permits = acquire.permits.min(acquire.limit).div_ceil(2);
+        }
+        Operation::ObjectsAppend(append) => {
+            append.number /= 4;
+            append.data = append.data.iter().copied().cycle().take(CHUNK_BYTES).collect();
+        }
+        _ => {}
+    }
+    sample
+}
+
+/// The command that continues the work of another one, with data from its response.
+pub fn follow_up(command: &Command, response: &Bytes) -> Option<Command> {
+    let operation = match command.operation.as_ref()? {
+        Operation::QueuePush(_) => Operation::QueueReceive(queue::v1::ReceiveRequest {
+            request_id: "next".to_owned(),
+            visibility_ms: 300,
+            ..Default::default()
+        }),
+        Operation::QueueReceive(_) => {
+            let message = queue::v1::ReceiveResponse::decode(response.clone()).ok()?.messages.pop()?;
+            let (primitive, receipts) = (None, vec![message.receipt]);
+            if message.priority == 0 {
+                Operation::QueueReject(queue::v1::RejectRequest { primitive, receipts, delay_ms: None })
+            } else {
+                Operation::QueueAcknowledge(queue::v1::AcknowledgeRequest { primitive, receipts })
+            }
+        }
+        Operation::ObjectsAppend(append) => {
+            let chunks = objects::v1::AppendResponse::decode(response.clone()).ok()?.chunks;
+            Operation::ObjectsCommit(objects::v1::CommitRequest {
+                name: append.upload_id.clone(),
+                upload_id: append.upload_id.clone(),
+                chunks,
+                size: chunks * CHUNK_BYTES as u64,
+                ..Default::default()
+            })
+        }
+        _ => return None,
+    };
+    Some(Command { operation: Some(operation), ..command.clone() })
+}
