@@ -2,6 +2,7 @@
 //! tries every order with the model, the other every order with the product's own state machines.
 
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
+use synod_proto::samples::SeededRandom;
 use synod_testkit::linearizability::models::primitives::{Input, MODELED, Output, PrimitivesModel};
 use synod_testkit::linearizability::models::register::{self, RegisterModel};
 use synod_testkit::linearizability::models::{ClockBound, EntryAnswer, map};
@@ -11,7 +12,6 @@ use synod_types::{Index, PrimitiveKind};
 use crate::assertions::at;
 use crate::brute_force::{exists_order, is_linearizable};
 use crate::machine::{Machine, Request, primitive};
-use crate::random::SeededRandom;
 use crate::recorder::{Fault, Op, Plan, record, record_with_requests};
 use crate::requests::Mix;
 

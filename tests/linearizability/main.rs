@@ -23,7 +23,6 @@ mod lock;
 mod machine;
 mod map;
 mod oracles;
-mod random;
 mod recorder;
 mod register;
 mod requests;

@@ -1,13 +1,13 @@
 //! Executes requests of many clients on the state machine, and records what the clients see. Every request takes effect
 //! at one moment between its invocation and its return, unless the run injects a fault.
 
+use synod_proto::samples::SeededRandom;
 use synod_testkit::linearizability::Operation;
 use synod_testkit::linearizability::models::primitives::{Input, Output};
 use synod_types::{Monotonic, PrimitiveKind};
 
 use crate::assertions::at;
 use crate::machine::{Machine, Request};
-use crate::random::SeededRandom;
 use crate::requests::{Mix, Requests};
 
 pub(crate) type Op = Operation<Input, Output>;
@@ -115,10 +115,7 @@ fn swap_answers(history: &mut [Op], random: &mut SeededRandom) {
             }
         }
     }
-    if pairs.is_empty() {
-        return;
-    }
-    let (one, other) = random.pick(&pairs);
+    let Some((one, other)) = random.pick(&pairs) else { return };
     let (left, right) = history.split_at_mut(other);
     if let (Some((_, first)), Some((_, second))) = (&mut left[one].returned, &mut right[0].returned) {
         std::mem::swap(first, second);
@@ -226,7 +223,7 @@ impl Run {
     }
 
     fn finish(&mut self, client: u64, request: &Request, invoked_at: Monotonic, output: Output) {
-        self.requests.learn(&output);
+        self.requests.samples.learn(output.version());
         let operation = Op::answered(client, request.input(), invoked_at, at(self.now), output);
         self.history.push((operation, request.clone()));
     }

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
+use synod_proto::samples::SeededRandom;
 use synod_testkit::linearizability::models::register::{Action, Input, Output, RegisterModel};
 use synod_testkit::linearizability::{Budget, Operation, Report, check};
 
 use crate::assertions::{answered, at};
-use crate::random::SeededRandom;
 
 type Op = Operation<Input, Output>;
 
