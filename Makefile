@@ -51,6 +51,7 @@ soak: ## Run many simulations: make soak SEEDS=100000
 	SYNOD_SIM_SEEDS=$(or $(SEEDS),100000) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
 
 fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest
+	SYNOD_FUZZ_CORPUS=write cargo test --workspace --test fuzz samples_of_every_type
 	cd tests/fuzz && cargo +nightly fuzz run --fuzz-dir . $(DECODER) corpus/$(DECODER)
 
 mutants: ## Insert known bugs into a copy and check that the tests find them.

@@ -4,14 +4,16 @@
 //! damaged variants of it, and on reproducible random bytes. `make fuzz DECODER=manifest` searches further.
 //!
 //! The `seed-*` files of a corpus are generated from values; `SYNOD_FUZZ_CORPUS=write` generates them again. Inputs
-//! found by `cargo fuzz` are stored in the same directory.
+//! found by `cargo fuzz` are stored in the same directory. So are the samples of every primitive type, which are not committed.
 
 mod decoders;
 
 use std::fs;
 use std::path::PathBuf;
 
-use decoders::{ALL, Decoder};
+use decoders::{ALL, Decoder, batch, frame};
+use synod_proto::samples::SeededRandom;
+use synod_types::PrimitiveKind;
 
 /// Number of damaged inputs for each decoder.
 const DAMAGED: usize = 3_000;
@@ -30,53 +32,40 @@ fn inputs(decoder: &Decoder) -> Vec<Vec<u8>> {
     paths.into_iter().map(|path| fs::read(path).unwrap()).collect()
 }
 
-/// SplitMix64 with a fixed seed.
-struct SeededRandom(u64);
+fn below(random: &mut SeededRandom, bound: usize) -> usize {
+    random.below(bound as u64) as usize
+}
 
-impl SeededRandom {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound.max(1) as u64) as usize
-    }
-
-    fn bytes(&mut self, length: usize) -> Vec<u8> {
-        (0..length).map(|_| self.next() as u8).collect()
-    }
+fn random_bytes(random: &mut SeededRandom, length: usize) -> Vec<u8> {
+    (0..length).map(|_| random.below(256) as u8).collect()
 }
 
 /// A corpus input with one to four modifications.
 fn damage(random: &mut SeededRandom, inputs: &[Vec<u8>]) -> Vec<u8> {
-    let mut bytes = inputs[random.below(inputs.len())].clone();
-    for _ in 0..=random.below(4) {
-        let at = random.below(bytes.len());
-        match random.below(7) {
-            0 if !bytes.is_empty() => bytes[at] ^= 1 << random.below(8),
-            1 if !bytes.is_empty() => bytes[at] = [0, 1, 0x7f, 0x80, 0xff][random.below(5)],
+    let mut bytes = inputs[below(random, inputs.len())].clone();
+    for _ in 0..=below(random, 4) {
+        let at = below(random, bytes.len());
+        match below(random, 7) {
+            0 if !bytes.is_empty() => bytes[at] ^= 1 << below(random, 8),
+            1 if !bytes.is_empty() => bytes[at] = [0, 1, 0x7f, 0x80, 0xff][below(random, 5)],
             2 => bytes.truncate(at),
             3 => {
-                let length = random.below(9);
-                let extra = random.bytes(length);
+                let length = below(random, 9);
+                let extra = random_bytes(random, length);
                 bytes.splice(at..at, extra);
             }
             4 => {
-                let end = (at + random.below(16)).min(bytes.len());
+                let end = (at + below(random, 16)).min(bytes.len());
                 bytes.drain(at..end);
             }
             5 => {
-                let other = &inputs[random.below(inputs.len())];
-                let from = random.below(other.len());
-                let to = (from + random.below(64)).min(other.len());
+                let other = &inputs[below(random, inputs.len())];
+                let from = below(random, other.len());
+                let to = (from + below(random, 64)).min(other.len());
                 bytes.splice(at..at, other[from..to].iter().copied());
             }
             _ => {
-                let end = (at + random.below(64)).min(bytes.len());
+                let end = (at + below(random, 64)).min(bytes.len());
                 let again = bytes[at..end].to_vec();
                 bytes.splice(at..at, again);
             }
@@ -118,19 +107,44 @@ fn corpus_inputs_violate_no_guarantee() {
 #[test]
 fn damaged_inputs_violate_no_guarantee() {
     for (number, decoder) in ALL.iter().enumerate() {
-        let (inputs, mut random) = (inputs(decoder), SeededRandom(number as u64));
+        let (inputs, mut random) = (inputs(decoder), SeededRandom::new(number as u64));
         let accepted = (0..DAMAGED).filter(|_| (decoder.run)(&damage(&mut random, &inputs))).count();
         assert!(accepted < DAMAGED, "{} accepts everything", decoder.name);
     }
 }
 
 #[test]
+fn samples_of_every_type_violate_no_guarantee() {
+    let mut random = SeededRandom::new(1);
+    for decoder in &ALL {
+        let sample = match decoder.name {
+            "batch" => batch::sample,
+            "frame" => frame::sample,
+            _ => continue,
+        };
+        for kind in PrimitiveKind::ALL {
+            println!("{} of {kind}", decoder.name);
+            let mut inputs: Vec<_> = (0..5).map(|_| sample(kind, &mut random)).collect();
+            // A batch with an unknown enum value is rejected.
+            inputs.retain(|input| (decoder.run)(input));
+            assert!(!inputs.is_empty(), "every sample is rejected");
+            if std::env::var("SYNOD_FUZZ_CORPUS").is_ok_and(|what| what == "write") {
+                fs::write(corpus(decoder).join(format!("sample-{kind}")), &inputs[0]).unwrap();
+            }
+            for _ in 0..40 {
+                (decoder.run)(&damage(&mut random, &inputs));
+            }
+        }
+    }
+}
+
+#[test]
 fn random_inputs_violate_no_guarantee() {
     for (number, decoder) in ALL.iter().enumerate() {
-        let mut random = SeededRandom(!(number as u64));
+        let mut random = SeededRandom::new(!(number as u64));
         for _ in 0..RANDOM {
-            let length = random.below(300);
-            (decoder.run)(&random.bytes(length));
+            let length = below(&mut random, 300);
+            (decoder.run)(&random_bytes(&mut random, length));
         }
         (decoder.run)(&[]);
     }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::evict::Victim;
 use synod_proto::primitive::v1::{Command, Create, Delete, DeleteResponse, Evict, Options};
-use synod_proto::samples::Samples;
+use synod_proto::samples::{Draft, Samples, SeededRandom, typical};
 use synod_storage::state::{KeyRange, StateHash, StateRead as _, Table};
 use synod_types::{Error, PrimitiveId, PrimitiveKind, SessionId};
 
@@ -68,6 +68,15 @@ fn command(samples: &Samples, index: u64, input: &Input) -> Command {
             let key = ["a", "ab", "b", "c"][random(4) as usize].into();
             let victim = Victim { key, version: index.saturating_sub(random(8)) };
             Some(Operation::Evict(Evict { victims: vec![victim] }))
+        }
+        3..7 => Some(typical::commands(*kind, random(4)).0),
+        7..20 => {
+            let mut samples = samples.clone();
+            samples.learn(Some(index.saturating_sub(random(6))));
+            match samples.request(&mut SeededRandom::new(random(u64::MAX)), random(3), *kind, false) {
+                Draft::Command(operation) => Some(operation),
+                _ => samples.command(*kind, index, &mut random),
+            }
         }
         _ => samples.command(*kind, index, &mut random),
     };

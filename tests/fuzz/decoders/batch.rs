@@ -7,11 +7,13 @@ use prost::Message as _;
 use synod_primitives::Placement;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Batch, CloseSession, OpenSession, Proposal};
+use synod_proto::samples::SeededRandom;
+use synod_proto::session::v1::request;
 use synod_protocol::{Entry, EntryKind};
 use synod_replica::machine::Machine;
 use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, History};
 use synod_storage::state::{MemoryStore, StateHash};
-use synod_types::{Limits, LogIndex, LogTime, PartitionId, SlotTable, Term};
+use synod_types::{Limits, LogIndex, LogTime, PartitionId, PrimitiveKind, SlotTable, Term};
 
 use super::frame;
 
@@ -50,6 +52,19 @@ pub fn run(bytes: &[u8]) -> bool {
 /// Three batches: a new leader and a session that creates one primitive of each type; commands of the session; the end
 /// of the session.
 pub fn seeds() -> Vec<Vec<u8>> {
+    batches(frame::commands())
+}
+
+/// A batch with commands of one primitive type.
+pub fn sample(kind: PrimitiveKind, random: &mut SeededRandom) -> Vec<u8> {
+    let commands = frame::sample_requests(kind, random).into_iter().filter_map(|body| match body {
+        request::Body::Propose(propose) => Some(propose.command.into()),
+        _ => None,
+    });
+    batches(commands.collect()).remove(1)
+}
+
+fn batches(work: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let session = |number, body| Proposal {
         session_id: 1,
         sequence: number,
@@ -59,7 +74,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     };
     let command =
         |(number, command): (usize, Vec<u8>)| session(number as u64 + 1, Body::Command(command.into()));
-    let (create, work): (Vec<_>, Vec<_>) = (frame::creations(), frame::commands());
+    let create = frame::creations();
     let open = Body::OpenSession(OpenSession { timeout_ms: 5_000, client: "fuzz".into() });
     let mut proposals = vec![Proposal { body: Some(open), ..Proposal::default() }];
     proposals.extend(create.iter().cloned().enumerate().map(command));

@@ -6,7 +6,9 @@ use prost::Message as _;
 use synod_primitives::{Environment, Placement, apply, query, scan};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Question;
+use synod_proto::primitive::v1::scan::Operation as Listing;
 use synod_proto::primitive::v1::{Command, Create, Delete, Query, Scan};
+use synod_proto::samples::{Draft, Samples, SeededRandom, typical};
 use synod_proto::session::v1::request::Body;
 use synod_proto::session::v1::{self as session, ClientFrame, Consistency, Hello, Propose, Request};
 use synod_proto::{counter, election, lock, map, set, value};
@@ -124,7 +126,7 @@ pub fn creations() -> Vec<Vec<u8>> {
     PrimitiveKind::ALL.into_iter().map(create).collect()
 }
 
-/// Commands that use these primitives.
+/// Commands that use these primitives. They are fixed, because the stored seeds also detect changes of the format.
 pub fn commands() -> Vec<Vec<u8>> {
     use PrimitiveKind::{Counter, Election, Lock, Map, Set, Value};
     use map::v1::transact_request::{self, operation::Operation as Part};
@@ -174,35 +176,62 @@ pub fn commands() -> Vec<Vec<u8>> {
     all.into_iter().map(|(kind, operation)| encoded(kind, operation)).collect()
 }
 
+/// Requests of one primitive type: a typical write, then random requests.
+pub fn sample_requests(kind: PrimitiveKind, random: &mut SeededRandom) -> Vec<Body> {
+    let mut samples = Samples::default();
+    let body = |number| {
+        samples.learn(Some((PrimitiveKind::ALL.len() + number) as u64));
+        let draft = match number {
+            0 => Draft::Command(typical::commands(kind, 0).0),
+            _ if random.one_in(2) => samples.request(random, 1, kind, false),
+            _ => samples.any_request(random, kind),
+        };
+        match draft {
+            Draft::Command(operation) => propose((number, encoded(kind, operation))),
+            Draft::Query(question) => ask(kind, question),
+            Draft::Scan(listing) => list(kind, listing),
+        }
+    };
+    (0..24).map(body).collect()
+}
+
+/// A frame with requests of one primitive type.
+pub fn sample(kind: PrimitiveKind, random: &mut SeededRandom) -> Vec<u8> {
+    frame(sample_requests(kind, random))
+}
+
+fn frame(bodies: Vec<Body>) -> Vec<u8> {
+    let hello = Some(Hello { group: "default/sample".into(), ..Hello::default() });
+    let requests = (0..).zip(bodies).map(|(tag, body)| Request { tag, body: Some(body) }).collect();
+    ClientFrame { hello, requests, ..ClientFrame::default() }.encode_to_vec()
+}
+
+fn propose((number, command): (usize, Vec<u8>)) -> Body {
+    let sequence = number as u64 + 1;
+    Body::Propose(Propose { session_id: 1, sequence, acknowledged: 0, command: command.into() })
+}
+
+fn ask(kind: PrimitiveKind, question: Question) -> Body {
+    let query = Query { primitive: id(kind), operation: Some(question), ..Default::default() };
+    let query = query.encode_to_vec().into();
+    Body::Query(session::Query { consistency: Consistency::Linearizable.into(), seen_index: 0, query })
+}
+
+fn list(kind: PrimitiveKind, listing: Listing) -> Body {
+    let scan = Scan { primitive: id(kind), operation: Some(listing), ..Default::default() };
+    let scan = scan.encode_to_vec().into();
+    Body::Scan(session::Scan { consistency: Consistency::Sequential.into(), seen_index: 3, scan })
+}
+
 /// Three frames: the hello message with commands; queries and a scan; all other session requests.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let request = |(tag, body)| Request { tag: tag as u64, body: Some(body) };
-    let frame = |bodies: Vec<Body>| ClientFrame {
-        hello: Some(Hello { group: "default/sample".into(), ..Hello::default() }),
-        requests: bodies.into_iter().enumerate().map(request).collect(),
-        ..ClientFrame::default()
-    };
-    let propose = |(number, command): (usize, Vec<u8>)| {
-        let sequence = number as u64 + 1;
-        Body::Propose(Propose { session_id: 1, sequence, acknowledged: 0, command: command.into() })
-    };
-    let ask = |kind, question| {
-        let query = Query { primitive: id(kind), operation: Some(question), ..Default::default() }
-            .encode_to_vec()
-            .into();
-        Body::Query(session::Query { consistency: Consistency::Linearizable.into(), seen_index: 0, query })
-    };
-    let list = synod_proto::primitive::v1::scan::Operation::MapList(map::v1::ListRequest::default());
-    let scan = Scan { primitive: id(PrimitiveKind::Map), operation: Some(list), ..Default::default() }
-        .encode_to_vec()
-        .into();
     let questions = vec![
         ask(PrimitiveKind::Counter, Question::CounterGet(counter::v1::GetRequest::default())),
         ask(
             PrimitiveKind::Map,
             Question::MapGet(map::v1::GetRequest { key: "a".into(), ..Default::default() }),
         ),
-        Body::Scan(session::Scan { consistency: Consistency::Sequential.into(), seen_index: 3, scan }),
+        list(PrimitiveKind::Map, Listing::MapList(map::v1::ListRequest::default())),
     ];
     let others = vec![
         Body::Open(session::Open { timeout_ms: 5_000, client: "fuzz".into() }),
@@ -216,5 +245,5 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Body::Close(session::Close { session_id: 1 }),
     ];
     let proposals = commands().into_iter().enumerate().map(propose).collect();
-    [frame(proposals), frame(questions), frame(others)].iter().map(ClientFrame::encode_to_vec).collect()
+    vec![frame(proposals), frame(questions), frame(others)]
 }
