@@ -47,6 +47,7 @@ pub(crate) async fn tour(group: &Group, out: &mut impl Write) -> Result {
     queue(group, out).await?;
     stream(group, out).await?;
     statistics(group, out).await?;
+    keyspace(group, out).await?;
     objects(group, out).await?;
     lock(group, out).await?;
     semaphore(group, out).await?;
@@ -200,6 +201,17 @@ async fn statistics(group: &Group, out: &mut impl Write) -> Result {
     requests.reset().await?;
     searches.reset().await?;
     latencies.reset().await?;
+    Ok(())
+}
+
+/// A keyspace keeps the earlier values of its keys.
+async fn keyspace(group: &Group, out: &mut impl Write) -> Result {
+    let settings = group.keyspace("settings");
+    settings.put("color", "red").await?;
+    settings.put("color", "blue").await?;
+    let history: Vec<_> = settings.history("color").try_collect().await?;
+    writeln!(out, "keyspace  the color has changed {} times", history.len())?;
+    settings.delete(synod_client::keyspace::Keys::all()).await?;
     Ok(())
 }
 
