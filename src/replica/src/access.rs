@@ -15,7 +15,6 @@
 
 use std::collections::BTreeMap;
 
-use prost::Message as _;
 use synod_primitives::{application_of, application_of_command, required_level, required_level_of_query};
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{Proposal, Restriction};

@@ -1,6 +1,5 @@
 //! Budgets of clients on a real node: memory for replies, and capacity for keep-alives.
 
-use prost::Message as _;
 use synod_proto::primitive::v1::{Query as PrimitiveQuery, query::Operation};
 use synod_proto::session::v1::request::Body;
 use synod_proto::session::v1::session_client::SessionClient;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::try_join_all;
-use prost::Message as _;
 use prost::bytes::Bytes;
 use synod_proto::controller::v1::{Group, Primitive};
 use synod_proto::primitive::v1::command::Operation as Write;
