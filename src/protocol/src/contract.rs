@@ -317,6 +317,11 @@ pub trait Protocol: Send {
         None
     }
 
+    /// Whether this member is in the latest configuration that it knows. True if the protocol has no register. Cheap.
+    fn is_in_configuration(&self) -> bool {
+        true
+    }
+
     /// Returns what the caller must do now.
     fn output(&mut self, now: Monotonic) -> Output;
 

@@ -102,10 +102,11 @@ impl Replica {
         }
     }
 
-    /// Whether this replica has applied nearly everything that it knows to be committed. Cheap.
+    /// Whether this replica has applied nearly everything that it knows to be committed, and could replace a primary. Cheap.
     pub fn has_caught_up(&self) -> bool {
         let applied = self.machine.applied().log_index;
         self.protocol.known_commit().get().saturating_sub(applied.get()) <= CAUGHT_UP_ENTRIES
+            && self.protocol.is_in_configuration()
     }
 
     fn check_caught_up(&self, member: MemberId) -> Result<(), Error> {

@@ -131,6 +131,10 @@ impl Protocol for Log {
         self.proposed_configuration()
     }
 
+    fn is_in_configuration(&self) -> bool {
+        self.configuration.members.contains(&self.core.id)
+    }
+
     fn output(&mut self, now: Monotonic) -> Output {
         self.core.advance_time(now);
         self.lead_if_configured();
@@ -138,7 +142,11 @@ impl Protocol for Log {
     }
 
     fn leadership(&self) -> Leadership {
-        self.core.leadership(self.is_taking_over())
+        let leadership = self.core.leadership(self.is_taking_over());
+        // A member outside the configuration never takes over, so no later term replaces a lost primary.
+        let is_lost =
+            self.core.primary.is_none() && self.core.backup.silent_ticks >= self.core.options.election_ticks;
+        Leadership { leader: leadership.leader.filter(|_| !is_lost), ..leadership }
     }
 
     fn status(&self) -> Status {

@@ -137,7 +137,11 @@ impl Log {
             self.core.backup.silent_ticks = self.core.options.election_ticks;
         }
         if self.is_isolated() {
-            return self.stop_leading();
+            // The proposal stays. Otherwise a slow register would see only new terms with the same lost member.
+            let proposal = self.reconfiguration.proposal.take();
+            self.stop_leading();
+            self.reconfiguration.proposal = proposal;
+            return;
         }
         if self.reconfiguration.proposal.is_some() || self.configuration.epoch == 0 {
             return;

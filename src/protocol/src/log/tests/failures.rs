@@ -18,6 +18,34 @@ fn lost_backup_is_removed_and_returns_after_catching_up() {
 }
 
 #[test]
+fn lost_backup_is_removed_although_the_register_is_rarely_reachable() {
+    let mut group = Group::new(&[1, 2]);
+    group.run(ms(200));
+    group.crash(2);
+    group.propose(1, "a").unwrap();
+    for _ in 0..3 {
+        group.register_is_reachable = false;
+        group.run(ms(3_000));
+        group.register_is_reachable = true;
+        group.run(ms(200));
+    }
+    assert!(group.has(1, "a"));
+}
+
+#[test]
+fn excluded_member_reports_that_it_is_no_backup_and_has_no_primary() {
+    let mut group = Group::new(&[1, 2]);
+    group.run(ms(200));
+    assert!(group.get(2).log.is_in_configuration());
+    group.cuts.insert((id(2), id(1)));
+    group.run_until("the exclusion", |group| group.register.members == [id(1)]);
+    group.crash(1);
+    group.run(ms(2_000));
+    assert!(!group.get(2).log.is_in_configuration());
+    assert_eq!(group.get(2).log.leadership().leader, None);
+}
+
+#[test]
 fn backup_with_a_slow_disk_is_removed() {
     let mut group = Group::new(&[1, 2, 3]);
     group.run(ms(200));
