@@ -47,7 +47,11 @@ impl Admin for AdminService {
         let mut replicas = Vec::new();
         for handle in self.host.handles() {
             if administrator.can_administer(handle.group()) {
-                replicas.push(describe(&handle).await);
+                let mut replica = describe(&handle).await;
+                if self.host.config().protocol == protocol::ProtocolKind::Log {
+                    replica.configuration.get_or_insert_default();
+                }
+                replicas.push(replica);
             }
         }
         // During the last phase of a shutdown, the states of the replicas are misleading.
@@ -69,6 +73,10 @@ impl Admin for AdminService {
         request: Request<BootstrapRequest>,
     ) -> Result<Response<BootstrapResponse>, Status> {
         let request = authorized(request, |request| &request.group)?;
+        if request.accept_quorum != 0 && self.host.config().protocol != protocol::ProtocolKind::Paxos {
+            let message = "an accept quorum requires protocol Paxos: start the node with --protocol paxos";
+            return Err(status(Error::new(ErrorCode::Invalid, message)));
+        }
         let bootstrap_configuration = bootstrap_configuration(request).map_err(status)?;
         let host = self.host.clone();
         blocking(move || host.bootstrap(&bootstrap_configuration)).await?;
@@ -212,8 +220,16 @@ async fn blocking<T: Send + 'static>(
 const BOOTSTRAPPED_MS_MAX: u64 = 1 << 43;
 
 fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfiguration, Error> {
-    let BootstrapRequest { group, partition, mut members, partitions, slots, limits, bootstrapped_ms } =
-        request;
+    let BootstrapRequest {
+        group,
+        partition,
+        mut members,
+        partitions,
+        slots,
+        limits,
+        bootstrapped_ms,
+        accept_quorum,
+    } = request;
     let slots = SlotTable::with_moves(partitions, slots, [])?;
     if partition >= partitions {
         let message = format!("invalid partition {partition}: the group has {partitions} partitions");
@@ -239,7 +255,7 @@ fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfigu
         bootstrapped_at: LogTime(bootstrapped_ms),
         feature_level: FIRST_LEVEL,
     };
-    Ok(BootstrapConfiguration { accept_quorum: 0, configuration, members })
+    Ok(BootstrapConfiguration { accept_quorum, configuration, members })
 }
 
 async fn describe(handle: &ReplicaHandle) -> Replica {
@@ -331,6 +347,7 @@ pub fn running_replica(base: Replica, status: &CoreStatus) -> Replica {
         state_bytes: status.state_bytes,
         configuration: status.protocol.configuration.as_ref().map(configuration_to_wire),
         proposal: status.protocol.proposal.as_ref().map(configuration_to_wire),
+        accept_quorum: membership.accept_quorum,
         ..base
     }
 }

@@ -17,6 +17,10 @@ use crate::channel::{NodeTls, endpoint};
 /// Maximum size of a status response. Sufficient for a node with thousands of replicas.
 const STATUS_BYTES_MAX: usize = 64 << 20;
 
+/// A silent connection is replaced. After a network partition, TCP alone can take minutes to resume it.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A client for the admin service of one node. It connects on first use and reconnects automatically.
 #[derive(Clone, Debug)]
 pub struct AdminChannel(AdminClient<Channel>);
@@ -33,7 +37,10 @@ impl AdminChannel {
 
     /// Like [`AdminChannel::new`], but over TLS if `tls` is set.
     pub(crate) fn with_tls(address: &str, tls: Option<&NodeTls>) -> Result<Self, Error> {
-        let channel = endpoint(address, tls)?.connect_lazy();
+        let channel = endpoint(address, tls)?
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
+            .connect_lazy();
         Ok(Self(AdminClient::new(channel).max_decoding_message_size(STATUS_BYTES_MAX)))
     }
 
