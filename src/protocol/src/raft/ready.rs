@@ -119,8 +119,11 @@ impl Raft {
 
     fn take_ready(&mut self, output: &mut Output, persist: &mut Persist) {
         let mut ready = self.node.ready();
-        for message in ready.take_messages() {
-            route(message, output);
+        // The only voter wins its election before the term is durable. After a crash, it could lead in that term again,
+        // with other entries than those that a learner has received.
+        let mut of_leader = ready.take_messages();
+        if self.durable_term >= self.term() {
+            of_leader.drain(..).for_each(|message| route(message, output));
         }
         for state in ready.take_read_states() {
             if let Ok(round) = <[u8; 8]>::try_from(state.request_ctx.as_slice()) {
@@ -162,6 +165,7 @@ impl Raft {
                 must_wait
             });
         }
+        messages.append(&mut of_leader);
         self.pending.readies.push_back(PendingReady {
             number,
             writes,
