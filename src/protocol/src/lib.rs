@@ -27,6 +27,8 @@ mod options;
 pub mod paxos;
 pub mod raft;
 mod replication;
+#[cfg(test)]
+mod tests;
 
 pub use configuration::Configuration;
 pub use contract::{

@@ -12,6 +12,10 @@
 //!   changes. Members with different values ignore each other, and at most one side has enough voters for an election.
 
 mod election;
+#[cfg(test)]
+mod quorum_model;
+#[cfg(test)]
+mod tests;
 mod transfer;
 mod voters;
 

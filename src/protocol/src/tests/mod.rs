@@ -1,0 +1,48 @@
+//! A seeded simulation of all protocols, without the layers above them. A run takes a few milliseconds.
+//!
+//! `SYNOD_PROTOCOL_SEEDS` sets the number of seeds, and `SYNOD_PROTOCOL_FIRST` the first one.
+
+mod faults;
+mod group;
+mod history;
+mod member;
+
+pub(crate) use self::group::{Group, MS};
+use crate::ProtocolKind;
+
+/// Number of seeds per protocol in a normal test run.
+const SEEDS: u64 = 1_000;
+
+#[expect(clippy::disallowed_methods, reason = "selects the runs, and does not affect them")]
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|value| value.parse().unwrap())
+}
+
+fn run_seeds(kind: ProtocolKind) {
+    let first = number("SYNOD_PROTOCOL_FIRST").unwrap_or(0);
+    let seeds = number("SYNOD_PROTOCOL_SEEDS").unwrap_or(SEEDS);
+    let mut totals = [0; 5];
+    for seed in first..first + seeds {
+        let Ok(counts) = std::panic::catch_unwind(|| faults::run(kind, seed).history.counts()) else {
+            panic!("{kind:?} fails with seed {seed}");
+        };
+        totals.iter_mut().zip(counts).for_each(|(total, count)| *total += count as u64);
+    }
+    eprintln!("{kind:?}, {seeds} seeds: entries, leaders, membership changes, snapshots, reads: {totals:?}");
+    assert!(seeds < SEEDS || totals.iter().all(|total| *total > seeds / 2), "the runs do too little");
+}
+
+#[test]
+fn raft_survives_random_faults() {
+    run_seeds(ProtocolKind::Raft);
+}
+
+#[test]
+fn log_survives_random_faults() {
+    run_seeds(ProtocolKind::Log);
+}
+
+#[test]
+fn paxos_survives_random_faults() {
+    run_seeds(ProtocolKind::Paxos);
+}
