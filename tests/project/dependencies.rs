@@ -12,7 +12,7 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 18] = [
+const ALLOWED: [(&str, &[&str]); 19] = [
     ("types", &[]),
     ("inert-derives", &[]),
     ("api", &["inert-derives", "types"]),
@@ -20,6 +20,7 @@ const ALLOWED: [(&str, &[&str]); 18] = [
     ("grants", &["types", "proto"]),
     ("transactions", &["types", "proto"]),
     ("protocol", &["types"]),
+    ("paxos", &["types"]),
     ("storage", &["types"]),
     ("primitives", &["types", "proto", "storage"]),
     ("replica", &["types", "proto", "protocol", "storage", "primitives"]),

@@ -1,0 +1,129 @@
+//! Requests to all acceptors, with retransmission and deadlines.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::{Duration, Instant};
+
+use prost::Message as _;
+use synod_types::Quorums;
+
+use crate::message::{Request, Response, Sizes};
+use crate::{Error, Transport};
+
+/// How long to wait for a response before a request is sent again.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A monotonic clock for timeouts.
+pub trait Timer: Send {
+    /// The time since any fixed moment.
+    fn now(&self) -> Duration;
+
+    /// Waits until this time.
+    fn wait_until(&mut self, time: Duration);
+}
+
+impl Timer for Instant {
+    fn now(&self) -> Duration {
+        self.elapsed()
+    }
+
+    fn wait_until(&mut self, time: Duration) {
+        std::thread::sleep(time.saturating_sub(self.elapsed()));
+    }
+}
+
+/// A timer for tests, which skips all waits.
+#[derive(Debug, Default)]
+pub struct SimulatedTimer(Duration);
+
+impl Timer for SimulatedTimer {
+    fn now(&self) -> Duration {
+        self.0
+    }
+
+    fn wait_until(&mut self, time: Duration) {
+        self.0 = self.0.max(time);
+    }
+}
+
+/// The acceptors, as one proposer or observer reaches them.
+pub struct Cluster {
+    transport: Box<dyn Transport>,
+    timer: Box<dyn Timer>,
+    pub(crate) quorums: Quorums,
+    /// Identifies the current request. Starts at random, so that responses to an earlier process do not count.
+    tag: u64,
+}
+
+impl Cluster {
+    /// A cluster in which both phases need a majority.
+    pub fn new(transport: impl Transport + 'static) -> Self {
+        Self {
+            quorums: Quorums::of(transport.acceptors(), 0),
+            transport: Box::new(transport),
+            timer: Box::new(Instant::now()),
+            tag: RandomState::new().hash_one(0),
+        }
+    }
+
+    /// Lets this many acceptors choose a value, at most a majority. Phase 1 then needs more of them: four of five with an
+    /// accept quorum of 2. Acceptors reject other values than the first one that a proposer has used.
+    #[must_use]
+    pub fn with_accept_quorum(self, accept_quorum: u32) -> Self {
+        Self { quorums: Quorums::of(self.transport.acceptors(), accept_quorum), ..self }
+    }
+
+    /// Uses this timer instead of the system clock.
+    #[must_use]
+    pub fn with_timer(self, timer: impl Timer + 'static) -> Self {
+        Self { timer: Box::new(timer), ..self }
+    }
+
+    pub(crate) fn after(&self, duration: Duration) -> Duration {
+        self.timer.now().saturating_add(duration)
+    }
+
+    /// Waits before another attempt, unless the deadline comes first.
+    pub(crate) fn pause(&mut self, duration: Duration, deadline: Duration) -> Result<(), Error> {
+        self.timer.wait_until(self.after(duration).min(deadline));
+        if self.timer.now() < deadline { Ok(()) } else { Err(Error::Timeout) }
+    }
+
+    /// Collects at most one response per acceptor, until they are enough, all have responded, or the deadline has passed.
+    pub(crate) fn ask(
+        &mut self,
+        request: Request,
+        deadline: Duration,
+        is_enough: &dyn Fn(&[Response]) -> bool,
+    ) -> Result<Vec<Response>, Error> {
+        self.tag = self.tag.wrapping_add(1);
+        let mut silent: BTreeSet<_> = (0..self.transport.acceptors()).collect();
+        let sizes = Sizes { acceptors: silent.len() as u64, accept_quorum: self.quorums.write as u64 };
+        let (slot, request) = (request.slot, Request { tag: self.tag, sizes, ..request }.encode_to_vec());
+        let (mut responses, mut retry_at) = (Vec::new(), Duration::ZERO);
+        while !silent.is_empty() && !is_enough(&responses) && self.timer.now() < deadline {
+            if self.timer.now() >= retry_at {
+                silent.iter().for_each(|acceptor| self.transport.send(*acceptor, &request));
+                retry_at = self.after(RETRY_INTERVAL).min(deadline);
+            }
+            let Some((from, response)) = self.transport.receive(retry_at.saturating_sub(self.timer.now()))
+            else {
+                self.timer.wait_until(retry_at);
+                continue;
+            };
+            match Response::decode(response.as_slice()) {
+                Ok(response) if response.tag == self.tag && silent.remove(&from) => {
+                    if response.state.sizes.is_some_and(|other| other != sizes) {
+                        return Err(Error::OtherQuorums);
+                    }
+                    if response.state.first > slot {
+                        return Err(Error::Compacted { first: response.state.first });
+                    }
+                    responses.push(response);
+                }
+                _ => {}
+            }
+        }
+        Ok(responses)
+    }
+}

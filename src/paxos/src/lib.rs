@@ -1,0 +1,80 @@
+//! Paxos as a library, for programs that agree on one value or on a log of values without a Synod group.
+//!
+//! | part | job |
+//! |---|---|
+//! | [`Acceptor`] | stores promises and votes in a [`Log`]: [`MemoryLog`] or [`FileLog`] |
+//! | [`Proposer`] | has values chosen, with ballots from an [`IdGenerator`] |
+//! | [`Observer`] | reads the chosen values in order |
+//! | [`Cluster`] | reaches the acceptors through a [`Transport`]: [`Local`], [`Udp`], or [`Lossy`] for tests |
+//!
+//! ```
+//! use std::time::Duration;
+//! use synod_paxos::{Acceptor, Cluster, IdGenerator, Local, MemoryLog, Observer, Proposer};
+//!
+//! let acceptors = (0..3).map(|_| Acceptor::open(MemoryLog::default()));
+//! let transport = Local::new(acceptors.collect::<Result<_, _>>()?);
+//! let ids = IdGenerator::open(1, MemoryLog::default())?;
+//! let mut proposer = Proposer::new(Cluster::new(transport.connect()), ids);
+//! let mut proposal = proposer.proposal("blue")?;
+//! let slot = proposer.append(&mut proposal, Duration::from_secs(5))?;
+//!
+//! let mut observer = Observer::new(Cluster::new(transport));
+//! assert_eq!(observer.receive(Duration::from_secs(5))?, (slot, b"blue".to_vec()));
+//! # Ok::<(), synod_paxos::Error>(())
+//! ```
+//!
+//! A slot never has two chosen values, provided that acceptors and ID generators keep their logs, and that each generator
+//! has its own server number. Messages can be lost, repeated and reordered, and clocks can jump. A value is proposed for a
+//! slot only when all earlier slots are chosen, so the log has no gaps.
+//!
+//! Limits: calls block, and the set of acceptors is fixed. Groups with `protocol.type: Paxos` use `synod_protocol::paxos`
+//! instead, which adds pipelining, leases, snapshots and membership changes.
+
+mod acceptor;
+mod cluster;
+mod file_log;
+mod ids;
+mod log;
+mod message;
+mod observer;
+mod proposer;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod udp;
+
+pub use acceptor::Acceptor;
+pub use cluster::{Cluster, SimulatedTimer, Timer};
+pub use file_log::FileLog;
+pub use ids::{Id, IdGenerator};
+pub use log::{Log, MemoryLog};
+pub use observer::Observer;
+pub use proposer::{Chosen, Proposal, Proposer};
+pub use transport::{Local, Lossy, Transport};
+pub use udp::Udp;
+
+/// Maximum size of a value. Every message fits into one datagram.
+pub const VALUE_BYTES_MAX: usize = 60_000;
+
+/// Why a call has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The outcome is unknown. A proposed value might still be chosen.
+    #[error("the outcome is still unknown: repeat the call")]
+    Timeout,
+    /// The slot was trimmed.
+    #[error("the slots before {first} were trimmed: continue from a snapshot")]
+    Compacted {
+        /// The first slot that is left.
+        first: u64,
+    },
+    /// The value is longer than [`VALUE_BYTES_MAX`].
+    #[error("the value has {0} bytes: use at most {VALUE_BYTES_MAX}")]
+    TooLarge(usize),
+    /// An acceptor has taken part in a cluster with other quorums.
+    #[error("an acceptor has other quorums: use the same acceptors and accept quorum everywhere")]
+    OtherQuorums,
+    /// A log or a socket has failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}

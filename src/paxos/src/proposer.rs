@@ -1,0 +1,143 @@
+//! The proposer. It runs phase 1 once, and then only phase 2 until another proposer uses a higher ballot.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::time::Duration;
+
+use crate::message::{Request, Response, Value, end, latest_value};
+use crate::{Cluster, Error, Id, IdGenerator, VALUE_BYTES_MAX};
+
+/// Maximum pause after a conflict with another proposer.
+const BACKOFF_MS_MAX: u64 = 1_000;
+
+/// A value to propose. However often it is passed to [`Proposer::append`], it is chosen at most once.
+#[derive(Debug)]
+pub struct Proposal {
+    value: Value,
+    /// The slot in which acceptors might have voted for it.
+    slot: Option<u64>,
+}
+
+/// The result of a single decision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Chosen {
+    /// The chosen value.
+    pub value: Vec<u8>,
+    /// Whether it comes from the given proposal, and not from another one with possibly equal data.
+    pub is_own: bool,
+}
+
+/// Has values chosen. Any number of proposers can run at the same time, but they delay each other.
+pub struct Proposer {
+    cluster: Cluster,
+    ids: IdGenerator,
+    /// The session and the sequence number of the last proposal.
+    last_proposal: Option<(Id, u64)>,
+    /// A ballot that has passed phase 1, and the slot from which it can carry any value.
+    lead: Option<(Id, u64)>,
+    /// The highest ballot that an acceptor has reported.
+    highest: Id,
+    /// All earlier slots are chosen.
+    next: u64,
+}
+
+impl Proposer {
+    /// Creates a proposer.
+    pub fn new(cluster: Cluster, ids: IdGenerator) -> Self {
+        Self { cluster, ids, last_proposal: None, lead: None, highest: Id::default(), next: 0 }
+    }
+
+    /// Gives a value an identity. Sends nothing.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`], or [`Error::Io`] if the ID generator fails.
+    pub fn proposal(&mut self, data: impl Into<Vec<u8>>) -> Result<Proposal, Error> {
+        let data = data.into();
+        if data.len() > VALUE_BYTES_MAX {
+            return Err(Error::TooLarge(data.len()));
+        }
+        let (session, sequence) = match self.last_proposal {
+            Some((session, sequence)) => (session, sequence + 1),
+            None => (self.ids.next_above(Id::default())?, 0),
+        };
+        self.last_proposal = Some((session, sequence));
+        Ok(Proposal { value: Value { session, sequence, data }, slot: None })
+    }
+
+    /// Makes a single decision: proposes a value for slot 0. All callers receive the same value.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] if the outcome is unknown. See [`Error`] for the others.
+    pub fn decide(&mut self, proposal: &Proposal, timeout: Duration) -> Result<Chosen, Error> {
+        let deadline = self.cluster.after(timeout);
+        let value = self.settle(0, &mut Proposal { value: proposal.value.clone(), slot: None }, deadline)?;
+        Ok(Chosen { is_own: value == proposal.value, value: value.data })
+    }
+
+    /// Appends a value to the log, and returns its slot.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] if the outcome is unknown: repeat the call with the same proposal. [`Error::Compacted`] if its slot
+    /// was trimmed before the outcome was known. See [`Error`] for the others.
+    pub fn append(&mut self, proposal: &mut Proposal, timeout: Duration) -> Result<u64, Error> {
+        let deadline = self.cluster.after(timeout);
+        loop {
+            let slot = proposal.slot.unwrap_or(self.next);
+            match self.settle(slot, proposal, deadline) {
+                Ok(value) if value == proposal.value => return Ok(slot),
+                Ok(_) => proposal.slot = None,
+                Err(Error::Compacted { first }) if proposal.slot.is_none() => self.next = first,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Tries until a value is chosen for the slot, and returns it.
+    fn settle(&mut self, slot: u64, proposal: &mut Proposal, deadline: Duration) -> Result<Value, Error> {
+        let mut backoff_ms = 2;
+        loop {
+            // Only success restores the lead. So a ballot never carries two values in one slot.
+            let lead = self.lead.take().filter(|(_, free_from)| slot >= *free_from);
+            let (ballot, prepared) = match lead {
+                Some((ballot, _)) => (ballot, Some(Vec::new())),
+                None => {
+                    let ballot = self.ids.next_above(self.highest)?;
+                    (ballot, self.run_phase(ballot, slot, None, deadline)?)
+                }
+            };
+            if let Some(promises) = prepared {
+                let value = latest_value(&promises).unwrap_or(&proposal.value).clone();
+                if value == proposal.value {
+                    proposal.slot = Some(slot);
+                }
+                if self.run_phase(ballot, slot, Some(value.clone()), deadline)?.is_some() {
+                    let (next, end) = (slot.saturating_add(1), end(&promises));
+                    self.lead = Some((ballot, next.max(end)));
+                    self.next = self.next.max(next).max(end.saturating_sub(1));
+                    return Ok(value);
+                }
+            }
+            backoff_ms = BACKOFF_MS_MAX.min(2 * backoff_ms);
+            let random = BuildHasherDefault::<DefaultHasher>::new().hash_one(ballot);
+            self.cluster.pause(Duration::from_millis(1 + random % backoff_ms), deadline)?;
+        }
+    }
+
+    /// Runs phase 1, or phase 2 if there is a value. Returns the responses if a quorum has granted the request.
+    fn run_phase(
+        &mut self,
+        ballot: Id,
+        slot: u64,
+        value: Option<Value>,
+        deadline: Duration,
+    ) -> Result<Option<Vec<Response>>, Error> {
+        let needed = if value.is_some() { self.cluster.quorums.write } else { self.cluster.quorums.election };
+        let all_grant =
+            |responses: &[Response]| responses.iter().all(|response| response.state.promised == ballot);
+        let request = Request { slot, ballot: Some(ballot), value, ..Request::default() };
+        let responses = self
+            .cluster
+            .ask(request, deadline, &|responses| responses.len() >= needed || !all_grant(responses))?;
+        self.highest = responses.iter().map(|response| response.state.promised).fold(self.highest, Id::max);
+        Ok((responses.len() >= needed && all_grant(&responses)).then_some(responses))
+    }
+}
