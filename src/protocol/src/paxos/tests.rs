@@ -244,3 +244,26 @@ fn members_with_another_accept_quorum_or_protocol_take_no_part() {
     group.run(1_000 * MS);
     assert_eq!(status(&group, 5).leadership.leader, None);
 }
+
+#[test]
+fn voter_supports_one_candidate_per_term_even_after_a_restart() {
+    let mut group = started(5, 2);
+    group.partition(&[5]);
+    for from in [2, 3].map(MemberId) {
+        let request = Message {
+            protocol: ProtocolKind::Paxos,
+            accept_quorum: 2,
+            kind: MessageKind::VoteRequest as u32,
+            from,
+            to: MemberId(5),
+            term: Term(9),
+            log_term: Term(8),
+            ..Message::default()
+        };
+        group.call(5, |protocol, now| protocol.step(now, request)).unwrap().unwrap();
+        group.run(300 * MS);
+        assert_eq!(group.members[5].disk.hard_state.vote, Some(MemberId(2)));
+        group.crash(5);
+        group.start(5);
+    }
+}
