@@ -11,7 +11,8 @@
 //! 2. on each other partition when something is first written there.
 //!
 //! Existing ones pay nothing for this. The client sends the request immediately. Only if the server does not know the
-//! primitive, the client creates it and sends the request again, as a new request.
+//! primitive, the client creates it and sends the request again, as a new request. Such rare steps are boxed,
+//! which keeps the futures of all requests small.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,9 @@ use crate::session_liveness::SessionLiveness;
 pub(crate) struct Handle {
     pub(crate) group: Group,
     kind: PrimitiveKind,
-    name: String,
+    name: Arc<str>,
+    /// Why the name is invalid. Every request fails with it.
+    invalid: Option<Box<Error>>,
     id: PrimitiveId,
     /// Fail instead of creating the primitive.
     pub(crate) must_exist: bool,
@@ -72,7 +75,9 @@ impl Handle {
             matches!(kind, PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election);
         let group = group.with_lane(if is_owned { Lane::Ownership } else { Lane::Data });
         let consistency = Consistency::default();
-        Self { group, kind, name, id, must_exist: false, consistency, timeout, guard: None }
+        let (name, invalid) =
+            (name.as_str().into(), PrimitiveName::new(name).err().map(|error| Box::new(error.into())));
+        Self { group, kind, name, invalid, id, must_exist: false, consistency, timeout, guard: None }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -120,7 +125,7 @@ impl Handle {
         partition: PartitionId,
         operation: Write,
     ) -> Result<R> {
-        Ok(self.write_in(partition, operation, SessionScope::Any).await?.response)
+        decode(self.send_write(partition, operation, SessionScope::Any).await?.result)
     }
 
     /// Executes a command in a session.
@@ -130,16 +135,26 @@ impl Handle {
         operation: Write,
         scope: SessionScope,
     ) -> Result<Executed<R>> {
+        let Answer { result, liveness, .. } = self.send_write(partition, operation, scope).await?;
+        Ok(Executed { response: decode(result)?, liveness })
+    }
+
+    // The `send_` methods are not generic, so that all operations share their code.
+    async fn send_write(
+        &self,
+        partition: PartitionId,
+        operation: Write,
+        scope: SessionScope,
+    ) -> Result<Answer> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let command = self.command(operation, self.first_use());
         let mut executed = self.execute(&at, &command, scope, deadline).await;
         if is_unknown(&executed) && matches!(scope, SessionScope::Any) {
-            self.ensure_on(&at, deadline).await?;
+            Box::pin(self.ensure_on(&at, deadline)).await?;
             executed = self.execute(&at, &command, scope, deadline).await;
         }
-        let Answer { result, liveness, .. } = executed?;
-        Ok(Executed { response: decode(result)?, liveness })
+        executed
     }
 
     /// Executes a command that applies only to existing data. Returns `None` if the item or the primitive does not
@@ -149,15 +164,19 @@ impl Handle {
         partition: PartitionId,
         operation: Write,
     ) -> Result<Option<R>> {
+        self.send_write_if_exists(partition, operation).await?.map(|answer| decode(answer.result)).transpose()
+    }
+
+    async fn send_write_if_exists(&self, partition: PartitionId, operation: Write) -> Result<Option<Answer>> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let command = self.command(operation, None);
         let answer = self.execute(&at, &command, SessionScope::Any, deadline).await;
         if is_unknown(&answer) {
-            self.check(deadline).await?;
+            Box::pin(self.check(deadline)).await?;
             return Ok(None);
         }
-        found(answer)?.map(|answer| decode(answer.result)).transpose()
+        found(answer)
     }
 
     /// Executes a command in the background, without a result.
@@ -173,7 +192,7 @@ impl Handle {
         partition: PartitionId,
         operation: Read,
     ) -> Result<Option<R>> {
-        Ok(self.read_with_index(partition, operation).await?.map(|(response, _)| response))
+        self.send_read(partition, operation).await?.map(|answer| decode(answer.result)).transpose()
     }
 
     /// As [`Handle::read`], with the index of the last command that the response reflects.
@@ -182,6 +201,13 @@ impl Handle {
         partition: PartitionId,
         operation: Read,
     ) -> Result<Option<(R, Index)>> {
+        let Some(Answer { result, index, .. }) = self.send_read(partition, operation).await? else {
+            return Ok(None);
+        };
+        Ok(Some((decode(result)?, Index(index))))
+    }
+
+    async fn send_read(&self, partition: PartitionId, operation: Read) -> Result<Option<Answer>> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let (primitive, operation) = (self.id.get(), Some(operation));
@@ -198,12 +224,11 @@ impl Handle {
             answer = at.read(query.encode_to_vec().into(), self.consistency, deadline).await;
         }
         if is_unknown(&answer) {
-            self.check(deadline).await?;
+            Box::pin(self.check(deadline)).await?;
             query.must_exist = false;
             answer = at.read(query.encode_to_vec().into(), Consistency::Linearizable, deadline).await;
         }
-        let Some(Answer { result, index, .. }) = found(answer)? else { return Ok(None) };
-        Ok(Some((decode(result)?, Index(index))))
+        found(answer)
     }
 
     /// The sum of a number that a query returns on every partition.
@@ -258,7 +283,7 @@ impl Handle {
             chunks = at.scan(scan.encode_to_vec().into(), self.consistency, deadline).await;
         }
         if is_unknown(&chunks) {
-            self.check(deadline).await?;
+            Box::pin(self.check(deadline)).await?;
             scan.must_exist = false;
             chunks = at.scan(scan.encode_to_vec().into(), Consistency::Linearizable, deadline).await;
         }
@@ -295,7 +320,7 @@ impl Handle {
         }
         let name_partition = self.group.partition(self.name_partition())?;
         let application = self.group.application().to_owned();
-        let describe = Read::Describe(Describe { application, name: self.name.clone() });
+        let describe = Read::Describe(Describe { application, name: self.name().to_owned() });
         let query = wire::Query { primitive: self.id.get(), operation: Some(describe), ..Default::default() };
         let answer = name_partition.read(query.encode_to_vec().into(), Consistency::Linearizable, deadline);
         let described: DescribeResponse = decode(answer.await.map_err(|error| self.about(error))?.result)?;
@@ -340,7 +365,7 @@ impl Handle {
         let created = at.write(command, SessionScope::Any, deadline).await;
         let created: CreateResponse = decode(created.map_err(|error| self.about(error))?.result)?;
         if created.created {
-            tracing::debug!(kind = %self.kind, name = self.name, partition = %at.id(), "primitive created");
+            tracing::debug!(kind = %self.kind, name = self.name(), partition = %at.id(), "primitive created");
         }
         Ok(())
     }
@@ -348,7 +373,7 @@ impl Handle {
     /// The command that creates the primitive.
     pub(crate) fn create(&self) -> Create {
         let application = self.group.application().to_owned();
-        Create { application, kind: self.kind.number(), name: self.name.clone(), options: None }
+        Create { application, kind: self.kind.number(), name: self.name().to_owned(), options: None }
     }
 
     /// What a write contains to create the primitive.
@@ -365,8 +390,9 @@ impl Handle {
     /// Checks the name, and waits for the permissions of the client. Returns the deadline of the request.
     async fn begin(&self) -> Result<Monotonic> {
         let deadline = self.deadline();
-        // Cheap for a valid name.
-        PrimitiveName::new(self.name.as_str())?;
+        if let Some(invalid) = &self.invalid {
+            return Err(Error::clone(invalid));
+        }
         self.group.authorized(deadline).await?;
         Ok(deadline)
     }

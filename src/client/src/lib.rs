@@ -66,7 +66,7 @@
 //!
 //! # Guarantees
 //!
-//! - **Durability.** When a write returns `Ok`, a majority of the replicas has it on disk.
+//! - **Durability.** When a write returns `Ok`, a quorum of the replicas has it on disk: with Raft, a majority.
 //! - **Exactly once.** When a write returns `Ok`, it was executed exactly once, even if the client had to send it
 //!   several times. When it returns an error, [`Error::may_have_happened`] tells whether it might have been executed.
 //! - **Order.** Operations that are awaited one after the other take effect in this order. Concurrent operations take
@@ -171,13 +171,6 @@ pub use events::{Cursor, Event, EventStream, Events};
 pub use group::Group;
 pub use ownership::{Loss, Ownership};
 pub use partition::Consistency;
-pub use primitives::{
-    Bloom, CountMin, Counter, Election, Hash, HyperLogLog, IndexedMap, Keyspace, List, Lock, Map, MultiMap,
-    Objects, Queue, Semaphore, Set, Stream, TDigest, TopK, Value, Versioned, Watched, Written,
-};
-pub use primitives::{
-    bloom, count_min, counter, election, hash, hyperloglog, indexed_map, keyspace, list, lock, map, multimap,
-    objects, queue, semaphore, set, stream, t_digest, top_k, value,
-};
+pub use primitives::*;
 pub use synod_types::{ErrorCode, Fence, PartitionId, Position, PrimitiveKind, Version};
 pub use trust::Trust;
