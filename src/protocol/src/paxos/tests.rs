@@ -102,10 +102,11 @@ fn failover_takes_as_long_as_the_lease_and_the_isolated_leader_steps_down() {
 
 #[test]
 fn single_promise_delays_an_election_even_after_a_restart() {
-    for restarts in [false, true] {
+    // In some of the runs, a candidate polls while the promise lasts.
+    for (restarts, wait_ms) in [false, true].into_iter().cycle().zip((2_000..2_250).step_by(25)) {
         let mut group = started(5, 2);
         group.partition(&[1, 5]);
-        group.run(2_000 * MS);
+        group.run(wait_ms * MS);
         group.partition(&[1]);
         group.run(2 * MS);
         group.suspect(1);
@@ -113,7 +114,7 @@ fn single_promise_delays_an_election_even_after_a_restart() {
             group.crash(5);
             group.start(5);
         }
-        assert!(group.run_until(|group| group.leader() > Some(1)) > 140 * MS);
+        assert!(group.run_until(|group| group.leader() > Some(1)) > 130 * MS);
     }
 }
 
@@ -266,4 +267,22 @@ fn voter_supports_one_candidate_per_term_even_after_a_restart() {
         group.crash(5);
         group.start(5);
     }
+}
+
+#[test]
+fn candidate_learns_from_the_voters_that_a_removal_is_committed() {
+    let mut group = started(5, 2);
+    let removal = propose_change(&mut group, &Change::Remove(MemberId(5)));
+    // Member 2 has the longest log, but only the others learn the commit index.
+    group.route = Box::new(move |message| match message.to.get() {
+        2 => (message.has_kind(MessageKind::Append) && message.commit < removal).then_some(MS),
+        _ => message.entries.is_empty().then_some(MS),
+    });
+    group.propose(1).unwrap();
+    group.run(100 * MS);
+    assert!(status(&group, 2).commit < removal);
+    group.crash(1);
+    group.crash(5);
+    group.partition(&[]);
+    group.run_until(|group| group.leader() == Some(2));
 }

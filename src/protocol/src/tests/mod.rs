@@ -1,4 +1,4 @@
-//! A seeded simulation of all protocols, without the layers above them. A run takes a few milliseconds.
+//! A seeded simulation of all protocols, without the layers above them. A run takes 1 to 2 ms.
 //!
 //! `SYNOD_PROTOCOL_SEEDS` sets the number of seeds, and `SYNOD_PROTOCOL_FIRST` the first one.
 
