@@ -47,7 +47,7 @@
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
-//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users} |
+//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction} |
 //! | bloom | `Header` | none | {contents, capacity, errors per million, parts}; see `bloom/size.rs` |
 //! | hyperloglog | `Item` | number(8) | block of registers, see `sketch/blocks.rs` |
 //! | count-min | `Header` | none | {contents, width, depth, sum of all counts} |
@@ -71,7 +71,7 @@
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
 //! | keyspace | `Version` | key, escaped, revision(8) | as `Item`; empty if the key was deleted in this revision |
-//! | keyspace | `Change` | revision(8) number(4) | 1, key |
+//! | keyspace | `Change` | revision(8) number(4) of the last change | 1, key; or 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes |
 //! | keyspace | `Holder` | lease(8) | {TTL ms, time ms of the last renewal, whether it has ended, timer} |
 //! | keyspace | `Request` | lease(8) key | 1 |
 //! | keyspace | `User` | name | {hash of the password, index of its last change, roles}; a role is {name, ID} |

@@ -5,14 +5,14 @@ use prost::Message as _;
 use synod_proto::etcd::mvccpb::event::EventType;
 use synod_proto::etcd::mvccpb::{Event, KeyValue};
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, Revision};
-use synod_storage::state::Blob;
 
+use super::change_log;
 use super::history::{at, current, version};
 use super::interval::Interval;
 use super::record::{Header, key_value};
 use super::users::Access;
-use crate::context::{Failure, Outcome, View};
-use crate::keys::{Record, subkey_number};
+use crate::context::{Outcome, View};
+use crate::keys::Record;
 use crate::page::BYTES_MAX;
 use crate::query::Execute;
 
@@ -46,9 +46,8 @@ impl Execute for ChangesRequest {
         };
         let contents = view.within(header.contents);
         let (mut bytes, mut last) = (0, after);
-        let stored = contents.scan_from(Record::Change, &(after + 1).to_be_bytes());
-        for (position, change) in stored.enumerate() {
-            let (revision, key) = change_of(change?)?;
+        for (position, change) in change_log::since(&contents, after + 1).enumerate() {
+            let (revision, key) = change?;
             if revision > last && (bytes >= BYTES_MAX || position >= PAGE_CHANGES_MAX) {
                 response.through_revision = last;
                 break;
@@ -67,15 +66,6 @@ impl Execute for ChangesRequest {
             last = revision;
         }
         Ok(response)
-    }
-}
-
-/// The revision and the key of a change.
-fn change_of((subkey, stored): (Vec<u8>, Blob)) -> Outcome<(i64, Vec<u8>)> {
-    let revision = subkey.get(..8).and_then(subkey_number).and_then(|number| i64::try_from(number).ok());
-    match (revision, &*stored) {
-        (Some(revision), [1, key @ ..]) => Ok((revision, key.to_vec())),
-        _ => Err(Failure::unreadable("change of a keyspace")),
     }
 }
 

@@ -1,9 +1,11 @@
 //! Forgets old revisions. The command takes effect at once, and removes the first old versions. Timers remove the others.
 
 use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
+use synod_storage::state::{KeyRange, Table};
 use synod_types::ErrorCode;
 
-use super::history::{version, versions};
+use super::change_log;
+use super::history::version;
 use super::record::{COMPACTION, Header, compacted, future};
 use super::users::Access;
 use crate::apply::Apply;
@@ -11,8 +13,10 @@ use crate::context::{Context, Failure, Outcome};
 use crate::keys::{self, Record, Timer};
 use crate::timers::StoredTimer;
 
-/// How many changes one step forgets. All replicas must use the same number.
-const AT_ONCE: usize = 100;
+/// How many changes one step forgets: as many as there are new revisions since the last step, within these bounds. So a
+/// compaction keeps up with clients, and takes little time from them. All replicas must use the same numbers.
+const AT_ONCE_MIN: usize = 25;
+const AT_ONCE_MAX: usize = 200;
 
 /// Time between steps, which leaves most of the CPU to clients.
 const PAUSE_MS: u64 = 5;
@@ -59,49 +63,40 @@ pub(super) fn continue_compaction(context: &mut Context<'_>, fired: Timer) -> Ou
 
 /// Forgets the oldest changes before the compacted revision, with the versions that they have replaced.
 fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
+    let written = if header.compaction.is_some() { header.revision - header.last_step } else { 0 };
+    let count = usize::try_from(written).unwrap_or(0).clamp(AT_ONCE_MIN, AT_ONCE_MAX);
     let mut contents = context.within(header.contents);
-    let first: Vec<_> = contents.view().scan(Record::Change).take(AT_ONCE).collect::<Result<_, _>>()?;
-    let mut is_done = first.len() < AT_ONCE;
-    for (subkey, stored) in first {
-        let revision = subkey.get(..8).and_then(keys::subkey_number).and_then(|it| i64::try_from(it).ok());
-        let (Some(revision), [1, key @ ..]) = (revision, &*stored) else {
-            return Err(Failure::unreadable("change of a keyspace"));
-        };
-        if revision >= header.compacted {
-            is_done = true;
-            break;
-        }
-        let own = version(key, revision);
-        let is_deletion = contents.view().get(Record::Version, &own)?.is_some_and(|stored| *stored == [1]);
-        if is_deletion {
-            forget(&mut contents, key, &own, 0)?;
-            contents.delete(Record::Version, &own)?;
-        } else {
-            forget(&mut contents, key, &own, header.history.saturating_sub(1))?;
-        }
-        contents.delete(Record::Change, &subkey)?;
+    let changes = change_log::take_before(&mut contents, header.compacted, count)?;
+    for (revision, key) in &changes {
+        forget(&mut contents, key, *revision, header.history.saturating_sub(1) as usize)?;
     }
     header.cancel_compaction(context)?;
-    // With pauses, clients can write faster than a compaction removes.
-    let is_urgent = context.view().store.bytes() > context.limits().state_bytes / 3 * 2;
-    let next = context.now().plus_ms(if is_urgent { 0 } else { PAUSE_MS });
-    header.compaction = if is_done { None } else { Some(context.set_timer(next, COMPACTION)?.into()) };
+    (header.compaction, header.last_step) = (None, 0);
+    if changes.len() == count {
+        // With pauses, clients can write faster than a compaction removes.
+        let is_urgent = context.view().store.bytes() > context.limits().state_bytes / 3 * 2;
+        let next = context.now().plus_ms(if is_urgent { 0 } else { PAUSE_MS });
+        header.compaction = Some(context.set_timer(next, COMPACTION)?.into());
+        header.last_step = header.revision;
+    }
     header.write(context)
 }
 
-/// Removes the versions of a key before `end`, except for the newest ones. They have no changes any more, so there are at most
-/// `HISTORY_MAX`.
-fn forget(contents: &mut Context<'_>, key: &[u8], end: &[u8], kept: u32) -> Outcome<()> {
-    let (of_key, mut end) = (versions(key), end.to_vec());
-    for number in 0..=HISTORY_MAX {
-        let Some((previous, _)) = contents.view().last_before(Record::Version, &end)? else { break };
-        if !previous.starts_with(&of_key) {
-            break;
-        }
-        if number >= kept {
-            contents.delete(Record::Version, &previous)?;
-        }
-        end = previous;
+/// Removes the versions of a key before a revision, except for the newest ones. If the revision has deleted the key, nothing
+/// remains. These versions have no changes any more, so there are at most `HISTORY_MAX`.
+fn forget(contents: &mut Context<'_>, key: &[u8], revision: i64, kept: usize) -> Outcome<()> {
+    let view = contents.view();
+    let at = |revision| keys::data(view.primitive, Record::Version, &version(key, revision)).to_vec();
+    let range = KeyRange::between(at(0), at(revision + 1));
+    let versions: Vec<_> = view.store.scan(Table::Data, range).collect::<Result<_, _>>()?;
+    let kept = match versions.last().filter(|(last, _)| last.ends_with(&revision.to_be_bytes())) {
+        // The record of a deletion is empty.
+        Some((_, own)) if **own == [1] => 0,
+        Some(_) => kept + 1,
+        None => kept,
+    };
+    for (forgotten, _) in versions.iter().rev().skip(kept) {
+        contents.delete(Record::Version, keys::subkey(forgotten))?;
     }
     Ok(())
 }

@@ -15,6 +15,7 @@
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
 
 mod budget;
+mod change_log;
 mod changes;
 mod check;
 mod compact;
@@ -30,6 +31,8 @@ mod transact;
 mod users;
 mod write;
 
+#[cfg(test)]
+mod compaction_tests;
 #[cfg(test)]
 mod lease_tests;
 #[cfg(test)]

@@ -36,6 +36,9 @@ pub(super) struct Header {
     /// The index of the command that has enabled users, or 0 while they are disabled.
     #[prost(uint64, tag = "8")]
     pub(super) users_enabled: u64,
+    /// The revision at the last step of the compaction, while one is in progress.
+    #[prost(int64, tag = "9")]
+    pub(super) last_step: i64,
 }
 
 /// A lease.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
 
+use super::change_log;
 use super::history::version;
 use super::record::Header;
 use crate::context::{Context, Outcome, View};
@@ -41,6 +42,7 @@ impl<'c, 'a> Writer<'c, 'a> {
             self.header.write(self.context)?;
         }
         if self.changes > 0 {
+            change_log::complete(&mut self.context.within(self.header.contents), self.header.revision)?;
             super::emit(self.context, self.header.revision);
         }
         Ok(self.header.revision)
@@ -114,8 +116,7 @@ impl<'c, 'a> Writer<'c, 'a> {
         let (revision, number) = (self.header.revision + 1, self.changes);
         self.changes += 1;
         let mut contents = self.contents();
-        let subkey = [&revision.to_be_bytes()[..], &number.to_be_bytes()].concat();
-        contents.put(Record::Change, &subkey, &[&[FORMAT], key].concat())?;
+        change_log::add(&mut contents, revision, number, key)?;
         if let Some(previous) = previous {
             let kept = KeyValue { key: Bytes::new(), ..previous.clone() };
             contents.write(Record::Version, &version(key, previous.mod_revision), &kept)?;
