@@ -12,6 +12,11 @@ pub struct KeyspaceOptions {
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     pub history: u32,
+
+    /// Time in milliseconds from the replacement of a revision until it is compacted. At least 1000. Defaults to 0: no limit.
+    #[serde(default)]
+    #[schemars(range(max = 315_360_000_000_u64))]
+    pub max_age_ms: u64,
 }
 
 /// Options of a Bloom filter.

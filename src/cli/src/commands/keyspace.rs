@@ -1,5 +1,7 @@
 //! `synod keyspace`.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use synod_client::Keyspace;
 use synod_client::keyspace::{Change, Entry as KeyEntry, Keys, Options};
@@ -7,7 +9,7 @@ use synod_client::keyspace::{Change, Entry as KeyEntry, Keys, Options};
 use super::records::{self, Cleared, Show};
 use super::watching::Stop;
 use crate::exit::{Exit, Failure};
-use crate::input::ValueArgument;
+use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Printing, Row, Versioned};
 use crate::target::{Access, Target};
 
@@ -89,8 +91,11 @@ enum Verb {
         /// Name of the keyspace.
         name: String,
         /// How many versions of each key remain after a compaction: 1 to 64.
-        #[arg(long, value_name = "NUMBER")]
+        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
         history: u32,
+        /// Time from the replacement of a revision until it is compacted, at least 1s [default: no limit].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        max_age: Option<Duration>,
     },
     /// Forget all revisions before the given one.
     Compact {
@@ -244,7 +249,7 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
         Verb::History { key, limit, .. } => {
             records::list(printing, keyspace.history(key), limit, Version::from).await?;
         }
-        Verb::Configure { history, .. } => keyspace.configure(Options { history }).await?,
+        Verb::Configure { history, max_age, .. } => keyspace.configure(Options { history, max_age }).await?,
         Verb::Compact { revision, .. } => keyspace.compact(revision).await?,
         Verb::Watch { keys, after, .. } => {
             let (mut stop, mut changes) = (Stop::new()?, keyspace.watch(Keys::prefix(keys.prefix), after));

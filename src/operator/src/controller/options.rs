@@ -10,7 +10,12 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
     let spec = &primitive.spec;
     // The CRD allows only the options of the kind.
     let options = [
-        spec.keyspace.map(|options| OfType::Keyspace(keyspace::v1::Options { history: options.history })),
+        spec.keyspace.map(|options| {
+            OfType::Keyspace(keyspace::v1::Options {
+                history: options.history,
+                max_age_ms: options.max_age_ms,
+            })
+        }),
         spec.map.map(|options| OfType::Map(map::v1::Options { eviction: options.eviction.map(eviction) })),
         spec.hash.map(|options| OfType::Hash(hash::v1::Options { eviction: options.eviction.map(eviction) })),
         spec.stream.as_ref().map(|options| OfType::Stream(stream_options(options))),

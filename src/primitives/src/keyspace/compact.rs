@@ -4,10 +4,10 @@ use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
 use synod_storage::state::{KeyRange, Table};
 use synod_types::ErrorCode;
 
-use super::change_log;
 use super::history::version;
 use super::record::{COMPACTION, Header, compacted, future};
 use super::users::Access;
+use super::{age, change_log};
 use crate::apply::Apply;
 use crate::context::{Context, Failure, Outcome};
 use crate::keys::{self, Record, Timer};
@@ -24,13 +24,27 @@ const PAUSE_MS: u64 = 5;
 /// Maximum number of versions of a key that remain.
 const HISTORY_MAX: u32 = 64;
 
+/// The range of the maximum age: 1 second to 10 years.
+const AGES_MS: std::ops::RangeInclusive<u64> = 1_000..=315_360_000_000;
+
 /// Sets how many versions of each key remain. A smaller number applies to a key when its next change is compacted.
-pub(super) fn configure(context: &mut Context<'_>, Options { history }: Options) -> Outcome<()> {
+/// A new maximum age counts from now for all existing revisions.
+pub(super) fn configure(context: &mut Context<'_>, Options { history, max_age_ms }: Options) -> Outcome<()> {
     if history > HISTORY_MAX {
         let message = format!("history is {history}: use at most {HISTORY_MAX}");
         return Err(Failure::rejected(ErrorCode::Invalid, message));
     }
-    Header { history, ..Header::read(&context.view())? }.write(context)
+    if max_age_ms != 0 && !AGES_MS.contains(&max_age_ms) {
+        let message = format!("the maximum age is {max_age_ms} ms: use 1 second to 10 years");
+        return Err(Failure::rejected(ErrorCode::Invalid, message));
+    }
+    let mut header = Header { history, ..Header::read(&context.view())? };
+    if header.max_age_ms != max_age_ms {
+        header.max_age_ms = max_age_ms;
+        age::stop(context, &mut header)?;
+        age::start(context, &mut header)?;
+    }
+    header.write(context)
 }
 
 impl Apply for CompactRequest {
@@ -62,7 +76,7 @@ pub(super) fn continue_compaction(context: &mut Context<'_>, fired: Timer) -> Ou
 }
 
 /// Forgets the oldest changes before the compacted revision, with the versions that they have replaced.
-fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
+pub(super) fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
     let written = if header.compaction.is_some() { header.revision - header.last_step } else { 0 };
     let count = usize::try_from(written).unwrap_or(0).clamp(AT_ONCE_MIN, AT_ONCE_MAX);
     let mut contents = context.within(header.contents);

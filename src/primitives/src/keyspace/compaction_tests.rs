@@ -1,8 +1,14 @@
 //! Tests of the size of the history and of the pace of compactions.
 
+use synod_proto::keyspace::v1::Options;
+use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::options::OfType;
+use synod_proto::primitive::v1::{self as primitive, Create, Delete};
 use synod_storage::state::StateRead as _;
+use synod_types::{ErrorCode, PrimitiveKind};
 
 use super::tests::{Keyspace, put};
+use crate::testing::described;
 
 #[test]
 fn packed_changes_are_listed_from_every_revision_before_and_after_compactions() {
@@ -48,4 +54,38 @@ fn compaction_keeps_up_with_writes() {
     }
     assert_eq!(keyspace.machine.advance_ms(5), 1);
     assert_eq!(keyspace.history("old").len(), before - 70);
+}
+
+fn set_max_age(keyspace: &mut Keyspace, max_age_ms: u64) -> Result<(), ErrorCode> {
+    let (id, create) = described(PrimitiveKind::Keyspace, "k");
+    let options =
+        Some(primitive::Options { of_type: Some(OfType::Keyspace(Options { history: 1, max_age_ms })) });
+    keyspace.machine.apply(id, Operation::Create(Create { options, ..create }))
+}
+
+fn compacted_after(keyspace: &mut Keyspace, seconds: u64) -> i64 {
+    keyspace.machine.advance_ms(seconds * 1_000);
+    keyspace.changes(i64::MAX).compacted_revision
+}
+
+#[test]
+fn revisions_are_compacted_after_their_maximum_age_and_never_earlier() {
+    let mut keyspace = Keyspace::new();
+    assert_eq!(set_max_age(&mut keyspace, 999), Err(ErrorCode::Invalid));
+    set_max_age(&mut keyspace, 100_000).unwrap();
+    let first = keyspace.put("a", "1");
+    assert_eq!(compacted_after(&mut keyspace, 59), 0);
+    let second = keyspace.put("a", "2");
+    assert_eq!(compacted_after(&mut keyspace, 99), first);
+    assert_eq!(compacted_after(&mut keyspace, 11), second);
+    assert_eq!(keyspace.machine.advance_ms(1_000_000), 0, "an idle keyspace has no timer");
+    let third = keyspace.put("a", "3");
+    assert_eq!(compacted_after(&mut keyspace, 99), second);
+    set_max_age(&mut keyspace, 1_000_000).unwrap();
+    assert_eq!(compacted_after(&mut keyspace, 900), second);
+    assert_eq!(compacted_after(&mut keyspace, 201), third);
+    assert_eq!(keyspace.history("a"), [(third, 3), (second, 2)]);
+    keyspace.put("a", "4");
+    keyspace.machine.apply::<()>(keyspace.id, Operation::Delete(Delete {})).unwrap();
+    assert!(keyspace.machine.is_empty());
 }

@@ -6,14 +6,17 @@
 //! - Every revision from the compacted one on can be read, and its changes can be listed.
 //! - A compaction takes effect at once. The old versions are then removed in steps, except for the newest ones of each key if
 //!   the keyspace has the option `history`.
+//! - With the option `max_age_ms`, a revision is compacted no earlier than this time after it was replaced.
 //! - A lease lives for at least its TTL after its last renewal, and after a leader change.
 //!
 //! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
 //!
-//! Records: `Header`. In the [contents](crate::contents): `Item`, the current version of each key; `Version`, the earlier ones;
+//! Records: `Header`; `Queue`, revisions for the compaction by age.
+//! In the [contents](crate::contents): `Item`, the current version of each key; `Version`, the earlier ones;
 //! `Change`, the keys that each revision has changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
 
+mod age;
 mod budget;
 mod change_log;
 mod changes;
@@ -199,7 +202,8 @@ impl StateMachine for Keyspace {
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
-        let header = Header::read(&context.view())?;
+        let mut header = Header::read(&context.view())?;
+        age::stop(context, &mut header)?;
         context.delete(Record::Header, b"")?;
         if header.contents == 0 {
             return Ok(());
@@ -211,10 +215,10 @@ impl StateMachine for Keyspace {
     }
 
     fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, subkey: Vec<u8>) -> Outcome<()> {
-        if subkey == record::COMPACTION {
-            compact::continue_compaction(context, timer)
-        } else {
-            lease::timer_fired(context, timer)
+        match &*subkey {
+            record::COMPACTION => compact::continue_compaction(context, timer),
+            age::TIMER => age::timer_fired(context, timer),
+            _ => lease::timer_fired(context, timer),
         }
     }
 }

@@ -39,6 +39,12 @@ pub(super) struct Header {
     /// The revision at the last step of the compaction, while one is in progress.
     #[prost(int64, tag = "9")]
     pub(super) last_step: i64,
+    /// Revisions that were replaced longer ago are compacted; 0 means never.
+    #[prost(uint64, tag = "10")]
+    pub(super) max_age_ms: u64,
+    /// Continues the compaction by age.
+    #[prost(message, optional, tag = "11")]
+    pub(super) aging: Option<StoredTimer>,
 }
 
 /// A lease.

@@ -303,7 +303,8 @@ fn large_range_is_read_in_pages() {
 fn compaction_keeps_the_newest_versions_of_each_key() {
     let mut keyspace = Keyspace::new();
     let (id, create) = described(PrimitiveKind::Keyspace, "k");
-    let options = Some(primitive::Options { of_type: Some(OfType::Keyspace(Options { history: 3 })) });
+    let options =
+        Some(primitive::Options { of_type: Some(OfType::Keyspace(Options { history: 3, max_age_ms: 0 })) });
     let _: CreateResponse =
         keyspace.machine.apply(id, Operation::Create(Create { options, ..create })).unwrap();
     for value in ["1", "2", "3", "4", "5"] {

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
 
-use super::change_log;
 use super::history::version;
 use super::record::Header;
+use super::{age, change_log};
 use crate::context::{Context, Outcome, View};
 use crate::keys::Record;
 
@@ -39,6 +39,7 @@ impl<'c, 'a> Writer<'c, 'a> {
     pub(super) fn finish(mut self) -> Outcome<i64> {
         self.header.revision = self.revision();
         if self.is_used {
+            age::start(self.context, &mut self.header)?;
             self.header.write(self.context)?;
         }
         if self.changes > 0 {

@@ -127,7 +127,8 @@ mod tests {
     /// Creates a keyspace, or changes how many versions it keeps.
     fn configure(machine: &mut Machine, history: u32) -> Result<CreateResponse, ErrorCode> {
         let (primitive, create) = described(PrimitiveKind::Keyspace, "config");
-        let options = options::OfType::Keyspace(synod_proto::keyspace::v1::Options { history });
+        let options =
+            options::OfType::Keyspace(synod_proto::keyspace::v1::Options { history, max_age_ms: 0 });
         let options = Some(Options { of_type: Some(options) });
         machine.apply(primitive, Operation::Create(Create { options, ..create }))
     }
@@ -141,7 +142,9 @@ mod tests {
     #[test]
     fn new_options_replace_those_of_an_existing_primitive() {
         let mut machine = Machine::new();
-        let of = |history| Some(options::OfType::Keyspace(synod_proto::keyspace::v1::Options { history }));
+        let of = |history| {
+            Some(options::OfType::Keyspace(synod_proto::keyspace::v1::Options { history, max_age_ms: 0 }))
+        };
         assert_eq!(configure(&mut machine, 5).map(|r| r.created), Ok(true));
         let keyspace = PrimitiveId::of("default", PrimitiveKind::Keyspace, "config");
         assert_eq!(options_of(&mut machine, keyspace), of(5));
@@ -156,7 +159,8 @@ mod tests {
     fn options_of_another_type_are_rejected() {
         let mut machine = Machine::new();
         let (primitive, create) = described(PrimitiveKind::Counter, "hits");
-        let options = options::OfType::Keyspace(synod_proto::keyspace::v1::Options { history: 1 });
+        let options =
+            options::OfType::Keyspace(synod_proto::keyspace::v1::Options { history: 1, max_age_ms: 0 });
         for of_type in [Some(options), None] {
             let command = Create { options: Some(Options { of_type }), ..create.clone() };
             let created: Result<CreateResponse, _> = machine.apply(primitive, Operation::Create(command));

@@ -53,11 +53,13 @@ handle! {
 pub struct Options {
     /// How many versions of each key remain after a [compaction](Keyspace::compact), for [`Keyspace::history`]: 1 to 64.
     pub history: u32,
+    /// Time from the replacement of a revision until it is compacted: 1 second to 10 years.
+    pub max_age: Option<Duration>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { history: 1 }
+        Self { history: 1, max_age: None }
     }
 }
 
@@ -219,8 +221,9 @@ impl Keyspace {
     /// # Errors
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if an option is out of its range. See also
     /// [`Error`](crate::Error).
-    pub async fn configure(&self, Options { history }: Options) -> Result<()> {
-        self.handle.configure(OfType::Keyspace(wire::Options { history })).await
+    pub async fn configure(&self, Options { history, max_age }: Options) -> Result<()> {
+        let max_age_ms = max_age.map_or(0, |age| millis(age).max(1));
+        self.handle.configure(OfType::Keyspace(wire::Options { history, max_age_ms })).await
     }
 
     /// Deletes keys, and returns how many there were.
