@@ -23,7 +23,9 @@ pub(super) fn key(key: &[u8]) -> Outcome<()> {
 pub(super) fn transaction(transaction: &TxnRequest, operations_max: u64) -> Outcome<()> {
     operations(transaction, operations_max)?;
     for branch in [&transaction.success, &transaction.failure] {
-        Changes::of(branch)?;
+        if !matches!(**branch, [] | [RequestOp { request: Some(Request::RequestPut(_)) }]) {
+            Changes::of(branch)?;
+        }
     }
     Ok(())
 }

@@ -125,7 +125,7 @@ impl StateMachine for Keyspace {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
-            Query::KeyspaceRange(request) => encode(request.execute(view)),
+            Query::KeyspaceRange(request) => range::read(view, request),
             Query::KeyspaceChanges(request) => encode(request.execute(view)),
             Query::KeyspaceHistory(request) => encode(request.execute(view)),
             Query::KeyspaceGetLease(request) => encode(request.execute(view)),

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use synod_proto::etcd::etcdserverpb as etcd;
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::{RangeRequest, RangeResponse};
+use synod_storage::state::Table;
 
 use super::budget::Budget;
 use super::interval::Interval;
@@ -12,61 +14,129 @@ use super::record::Header;
 use super::sort::Sorting;
 use super::users::Access;
 use super::{check, history};
-use crate::context::{Outcome, View};
+use crate::context::{Failure, Outcome, View};
+use crate::keys::{self, Record};
 use crate::page::BYTES_MAX;
-use crate::query::Execute;
+use crate::state_machine::encode;
 
 /// Maximum number of keys that a page passes.
 const PAGE_KEYS_MAX: usize = 20_000;
 
-impl Execute for RangeRequest {
-    type Response = RangeResponse;
+/// Space for the length of a version and for the numbers of a response.
+const FRAMING_BYTES: usize = 32;
 
-    fn execute(&self, view: &View<'_>) -> Outcome<RangeResponse> {
-        let request = self.range.clone().unwrap_or_default();
-        check::key(&request.key)?;
-        let sorting = Sorting::new(&request)?;
-        let header = Header::read(view)?;
-        Access::of(view, &header, self.identity.as_ref())?.read(&request.key, &request.range_end)?;
-        let past = header.past(request.revision)?;
-        let contents = view.within(header.contents);
-        let mut response = if sorting.is_plain() {
-            page(&contents, &request, past)?
-        } else {
-            whole(&contents, &request, past, &mut Budget::default())?
-        };
-        response.revision = header.revision;
-        Ok(response)
+/// Returns the encoded `RangeResponse`.
+pub(super) fn read(view: &View<'_>, RangeRequest { range, identity, .. }: &RangeRequest) -> Outcome<Bytes> {
+    let request = range.clone().unwrap_or_default();
+    check::key(&request.key)?;
+    let sorting = Sorting::new(&request)?;
+    let header = Header::read(view)?;
+    Access::of(view, &header, identity.as_ref())?.read(&request.key, &request.range_end)?;
+    let (past, revision) = (header.past(request.revision)?, header.revision);
+    let contents = view.within(header.contents);
+    if !sorting.is_plain() {
+        let response = whole(&contents, &request, past, &mut Budget::default());
+        return encode(response.map(|response| RangeResponse { revision, ..response }));
     }
+    let rest = RangeResponse { revision, ..Default::default() };
+    let mut page = Page { request: &request, encoded: Vec::new(), rest, passed: 0 };
+    if past.is_none() && !request.keys_only {
+        page.copy_current(&contents)?;
+    } else {
+        page.decode_versions(&contents, past)?;
+    }
+    page.rest.encode_raw(&mut page.encoded);
+    Ok(page.encoded.into())
 }
 
 /// A part of a range that is neither sorted nor filtered.
-fn page(view: &View<'_>, request: &etcd::RangeRequest, past: Option<i64>) -> Outcome<RangeResponse> {
-    let mut response = RangeResponse::default();
-    let (interval, mut bytes) = (Interval::new(&request.key, &request.range_end), 0);
-    for (passed, found) in history::scan(view, &interval, past).enumerate() {
-        let mut found = found?;
-        omit_unwanted(request, &mut found);
-        let is_cut = request.limit > 0 && response.kvs.len() as i64 >= request.limit;
-        let is_wanted = !request.count_only && !is_cut;
-        let added = if is_wanted { found.encoded_len() } else { 0 };
-        let is_full = bytes > 0 && bytes + added > BYTES_MAX;
-        if passed >= PAGE_KEYS_MAX || is_full {
-            response.next_key = found.key;
-            break;
+struct Page<'a> {
+    request: &'a etcd::RangeRequest,
+    /// The field `kvs` of the response.
+    encoded: Vec<u8>,
+    /// The other fields.
+    rest: RangeResponse,
+    passed: usize,
+}
+
+impl Page<'_> {
+    /// Adds the current versions as they are stored.
+    fn copy_current(&mut self, view: &View<'_>) -> Outcome<()> {
+        let etcd::RangeRequest { key, range_end, .. } = self.request;
+        if range_end.is_empty() {
+            if let Some(stored) = view.get(Record::Item, key)? {
+                self.add(key, Some(fields(&stored)?));
+            }
+            return Ok(());
         }
-        if found.version == 0 {
-            continue;
+        let (interval, start) =
+            (Interval::new(key, range_end), keys::data(view.primitive, Record::Item, key));
+        let items = keys::data_range(view.primitive, Record::Item, b"").starting_at(start.to_vec());
+        for item in view.store.scan(Table::Data, items) {
+            let (key, stored) = item?;
+            let key = keys::subkey(&key);
+            if !interval.reaches(key) || !self.add(key, Some(fields(&stored)?)) {
+                break;
+            }
         }
-        response.count += 1;
-        if is_wanted {
-            bytes += added;
-            response.kvs.push(found);
-        } else {
-            response.more = !request.count_only;
-        }
+        Ok(())
     }
-    Ok(response)
+
+    /// Adds the versions of any revision, with the requested fields.
+    fn decode_versions(&mut self, view: &View<'_>, past: Option<i64>) -> Outcome<()> {
+        let (interval, mut fields) = (Interval::new(&self.request.key, &self.request.range_end), Vec::new());
+        for found in history::scan(view, &interval, past) {
+            let mut found = found?;
+            let key = std::mem::take(&mut found.key);
+            fields.clear();
+            if self.returns_next() {
+                omit_unwanted(self.request, &mut found);
+                found.encode_raw(&mut fields);
+            }
+            if !self.add(&key, (found.version > 0).then_some(&fields)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the next key is returned. Otherwise, it is only counted.
+    const fn returns_next(&self) -> bool {
+        !self.request.count_only && (self.request.limit <= 0 || self.rest.count < self.request.limit)
+    }
+
+    /// Adds a key with the other fields of its `KeyValue`, or passes a key that does not exist. Returns false if the page has
+    /// ended before the key.
+    fn add(&mut self, key: &[u8], fields: Option<&[u8]>) -> bool {
+        let bytes = 1 + encoded_len_varint(key.len() as u64) + key.len() + fields.map_or(0, <[u8]>::len);
+        let is_full =
+            self.returns_next() && !self.encoded.is_empty() && self.encoded.len() + bytes > BYTES_MAX;
+        if self.passed >= PAGE_KEYS_MAX || is_full {
+            self.rest.next_key = Bytes::copy_from_slice(key);
+            return false;
+        }
+        self.passed += 1;
+        let Some(fields) = fields else { return true };
+        if self.returns_next() {
+            self.encoded.reserve(bytes + FRAMING_BYTES);
+            // Both `kvs` and the key in it have the field number 1.
+            for length in [bytes, key.len()] {
+                encode_key(1, WireType::LengthDelimited, &mut self.encoded);
+                encode_varint(length as u64, &mut self.encoded);
+            }
+            self.encoded.extend_from_slice(key);
+            self.encoded.extend_from_slice(fields);
+        } else {
+            self.rest.more = !self.request.count_only;
+        }
+        self.rest.count += 1;
+        true
+    }
+}
+
+/// The encoded fields of a stored version.
+fn fields(stored: &[u8]) -> Outcome<&[u8]> {
+    stored.strip_prefix(&[1]).ok_or_else(|| Failure::unreadable("key"))
 }
 
 /// Removes the value if only keys are requested. etcd 3.7 then omits the lease too, unless it sorts by value.

@@ -38,7 +38,8 @@ struct Branch {
 
 enum Step {
     Range(RangeRequest),
-    Put(PutRequest),
+    /// With the previous version, which the [`Precheck`] reads. No other step changes the key.
+    Put(PutRequest, Option<KeyValue>),
     Delete(DeleteRangeRequest),
     Transaction(Branch),
 }
@@ -53,10 +54,10 @@ impl Apply for TransactRequest {
         let access = Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         access.transaction(&writer.view(), &transaction, &mut Budget::default())?;
         let mut budget = Budget::default();
-        let branch = choose(&writer.view(), transaction, &mut budget)?;
+        let mut branch = choose(&writer.view(), transaction, &mut budget)?;
         let (succeeded, writes) = (branch.succeeded, branch.writes());
         let (puts, changes) = (BTreeMap::new(), 0);
-        Precheck { writer: &writer, writes, budget: &mut budget, puts, changes }.branch(&branch)?;
+        Precheck { writer: &writer, writes, budget: &mut budget, puts, changes }.branch(&mut branch)?;
         if writes {
             // The check has counted at least as much. A transaction must not fail after its first write.
             budget = Budget::UNLIMITED;
@@ -80,7 +81,7 @@ fn choose(
     let step = |RequestOp { request }: RequestOp| {
         Ok(match request {
             Some(Request::RequestRange(range)) => Step::Range(range),
-            Some(Request::RequestPut(put)) => Step::Put(put),
+            Some(Request::RequestPut(put)) => Step::Put(put, None),
             Some(Request::RequestDeleteRange(delete)) => Step::Delete(delete),
             Some(Request::RequestTxn(nested)) => Step::Transaction(choose(view, nested, budget)?),
             // The validation has rejected it.
@@ -95,7 +96,7 @@ impl Branch {
     fn writes(&self) -> bool {
         self.steps.iter().any(|step| match step {
             Step::Range(_) => false,
-            Step::Put(_) | Step::Delete(_) => true,
+            Step::Put(..) | Step::Delete(_) => true,
             Step::Transaction(branch) => branch.writes(),
         })
     }
@@ -114,10 +115,10 @@ struct Precheck<'w, 'c, 'a> {
 }
 
 impl Precheck<'_, '_, '_> {
-    fn branch(&mut self, branch: &Branch) -> Outcome<()> {
-        branch.steps.iter().try_for_each(|step| match step {
+    fn branch(&mut self, branch: &mut Branch) -> Outcome<()> {
+        branch.steps.iter_mut().try_for_each(|step| match step {
             Step::Range(range) => self.range(range),
-            Step::Put(put) => self.put(put),
+            Step::Put(put, previous) => self.put(put).map(|found| *previous = found),
             Step::Delete(delete) => self.delete(delete),
             Step::Transaction(branch) => self.branch(branch),
         })
@@ -144,7 +145,8 @@ impl Precheck<'_, '_, '_> {
         Ok(())
     }
 
-    fn put(&mut self, put: &PutRequest) -> Outcome<()> {
+    /// Returns the previous version.
+    fn put(&mut self, put: &PutRequest) -> Outcome<Option<KeyValue>> {
         let view = self.writer.view();
         // Reads have a size limit: a longer key could not be read, and a range could not continue from it.
         bounds::length("key", put.key.len(), 1, view.environment.limits.key_bytes)?;
@@ -159,14 +161,13 @@ impl Precheck<'_, '_, '_> {
             );
             return Err(Failure::rejected(ErrorCode::Invalid, message));
         }
-        let previous = previous.unwrap_or_default();
         if put.prev_kv {
-            self.budget.return_bytes(previous.encoded_len())?;
+            self.budget.return_bytes(previous.as_ref().map_or(0, KeyValue::encoded_len))?;
         }
-        let value = if put.ignore_value { &previous.value } else { &put.value };
+        let value = previous.as_ref().filter(|_| put.ignore_value).map_or(&put.value, |kept| &kept.value);
         self.puts.insert(put.key.clone(), value.len());
         self.changes += 1;
-        Ok(())
+        Ok(previous)
     }
 
     fn delete(&mut self, delete: &DeleteRangeRequest) -> Outcome<()> {
@@ -192,7 +193,7 @@ fn execute(writer: &mut Writer<'_, '_>, branch: Branch, budget: &mut Budget) -> 
     for step in branch.steps {
         let response = match step {
             Step::Range(request) => Response::ResponseRange(range(writer, &request, budget)?),
-            Step::Put(request) => Response::ResponsePut(put(writer, request)?),
+            Step::Put(request, previous) => Response::ResponsePut(put(writer, request, previous)?),
             Step::Delete(request) => Response::ResponseDeleteRange(delete(writer, &request)?),
             Step::Transaction(branch) => Response::ResponseTxn(TxnResponse {
                 header: header(0),
@@ -212,9 +213,8 @@ fn range(writer: &Writer<'_, '_>, request: &RangeRequest, budget: &mut Budget) -
     Ok(RangeResponse { header: header(revision), kvs: found.kvs, more: found.more, count: found.count })
 }
 
-fn put(writer: &mut Writer<'_, '_>, request: PutRequest) -> Outcome<PutResponse> {
+fn put(writer: &mut Writer<'_, '_>, request: PutRequest, previous: Option<KeyValue>) -> Outcome<PutResponse> {
     let PutRequest { key, mut value, mut lease, prev_kv, ignore_value, ignore_lease } = request;
-    let previous = history::current(&writer.view(), &key)?;
     if let Some(previous) = &previous {
         if ignore_value {
             value = previous.value.clone();
