@@ -262,3 +262,24 @@ async fn stream_accepts_a_burst_of_small_frames_up_to_its_limit_of_watches() {
     put(&mut clients, "77").await;
     assert_eq!(watching.next().await.watch_id, 77);
 }
+
+#[tokio::test]
+async fn range_on_each_node_reflects_the_writes_through_other_nodes() {
+    let synod = Synod::start(3).await;
+    let (mut writer, mut count) = (synod.clients().await, 0);
+    let all = RangeRequest { key: "w".into(), range_end: "x".into(), ..Default::default() };
+    for port in synod.ports() {
+        let mut reader = Clients::connect(port).await.kv;
+        for _ in 0..10 {
+            count += 1;
+            let written = put(&mut writer, &format!("w{count}")).await;
+            for (revision, expected) in [(0, count), (written - 1, count - 1)] {
+                let found =
+                    reader.range(RangeRequest { revision, ..all.clone() }).await.unwrap().into_inner();
+                assert_eq!((found.kvs.len(), found.header.unwrap().revision), (expected, written));
+            }
+            let future = reader.range(RangeRequest { revision: written + 1, ..all.clone() }).await;
+            assert_eq!(future.unwrap_err().code(), Code::OutOfRange);
+        }
+    }
+}

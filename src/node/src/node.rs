@@ -5,8 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::middleware::map_response;
-use axum::response::Response;
 use futures::Stream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
@@ -25,6 +23,7 @@ use tonic::service::{InterceptorLayer, Routes, RoutesBuilder};
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server as reflection;
+use tower::util::MapResponseLayer;
 
 use crate::accept::{Acceptor, connection_limit};
 use crate::access::{Authenticator, mark_session_stream};
@@ -226,9 +225,8 @@ impl Node {
         let address = bound(&listener);
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
         let authenticator = Authenticator::new(tls.as_ref(), self.host.config().client_access);
-        let routes =
-            authenticated.layer(InterceptorLayer::new(authenticator)).merge(open).merge(self.health.clone());
-        let routes = routes.layer(map_response(|response: Response| async { responses::hold(response) }));
+        let layers = (InterceptorLayer::new(authenticator), MapResponseLayer::new(responses::hold));
+        let routes = authenticated.layer(layers).merge(open).merge(self.health.clone());
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
         let failures = self.host.metrics.handshake_failures(name);
@@ -375,7 +373,7 @@ fn client_routes(
         _ => tracing::error!("gRPC reflection is disabled: cannot read the service descriptors"),
     }
     let router = routes.routes().into_axum_router();
-    router.layer(map_response(|response: Response| async { responses::hold(response) })).into()
+    router.layer(MapResponseLayer::new(responses::hold)).into()
 }
 
 fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {

@@ -1,5 +1,7 @@
 //! The service `KV`: reads, writes and transactions.
 
+use std::time::Duration;
+
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use prost::Message;
@@ -21,6 +23,12 @@ use super::session::{Gateway, Session};
 /// How often a range is read again from the start, because its revision was compacted in between.
 const ATTEMPTS: usize = 5;
 
+/// Maximum time that a range waits for the follower on this node. After that, the leader reads it.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A response of up to this size needs no reserved memory: its stream is larger, and streams are limited.
+const TINY_BYTES: usize = 128;
+
 /// A range that is read page by page, at one revision.
 struct Pages {
     session: Session,
@@ -39,14 +47,16 @@ impl Pages {
     /// The next page, or `None` after the last one. Only the counts of all pages together are the count of the range.
     async fn next(&mut self) -> Result<Option<keyspace::RangeResponse>, Error> {
         let Some(range) = self.next.take() else { return Ok(None) };
-        let request = keyspace::RangeRequest { range: Some(range.clone()), ..Default::default() };
-        let read = Read::KeyspaceRange(request);
+        let read = query(range.clone());
         let mut page: keyspace::RangeResponse = match self.first {
             // The state of the first page is on this node, too, and its revision does not change.
             Some((_, seen)) => self.session.read_here(read, seen).await?,
             None if range.serializable => self.session.read_here(read, Index(0)).await?,
             None => {
-                let (page, seen) = self.session.read::<keyspace::RangeResponse>(read).await?;
+                let (page, seen) = match self.read_on_follower(&range).await {
+                    Some(found) => found,
+                    None => self.session.read(read).await?,
+                };
                 self.first = Some((page.revision, seen));
                 page
             }
@@ -65,6 +75,31 @@ impl Pages {
         }
         Ok(Some(page))
     }
+
+    /// Reads the first page of many keys on this node, at exactly the revision that the leader returns. The result is that of
+    /// the leader, but the keys do not cross the network twice. `None` if the leader must read the page.
+    async fn read_on_follower(&self, range: &RangeRequest) -> Option<(keyspace::RangeResponse, Index)> {
+        if range.range_end.is_empty() || range.count_only || range.limit == 1 {
+            return None;
+        }
+        self.session.keyspace.replica().ok().filter(|own| own.leader != Some(own.member))?;
+        let read = async {
+            let first = RangeRequest { key: range.key.clone(), count_only: true, ..Default::default() };
+            let (keyspace::RangeResponse { revision, .. }, seen) =
+                self.session.read(query(first)).await.ok()?;
+            if range.revision > revision {
+                return None;
+            }
+            let at = if range.revision > 0 { range.revision } else { revision };
+            let page = self.session.read_here(query(RangeRequest { revision: at, ..range.clone() }), seen);
+            Some((keyspace::RangeResponse { revision, ..page.await.ok()? }, seen))
+        };
+        Box::pin(tokio::time::timeout(FOLLOWER_TIMEOUT, read)).await.ok()?
+    }
+}
+
+fn query(range: RangeRequest) -> Read {
+    Read::KeyspaceRange(keyspace::RangeRequest { range: Some(range), ..Default::default() })
 }
 
 impl Gateway {
@@ -83,7 +118,11 @@ impl Gateway {
                 Some(unread) => unread.add(reserved),
                 None => unread = Some(reserved),
             }
-            response.kvs.extend(page.kvs);
+            if response.kvs.is_empty() {
+                response.kvs = page.kvs;
+            } else {
+                response.kvs.extend(page.kvs);
+            }
             response.count += page.count;
             response.more |= page.more;
         }
@@ -93,8 +132,12 @@ impl Gateway {
 
     /// The response of a write, with memory until the client has received it.
     fn written<R: Message>(&self, response: R) -> Result<Response<R>, Status> {
+        let bytes = response.encoded_len();
+        if bytes <= TINY_BYTES {
+            return Ok(Response::new(response));
+        }
         // The write was executed, so the error must not say that it was rejected.
-        let unread = self.primitives.reserve(response.encoded_len());
+        let unread = self.primitives.reserve(bytes);
         let unread = unread.map_err(|_| etcd(Code::Unavailable, "request timed out"))?;
         let mut response = Response::new(response);
         response.extensions_mut().insert(unread);
