@@ -283,3 +283,28 @@ async fn range_on_each_node_reflects_the_writes_through_other_nodes() {
         }
     }
 }
+
+#[tokio::test]
+async fn many_watches_of_a_range_get_all_events_and_a_watch_of_a_key_gets_them_one_by_one() {
+    let synod = Synod::start(1).await;
+    let mut clients = synod.clients().await;
+    let mut watching = Watching::open(&mut clients).await;
+    watching.send(RequestUnion::CreateRequest(WatchCreateRequest { key: "w".into(), ..Default::default() }));
+    (0..100).for_each(|_| watching.create(0));
+    let mut next = [2; 101];
+    for _ in next {
+        assert!(watching.next().await.created);
+    }
+    let writers = vec![clients; 50].into_iter().map(async |mut clients| put(&mut clients, "w").await);
+    futures::future::join_all(writers).await;
+    while next != [52; 101] {
+        let WatchResponse { watch_id, events, .. } = watching.next().await;
+        assert!(watch_id > 0 || events.len() == 1);
+        let next = &mut next[watch_id as usize];
+        for event in events {
+            assert_eq!(event.kv.unwrap().mod_revision, *next);
+            assert_eq!(event.prev_kv.is_some(), watch_id > 0 && *next > 2);
+            *next += 1;
+        }
+    }
+}

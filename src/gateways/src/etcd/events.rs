@@ -1,43 +1,132 @@
-//! Selects the events of a watch, and splits them into responses.
+//! Events, encoded once for all watches, and the responses that contain them.
 
+use bytes::{BufMut as _, Bytes};
 use prost::Message as _;
-use synod_proto::etcd::etcdserverpb::WatchCreateRequest;
+use prost::encoding::{self, WireType};
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
-use synod_proto::etcd::mvccpb::Event;
-use synod_proto::etcd::mvccpb::event::EventType;
+use synod_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use synod_proto::etcd::mvccpb::{self, event::EventType};
+use synod_proto::keyspace::v1 as keyspace;
+use tonic::Status;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Size from which on a response is complete. A single revision can be larger.
-pub(super) const RESPONSE_BYTES: usize = 1 << 20;
+/// Size of a fragment. A single event can be larger.
+const FRAGMENT_BYTES: usize = 1 << 20;
 
-/// The event as a watch gets it, or `None` if the watch has not asked for it.
-pub(super) fn selected(request: &WatchCreateRequest, event: &Event) -> Option<Event> {
-    let key = &event.kv.as_ref()?.key;
-    let is_in_range = match &*request.range_end {
-        [] => *key == request.key,
-        [0] => *key >= request.key,
-        _ => *key >= request.key && *key < request.range_end,
-    };
-    let excluded = if event.r#type() == EventType::Put { FilterType::Noput } else { FilterType::Nodelete };
-    if !is_in_range || request.filters.contains(&excluded.into()) {
-        return None;
-    }
-    let prev_kv = event.prev_kv.clone().filter(|_| request.prev_kv);
-    Some(Event { prev_kv, ..event.clone() })
+/// The field number of `WatchResponse.events`.
+const EVENTS: u32 = 11;
+
+/// The events of a revision.
+pub(super) struct Revision {
+    pub(super) revision: i64,
+    pub(super) events: Vec<Event>,
 }
 
-/// Splits events into parts of about [`RESPONSE_BYTES`].
-pub(super) fn split(events: Vec<Event>) -> Vec<Vec<Event>> {
+impl Revision {
+    pub(super) fn new(keyspace::Revision { revision, events }: keyspace::Revision) -> Self {
+        Self { revision, events: events.iter().map(Event::new).collect() }
+    }
+
+    /// The size in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.events.iter().map(|event| size_of::<Event>() + event.key.len() + event.encoded.len()).sum()
+    }
+}
+
+/// A change of a key.
+pub(super) struct Event {
+    pub(super) key: Bytes,
+    pub(super) is_deletion: bool,
+    encoded: Bytes,
+    /// Where the previous version starts, which is the last field.
+    previous_at: usize,
+}
+
+impl Event {
+    fn new(event: &mvccpb::Event) -> Self {
+        Self {
+            // A decoded key keeps the whole buffer of its page.
+            key: event.kv.as_ref().map(|kv| Bytes::copy_from_slice(&kv.key)).unwrap_or_default(),
+            is_deletion: event.r#type() == EventType::Delete,
+            encoded: event.encode_to_vec().into(),
+            previous_at: mvccpb::Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv: None }
+                .encoded_len(),
+        }
+    }
+
+    /// The encoded event as a watch gets it, or `None` if the watch has not asked for it.
+    pub(super) fn selected(&self, request: &WatchCreateRequest) -> Option<Bytes> {
+        let is_in_range = match &*request.range_end {
+            [] => self.key == request.key,
+            [0] => self.key >= request.key,
+            _ => self.key >= request.key && self.key < request.range_end,
+        };
+        let excluded = if self.is_deletion { FilterType::Nodelete } else { FilterType::Noput };
+        if !is_in_range || request.filters.contains(&excluded.into()) {
+            return None;
+        }
+        Some(if request.prev_kv { self.encoded.clone() } else { self.encoded.slice(..self.previous_at) })
+    }
+}
+
+/// Splits events into parts of about [`FRAGMENT_BYTES`].
+pub(super) fn split(events: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for event in events {
-        let added = event.encoded_len();
-        if bytes > 0 && bytes + added > RESPONSE_BYTES {
+        if bytes > 0 && bytes + event.len() > FRAGMENT_BYTES {
             parts.push(Vec::new());
             bytes = 0;
         }
-        bytes += added;
+        bytes += event.len();
         if let Some(last) = parts.last_mut() {
             last.push(event);
         }
     }
     parts
+}
+
+/// A response without events, and its encoded events.
+pub(super) type Outgoing = (WatchResponse, Vec<Bytes>);
+
+/// The messages of a stream of watches.
+pub(super) struct WatchCodec;
+
+impl Codec for WatchCodec {
+    type Encode = Outgoing;
+    type Decode = WatchRequest;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for WatchCodec {
+    type Item = Outgoing;
+    type Error = Status;
+
+    fn encode(&mut self, (response, events): Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.reserve(response.encoded_len() + encoding::bytes::encoded_len_repeated(EVENTS, &events));
+        response.encode_raw(buffer);
+        for event in events {
+            encoding::encode_key(EVENTS, WireType::LengthDelimited, buffer);
+            encoding::encode_varint(event.len() as u64, buffer);
+            buffer.put_slice(&event);
+        }
+        Ok(())
+    }
+}
+
+impl Decoder for WatchCodec {
+    type Item = WatchRequest;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<WatchRequest>, Status> {
+        WatchRequest::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
 }

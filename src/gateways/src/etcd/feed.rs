@@ -6,12 +6,13 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use prost::Message as _;
 use synod_node::Primitive;
-use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, Revision};
+use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{Error, ErrorCode, Index};
 use tokio::sync::watch;
+
+use super::events::Revision;
 
 /// Maximum size of the changes that are kept. Slower watches read theirs from the replica.
 const RECENT_BYTES_MAX: usize = 32 << 20;
@@ -43,12 +44,12 @@ struct Recent {
 
 impl Recent {
     fn push(&mut self, change: Revision) {
-        self.bytes += change.encoded_len();
+        self.bytes += change.bytes();
         self.changes.push_back(Arc::new(change));
         while self.bytes > RECENT_BYTES_MAX
             && let Some(oldest) = self.changes.pop_front()
         {
-            self.bytes -= oldest.encoded_len();
+            self.bytes -= oldest.bytes();
             self.after = oldest.revision;
         }
     }
@@ -130,7 +131,7 @@ impl Follower {
                 }
                 let is_last = page.through_revision == page.revision;
                 seen = page.through_revision;
-                page.changes.into_iter().for_each(|change| lock(&self.recent).push(change));
+                page.changes.into_iter().for_each(|change| lock(&self.recent).push(Revision::new(change)));
                 self.progress.send_if_modified(|progress| {
                     let before = (progress.revision, progress.users_index);
                     (progress.revision, progress.users_index) = (seen, page.users_index);

@@ -47,7 +47,6 @@ use synod_proto::etcd::etcdserverpb::cluster_server::ClusterServer;
 use synod_proto::etcd::etcdserverpb::kv_server::KvServer;
 use synod_proto::etcd::etcdserverpb::lease_server::LeaseServer;
 use synod_proto::etcd::etcdserverpb::maintenance_server::MaintenanceServer;
-use synod_proto::etcd::etcdserverpb::watch_server::WatchServer;
 use synod_proto::etcd::v3electionpb::election_server::ElectionServer;
 use synod_proto::etcd::v3lockpb::lock_server::LockServer;
 use tonic::service::RoutesBuilder;
@@ -87,8 +86,9 @@ pub fn routes(primitives: Primitives, options: Options) -> GatewayRoutes {
             $(routes.add_service($Server::from_arc(gateway.clone()).max_decoding_message_size(FRAME_BYTES_MAX));)+
         };
     }
-    add!(KvServer, WatchServer, LeaseServer, ClusterServer, MaintenanceServer, AuthServer, LockServer);
+    add!(KvServer, LeaseServer, ClusterServer, MaintenanceServer, AuthServer, LockServer);
     routes.add_service(ElectionServer::new(Elections(gateway.clone())));
-    let grpc = routes.routes().into_axum_router();
+    let watch = axum::routing::post(watch::serve).with_state(gateway.clone());
+    let grpc = routes.routes().into_axum_router().route("/etcdserverpb.Watch/Watch", watch);
     GatewayRoutes { authenticated: json::routes(grpc.clone()).merge(grpc), open: http::routes(gateway) }
 }

@@ -12,13 +12,13 @@ use synod_proto::etcd::etcdserverpb::response_op::Response as Answer;
 use synod_proto::etcd::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
 };
-use synod_proto::etcd::mvccpb::event::EventType;
-use synod_proto::etcd::mvccpb::{Event, KeyValue};
+use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::query::Operation as Read;
 use tonic::Status;
 
 use super::errors::status;
+use super::events::Event;
 use super::feed::Feed;
 use super::session::{Gateway, Session};
 
@@ -134,8 +134,7 @@ impl Gateway {
             };
             let (previous, revision) = session.first(range).await?;
             let Some(previous) = previous else { break };
-            let is_deletion = |event: &Event| event.r#type() == EventType::Delete;
-            self.event_after(revision, |event, key| *key == previous.key && is_deletion(event)).await?;
+            self.event_after(revision, |event| event.key == previous.key && event.is_deletion).await?;
         }
         let own = RangeRequest { key: place.key.clone(), ..Default::default() };
         let (own, revision) = session.first(own).await?;
@@ -150,7 +149,7 @@ impl Gateway {
     pub(super) async fn event_after(
         &self,
         revision: i64,
-        is_wanted: impl Fn(&Event, &Bytes) -> bool,
+        is_wanted: impl Fn(&Event) -> bool,
     ) -> Result<(), Status> {
         let feed: Arc<Feed> = self.feed()?;
         let (mut progress, mut next) = (feed.progress(), revision + 1);
@@ -162,7 +161,7 @@ impl Gateway {
             if now.revision >= next {
                 let Some(changes) = feed.since(next) else { return Ok(()) };
                 let mut events = changes.iter().flat_map(|change| &change.events);
-                if events.any(|event| event.kv.as_ref().is_some_and(|kv| is_wanted(event, &kv.key))) {
+                if events.any(&is_wanted) {
                     return Ok(());
                 }
                 next = changes.last().map_or(next, |last| last.revision + 1);

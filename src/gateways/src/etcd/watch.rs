@@ -7,24 +7,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::State;
+use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::stream::BoxStream;
-use prost::Message as _;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
-use synod_proto::etcd::etcdserverpb::watch_server::Watch;
 use synod_proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
-use synod_proto::etcd::mvccpb::Event;
-use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, Revision};
+use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{ErrorCode, Index};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::server::Grpc;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::FRAME_BYTES_MAX;
 use super::errors::status;
-use super::events::{RESPONSE_BYTES, selected, split};
+use super::events::{Outgoing, Revision, WatchCodec, split};
 use super::feed::{Feed, Progress};
 use super::session::{Gateway, Session};
 use super::watch_memory::WatchMemory;
@@ -36,9 +36,12 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 const LEADER_MISSING_MAX: u32 = 3;
 
-/// A watch that lags behind by more revisions gets several of them in one response. Some clients read only the first event of
-/// a response.
+/// Some clients read only the first event of a response, so each revision has its own. A watch gets several revisions in one
+/// response if it lags behind by this many. For a range, the lag of all watches of the stream counts.
 const LAG_MAX: i64 = 100;
+
+/// Size from which on a response with several revisions is complete.
+const RESPONSE_BYTES: usize = 64 << 10;
 
 /// Number of responses that wait for a slow client. After that, its watches wait.
 const RESPONSES_MAX: usize = 16;
@@ -46,14 +49,20 @@ const RESPONSES_MAX: usize = 16;
 /// Maximum number of watches of a stream.
 const WATCHES_MAX: usize = 100_000;
 
-#[tonic::async_trait]
-impl Watch for Gateway {
-    type WatchStream = BoxStream<'static, Result<WatchResponse, Status>>;
+type Responses = ReceiverStream<Result<Outgoing, Status>>;
 
-    async fn watch(
-        &self,
-        request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+/// Serves a stream. The generated server would encode each event again for each watch.
+pub(super) async fn serve(
+    State(gateway): State<Arc<Gateway>>,
+    request: axum::extract::Request,
+) -> axum::response::Response {
+    let method = tower::service_fn(move |request| std::future::ready(gateway.watch(request)));
+    let mut server = Grpc::new(WatchCodec).max_decoding_message_size(FRAME_BYTES_MAX);
+    server.streaming(method, request).await.into_response()
+}
+
+impl Gateway {
+    fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Responses>, Status> {
         let session = self.session(&request)?;
         let feed = self.feed()?;
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
@@ -71,7 +80,7 @@ impl Watch for Gateway {
             next_min: 0,
         };
         tokio::spawn(watches.run(request.into_inner()));
-        Ok(Response::new(ReceiverStream::new(receiver).boxed()))
+        Ok(Response::new(ReceiverStream::new(receiver)))
     }
 }
 
@@ -93,7 +102,7 @@ struct Watches {
     session: Session,
     feed: Arc<Feed>,
     progress: watch::Receiver<Progress>,
-    responses: mpsc::Sender<Result<WatchResponse, Status>>,
+    responses: mpsc::Sender<Result<Outgoing, Status>>,
     watches: BTreeMap<i64, Watcher>,
     memory: WatchMemory,
     next_id: i64,
@@ -143,7 +152,7 @@ impl Watches {
     }
 
     async fn send(&self, response: WatchResponse) -> Result<(), End> {
-        self.responses.send(Ok(response)).await.map_err(|_| None)
+        self.responses.send(Ok((response, Vec::new()))).await.map_err(|_| None)
     }
 
     fn header(&self, revision: i64) -> Option<ResponseHeader> {
@@ -266,9 +275,10 @@ impl Watches {
         let recent = self.feed.since(first);
         let behind: Vec<i64> =
             self.watches.iter().filter(|(_, watcher)| watcher.next <= revision).map(|(id, _)| *id).collect();
+        let count = behind.len() as i64;
         for id in behind {
             match &recent {
-                Some(changes) => self.deliver_recent(id, changes, revision).await?,
+                Some(changes) => self.deliver_recent(id, changes, revision, count).await?,
                 None => self.catch_up(id, revision).await?,
             }
         }
@@ -290,24 +300,37 @@ impl Watches {
         Ok(())
     }
 
-    /// Sends events of one watch from `changes`, which reach at least to `revision`.
-    async fn deliver_recent(&mut self, id: i64, changes: &[Arc<Revision>], revision: i64) -> Result<(), End> {
-        let Some(watcher) = self.watches.get_mut(&id) else { return Ok(()) };
-        let next = std::mem::replace(&mut watcher.next, revision + 1);
-        let request = watcher.request.clone();
-        let (mut events, mut bytes, mut last) = (Vec::new(), 0, next);
+    /// Sends events of one watch from `changes`, which reach at least to `revision`. `behind` watches wait for their events.
+    async fn deliver_recent(
+        &mut self,
+        id: i64,
+        changes: &[Arc<Revision>],
+        revision: i64,
+        behind: i64,
+    ) -> Result<(), End> {
+        let Some(watcher) = self.watches.get(&id) else { return Ok(()) };
+        let (next, request) = (watcher.next, &watcher.request);
+        let watches = if request.range_end.is_empty() { 1 } else { behind };
+        let is_lagging = (revision - next).saturating_mul(watches) >= LAG_MAX;
+        let (mut events, mut bytes, mut last, mut is_idle) = (Vec::new(), 0, next, watcher.is_idle);
         for change in changes.iter().filter(|change| (next..=revision).contains(&change.revision)) {
-            if bytes > RESPONSE_BYTES || revision - next < LAG_MAX {
-                self.send_events(id, std::mem::take(&mut events), last).await?;
+            if bytes > RESPONSE_BYTES || (bytes > 0 && !is_lagging) {
+                self.send_events(id, std::mem::take(&mut events), last, request.fragment).await?;
                 bytes = 0;
             }
-            for event in change.events.iter().filter_map(|event| selected(&request, event)) {
-                bytes += event.encoded_len();
+            for event in change.events.iter().filter_map(|event| event.selected(request)) {
+                (bytes, is_idle) = (bytes + event.len(), false);
                 events.push(event);
             }
             last = change.revision;
         }
-        self.send_events(id, events, revision).await
+        if !events.is_empty() {
+            self.send_events(id, events, revision, request.fragment).await?;
+        }
+        if let Some(watcher) = self.watches.get_mut(&id) {
+            (watcher.next, watcher.is_idle) = (revision + 1, is_idle);
+        }
+        Ok(())
     }
 
     /// Sends events that the feed might no longer keep, page by page.
@@ -317,7 +340,7 @@ impl Watches {
         {
             let (next, request) = (watcher.next, watcher.request.clone());
             if let Some(changes) = self.feed.since(next) {
-                return self.deliver_recent(id, &changes, revision).await;
+                return self.deliver_recent(id, &changes, revision, 1).await;
             }
             let page = match self.changes(next - 1, &request).await {
                 Ok(page) => page,
@@ -332,8 +355,8 @@ impl Watches {
                 self.watches.remove(&id);
                 return self.cancel_compacted(id, page.compacted_revision).await;
             }
-            let changes: Vec<_> = page.changes.into_iter().map(Arc::new).collect();
-            self.deliver_recent(id, &changes, page.through_revision).await?;
+            let changes: Vec<_> = page.changes.into_iter().map(Revision::new).map(Arc::new).collect();
+            self.deliver_recent(id, &changes, page.through_revision, 1).await?;
         }
         Ok(())
     }
@@ -349,21 +372,19 @@ impl Watches {
     }
 
     /// Sends the events of complete revisions, of which the last one is `revision`.
-    async fn send_events(&mut self, watch_id: i64, events: Vec<Event>, revision: i64) -> Result<(), End> {
-        if events.is_empty() {
-            return Ok(());
-        }
-        let mut fragments = vec![events];
-        if let Some(watcher) = self.watches.get_mut(&watch_id) {
-            watcher.is_idle = false;
-            if watcher.request.fragment {
-                fragments = split(fragments.concat());
-            }
-        }
+    async fn send_events(
+        &self,
+        watch_id: i64,
+        events: Vec<Bytes>,
+        revision: i64,
+        can_split: bool,
+    ) -> Result<(), End> {
+        let fragments = if can_split { split(events) } else { vec![events] };
         let count = fragments.len();
         for (position, events) in fragments.into_iter().enumerate() {
             let (header, fragment) = (self.header(revision), position + 1 < count);
-            self.send(WatchResponse { header, watch_id, fragment, events, ..Default::default() }).await?;
+            let response = WatchResponse { header, watch_id, fragment, ..Default::default() };
+            self.responses.send(Ok((response, events))).await.map_err(|_| None)?;
         }
         Ok(())
     }
