@@ -8,4 +8,5 @@ mod http;
 mod kills;
 mod requests;
 mod server;
+mod tls;
 mod watches;

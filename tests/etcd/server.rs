@@ -49,6 +49,10 @@ pub(crate) struct Synod {
 
 impl Synod {
     pub(crate) async fn start(replicas: u32) -> Self {
+        Self::with_arguments(replicas, &[]).await
+    }
+
+    pub(crate) async fn with_arguments(replicas: u32, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let manifest = dir.path().join("group.yaml");
         let text = format!(
@@ -56,7 +60,8 @@ impl Synod {
              replicas: {replicas}, etcd: {{}}}}\n"
         );
         std::fs::write(&manifest, text).unwrap();
-        let dev = Dev::ready(&dir.path().join("data"), &[manifest.to_str().unwrap()]).await;
+        let dev =
+            Dev::ready(&dir.path().join("data"), &[&[manifest.to_str().unwrap()], arguments].concat()).await;
         Self { dev, _dir: dir }
     }
 

@@ -45,6 +45,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_ETCD_LISTEN")]
     etcd_listen: Option<SocketAddr>,
 
+    /// Directory with ca.crt, tls.crt and tls.key that encrypt only the port for clients of etcd v3 [default: as --tls-dir].
+    #[arg(long, value_name = "DIR", env = "SYNOD_ETCD_TLS_DIR", conflicts_with = "tls_dir")]
+    etcd_tls_dir: Option<PathBuf>,
+
     /// Name of the keyspace that clients of etcd v3 use.
     #[arg(long, value_name = "NAME", env = "SYNOD_ETCD_KEYSPACE", default_value = "etcd")]
     etcd_keyspace: String,
@@ -245,7 +249,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 port: address.port(),
                 history: Some(history).filter(|history| !history.is_zero()),
             };
-            node.add_gateway(address, "etcd", |primitives| etcd::routes(primitives, options)).await?;
+            let routes = |primitives| etcd::routes(primitives, options);
+            match &arguments.etcd_tls_dir {
+                Some(dir) => node.add_tls_gateway(address, "etcd", dir, routes).await?,
+                None => node.add_gateway(address, "etcd", routes).await?,
+            };
         }
         for (partition, address) in arguments.atomix_2019_listen {
             let routes = |primitives| atomix_2019::routes(primitives, partition);

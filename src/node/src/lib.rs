@@ -64,9 +64,9 @@ pub use replica_dir::{Opened, ReplicaDir, ReplicaDirError};
 pub use responses::Unread;
 pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
-    client_common_name, running_replica,
+    client_common_name, is_encrypted, running_replica,
 };
-pub use tls::TlsError;
+pub use tls::{TlsError, check_gateway_certificates};
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -196,6 +197,24 @@ impl Node {
         Ok(self.serve_gateway(listener, name, self.tls.clone(), routes))
     }
 
+    /// As [`Node::add_gateway`], for a node without TLS: this port uses the files in `tls_dir`. They encrypt the connections and
+    /// verify the [names of clients](crate::client_common_name), but do not restrict access. A node with TLS ignores them.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] and [`StartError::Tls`].
+    pub async fn add_tls_gateway(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        tls_dir: &Path,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+    ) -> Result<SocketAddr, StartError> {
+        let own = Arc::new(Tls::open_for_gateway(tls_dir)?);
+        let listener = listen(address, name).await?;
+        self.servers.spawn(until_shutdown(own.clone().watch_files(), self.shutdown.subscribe()));
+        Ok(self.serve_gateway(listener, name, self.tls.clone().or(Some(own)), routes))
+    }
+
     /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions.
     /// Several processes can share the port, which then distributes the connections between them.
     ///
@@ -224,13 +243,14 @@ impl Node {
     ) -> SocketAddr {
         let address = bound(&listener);
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
-        let authenticator = Authenticator::new(tls.as_ref(), self.host.config().client_access);
+        let of_node = self.tls.as_ref().filter(|_| tls.is_some());
+        let authenticator = Authenticator::new(of_node, self.host.config().client_access);
         let layers = (InterceptorLayer::new(authenticator), MapResponseLayer::new(responses::hold));
         let routes = authenticated.layer(layers).merge(open).merge(self.health.clone());
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
         let failures = self.host.metrics.handshake_failures(name);
-        let incoming = tls::serve(acceptor, tls, Port::Clients, failures);
+        let incoming = tls::serve(acceptor, tls, Port::Gateway, failures);
         serve(
             &mut self.servers,
             server().accept_http1(true).initial_stream_window_size(GATEWAY_WINDOW_BYTES),

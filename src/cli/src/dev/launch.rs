@@ -49,6 +49,9 @@ impl Launch {
             add("--etcd-listen", listen(node.ports.etcd).into());
             add("--etcd-keyspace", etcd.keyspace.clone().into());
             add("--etcd-history-hours", etcd.history_hours.to_string().into());
+            if let Some(dir) = &settings.etcd_tls_dir {
+                add("--etcd-tls-dir", dir.into());
+            }
         }
         for (partition, port) in group.atomix_2019_ports() {
             add("--atomix-2019-listen", format!("{partition}={}", listen(port)).into());

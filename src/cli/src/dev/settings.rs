@@ -17,7 +17,7 @@ use super::ports::Scheme;
 /// crashes is restarted. A node that loses its data rejoins the group as a new member.
 ///
 /// All data is in the data directory and survives restarts. Connections are not encrypted, even if the manifests
-/// configure TLS. Press Ctrl-C to stop all groups.
+/// configure TLS, except with --etcd-tls-dir. Press Ctrl-C to stop all groups.
 #[derive(clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -40,6 +40,12 @@ pub(crate) struct Arguments {
     /// Choice of ports for new groups [default: standard].
     #[arg(long, value_name = "MODE")]
     ports: Option<PortChoice>,
+
+    /// Directory with ca.crt, tls.crt and tls.key for the ports of etcd clients [default: no TLS].
+    ///
+    /// Client certificates are optional. They must be signed by ca.crt, and their common name is the etcd user.
+    #[arg(long, value_name = "DIR")]
+    etcd_tls_dir: Option<PathBuf>,
 
     /// Bring back a deleted group. `synod dev` prints the directory when it deletes a group.
     #[arg(long, value_name = "DIR")]
@@ -99,6 +105,7 @@ pub(super) struct Settings {
     pub(super) listen: IpAddr,
     /// `None` if no option sets it.
     pub(super) scheme: Option<Scheme>,
+    pub(super) etcd_tls_dir: Option<PathBuf>,
     /// The directory of a deleted group to bring back.
     pub(super) restore: Option<PathBuf>,
     pub(super) verbose: bool,
@@ -108,7 +115,11 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(arguments: Arguments) -> anyhow::Result<Self> {
-        let Arguments { files, data_dir, listen, port_base, ports, restore, verbose } = arguments;
+        let Arguments { files, data_dir, listen, port_base, ports, etcd_tls_dir, restore, verbose } =
+            arguments;
+        if let Some(dir) = &etcd_tls_dir {
+            synod_node::check_gateway_certificates(dir).map_err(|error| anyhow::anyhow!("{error}"))?;
+        }
         let chosen = ports.map(|choice| match choice {
             PortChoice::Standard => Scheme::Standard,
             PortChoice::Auto => Scheme::Auto,
@@ -117,7 +128,7 @@ impl Settings {
             .with_context(|| format!("invalid path of the data directory: \"{}\"", data_dir.display()))?;
         let executable = std::env::current_exe().context("cannot find the path of this program")?;
         let scheme = port_base.map(Scheme::From).or(chosen);
-        Ok(Self { files, data_dir, listen, scheme, restore, verbose, executable })
+        Ok(Self { files, data_dir, listen, scheme, etcd_tls_dir, restore, verbose, executable })
     }
 
     /// Returns the IP address that members and clients use for the nodes.

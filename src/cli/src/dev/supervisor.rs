@@ -205,7 +205,9 @@ fn banner(
         let nodes = group.nodes.iter().map(|node| settings.address(node.ports.client));
         let _ = writeln!(text, "  nodes       {}", nodes.collect::<Vec<_>>().join(" "));
         if spec.etcd.is_some() {
-            let nodes = group.nodes.iter().map(|node| settings.address(node.ports.etcd));
+            let scheme = if settings.etcd_tls_dir.is_some() { "https://" } else { "" };
+            let nodes =
+                group.nodes.iter().map(|node| format!("{scheme}{}", settings.address(node.ports.etcd)));
             let _ = writeln!(text, "  etcd        {}", nodes.collect::<Vec<_>>().join(","));
         }
         let partitions: Vec<_> = group.atomix_2019_ports().map(|(_, port)| settings.address(port)).collect();

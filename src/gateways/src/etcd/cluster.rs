@@ -17,25 +17,25 @@ fn port_of(address: &str) -> Option<u16> {
 }
 
 impl Gateway {
-    fn members(&self, session: &Session) -> Result<Vec<Member>, Status> {
+    fn members(&self, session: &Session, is_encrypted: bool) -> Result<Vec<Member>, Status> {
         let members = session.keyspace.members().map_err(status)?;
         let own = session.keyspace.replica().map_err(status)?.member;
         let own = members.iter().find(|member| member.id == own).and_then(|own| port_of(&own.client_address));
-        Ok(members.iter().map(|member| self.member(member, own)).collect())
+        Ok(members.iter().map(|member| self.member(member, own, is_encrypted)).collect())
     }
 
     /// Describes a member. The ports of two nodes for etcd are as far apart as their other ports: 0 on Kubernetes, where each
     /// node has its own address.
-    fn member(&self, member: &SynodMember, own_port: Option<u16>) -> Member {
+    fn member(&self, member: &SynodMember, own_port: Option<u16>, is_encrypted: bool) -> Member {
         let address = &member.client_address;
         let (host, port) = (address.rsplit_once(':').map_or("", |(host, _)| host), port_of(address));
         let distance = port.zip(own_port).map_or(0, |(port, own)| i32::from(port) - i32::from(own));
-        let scheme = if self.primitives.has_tls() { "https" } else { "http" };
-        let url = format!("{scheme}://{host}:{}", i32::from(self.port) + distance);
+        let scheme = |has_tls| if has_tls { "https" } else { "http" };
+        let url = format!("{}://{host}:{}", scheme(is_encrypted), i32::from(self.port) + distance);
         Member {
             id: member.id,
             name: member.node.clone(),
-            peer_ur_ls: vec![format!("{scheme}://{}", member.peer_address)],
+            peer_ur_ls: vec![format!("{}://{}", scheme(self.primitives.has_tls()), member.peer_address)],
             client_ur_ls: vec![url],
             is_learner: member.role == i32::from(MemberRole::Learner),
         }
@@ -50,7 +50,7 @@ impl Cluster for Gateway {
     ) -> Result<Response<MemberListResponse>, Status> {
         let session = self.session(&request)?;
         let revision = session.require(Requirement::User).await?;
-        let members = self.members(&session)?;
+        let members = self.members(&session, synod_node::is_encrypted(request.extensions()))?;
         Ok(Response::new(MemberListResponse { header: session.header(revision), members }))
     }
 

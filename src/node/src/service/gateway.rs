@@ -27,7 +27,7 @@ use crate::driver::Mail;
 use crate::host::{Host, group_hash};
 use crate::outbox::Outgoing;
 use crate::responses::Unread;
-use crate::tls::Peer;
+use crate::tls::{Peer, PeerIdentity};
 
 /// The routes of a gateway.
 pub struct GatewayRoutes {
@@ -132,6 +132,11 @@ impl Primitives {
 /// The common name in the client certificate of the connection that a call came from, if there is one.
 pub fn client_common_name(extensions: &Extensions) -> Option<Arc<str>> {
     extensions.get::<Peer>()?.common_name.clone()
+}
+
+/// Whether a call came from a connection with TLS.
+pub fn is_encrypted(extensions: &Extensions) -> bool {
+    extensions.get::<Peer>().is_some_and(|peer| !matches!(peer.identity, PeerIdentity::Unchecked))
 }
 
 /// One primitive, for one caller.

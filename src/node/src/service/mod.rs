@@ -22,6 +22,7 @@ pub(crate) use forward::Destination;
 pub(crate) use forward::Forwarder;
 pub use gateway::{
     GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, Watch, client_common_name,
+    is_encrypted,
 };
 pub(crate) use health::health;
 pub(crate) use peer::PeerService;

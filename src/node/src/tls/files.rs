@@ -17,8 +17,9 @@ const CA: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
 
-/// The only application protocol.
+/// The application protocols. Only gateways accept HTTP/1.
 const HTTP_2: &[u8] = b"h2";
+const HTTP_1: [&[u8]; 2] = [b"http/1.1", b"http/1.0"];
 
 const VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&version::TLS13];
 
@@ -57,17 +58,21 @@ struct Contents {
 pub(crate) struct Credentials {
     contents: Contents,
     memberships: Arc<Memberships>,
+    /// Whether the certificate identifies a member, and must therefore name a partition.
+    is_member: bool,
     roots: Arc<RootCertStore>,
     /// Accepts clients without a certificate.
     pub(super) for_clients: Arc<ServerConfig>,
+    /// As `for_clients`, also for HTTP/1.
+    pub(super) for_gateways: Arc<ServerConfig>,
     /// For other nodes and administrators.
     pub(super) with_client_certificates: Arc<ServerConfig>,
     pub(super) outbound: Arc<ClientConfig>,
 }
 
 impl Credentials {
-    pub(super) fn read(dir: &Path) -> Result<Self, TlsError> {
-        Self::of(dir, contents(dir)?)
+    pub(super) fn read(dir: &Path, is_member: bool) -> Result<Self, TlsError> {
+        Self::of(dir, contents(dir)?, is_member)
     }
 
     /// Reads the files again. Returns `None` if they have not changed.
@@ -76,7 +81,7 @@ impl Credentials {
         if contents == self.contents {
             return Ok(None);
         }
-        Self::of(dir, contents).map(Some)
+        Self::of(dir, contents, self.is_member).map(Some)
     }
 
     /// The partitions that this node's certificate is for.
@@ -89,14 +94,14 @@ impl Credentials {
         &self.roots.roots
     }
 
-    fn of(dir: &Path, contents: Contents) -> Result<Self, TlsError> {
+    fn of(dir: &Path, contents: Contents, is_member: bool) -> Result<Self, TlsError> {
         let wrong = |file: &str, problem: String| TlsError::Content { path: dir.join(file), problem };
         let ca = certificates(&contents.ca).map_err(|problem| wrong(CA, problem))?;
         let chain = certificates(&contents.certificate).map_err(|problem| wrong(CERTIFICATE, problem))?;
         let key = PrivateKeyDer::from_pem_slice(&contents.key)
             .map_err(|error| wrong(KEY, format!("no private key found: {error}")))?;
         let memberships = chain.first().map(Memberships::of).unwrap_or_default();
-        if !memberships.has_partition() {
+        if is_member && !memberships.has_partition() {
             let problem = "the certificate names no partition: add a URI such as synod://<namespace>/<group>/<partition>";
             return Err(wrong(CERTIFICATE, problem.to_owned()));
         }
@@ -109,7 +114,18 @@ impl Credentials {
         let (for_clients, with_client_certificates, outbound) =
             configured.map_err(|problem| wrong(CERTIFICATE, problem))?;
         let memberships = Arc::new(memberships);
-        Ok(Self { contents, memberships, roots, for_clients, with_client_certificates, outbound })
+        let mut for_gateways = for_clients.clone();
+        Arc::make_mut(&mut for_gateways).alpn_protocols.extend(HTTP_1.map(<[u8]>::to_vec));
+        Ok(Self {
+            contents,
+            memberships,
+            is_member,
+            roots,
+            for_clients,
+            for_gateways,
+            with_client_certificates,
+            outbound,
+        })
     }
 }
 

@@ -31,6 +31,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) enum Port {
     /// For any client. Clients can have a certificate.
     Clients,
+    /// As `Clients`, for another protocol.
+    Gateway,
     /// For members of this node's partitions.
     Nodes,
     /// For administrators of this node's groups.
@@ -104,13 +106,16 @@ impl Handshaker {
         let current = tls.current();
         let config = match self.port {
             Port::Clients => &current.for_clients,
+            Port::Gateway => &current.for_gateways,
             Port::Nodes | Port::Administrators => &current.with_client_certificates,
         };
         let stream = TlsAcceptor::from(config.clone()).accept(connection).await?;
         let (own, chain) = (current.memberships(), stream.get_ref().1.peer_certificates());
         let identity = match self.port {
-            Port::Clients if chain.is_some() => PeerIdentity::Certified(Arc::new(memberships(chain))),
-            Port::Clients => PeerIdentity::Missing,
+            Port::Clients | Port::Gateway if chain.is_some() => {
+                PeerIdentity::Certified(Arc::new(memberships(chain)))
+            }
+            Port::Clients | Port::Gateway => PeerIdentity::Missing,
             Port::Nodes => PeerIdentity::Certified(verify_peer(own, chain)?),
             Port::Administrators => PeerIdentity::Certified(verify_administrator(own, chain)?),
         };

@@ -49,6 +49,14 @@ impl LogThrottle {
     }
 }
 
+/// Checks the files for [`Node::add_tls_gateway`](crate::Node::add_tls_gateway).
+///
+/// # Errors
+/// If a file is missing or invalid.
+pub fn check_gateway_certificates(dir: &Path) -> Result<(), TlsError> {
+    Tls::open_for_gateway(dir).map(drop)
+}
+
 /// The current certificates of a node.
 #[derive(Debug)]
 pub(crate) struct Tls {
@@ -63,7 +71,16 @@ impl Tls {
     /// # Errors
     /// If a file is missing or invalid.
     pub(crate) fn open(dir: &Path) -> Result<Self, TlsError> {
-        let current = RwLock::new(Arc::new(Credentials::read(dir)?));
+        Self::read(dir, true)
+    }
+
+    /// As [`Tls::open`], for a certificate that only a gateway uses. It does not have to name a partition.
+    pub(crate) fn open_for_gateway(dir: &Path) -> Result<Self, TlsError> {
+        Self::read(dir, false)
+    }
+
+    fn read(dir: &Path, is_member: bool) -> Result<Self, TlsError> {
+        let current = RwLock::new(Arc::new(Credentials::read(dir, is_member)?));
         Ok(Self { dir: dir.to_owned(), current, throttle: LogThrottle::default() })
     }
 
