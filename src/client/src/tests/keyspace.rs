@@ -77,3 +77,50 @@ async fn conditions_compare_values_in_the_order_of_bytes() {
         assert_eq!(keyspace.transaction().when(condition).await.unwrap().succeeded, holds);
     }
 }
+
+#[tokio::test]
+async fn leadership_passes_in_order_and_skips_a_candidate_that_stops_waiting() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("config");
+    let ttl = Duration::from_secs(600);
+    let first = keyspace.campaign("main", "a", ttl).await.unwrap();
+    let mut changes = keyspace.watch(Keys::all(), Some(first.fence()));
+    let enter = |value: &'static str| {
+        let keyspace = keyspace.clone();
+        tokio::spawn(async move { keyspace.campaign("main", value, ttl).await })
+    };
+    let second = enter("b");
+    changes.try_next().await.unwrap();
+    let third = enter("c");
+    changes.try_next().await.unwrap();
+    second.abort();
+    let withdrawn = tokio::time::timeout(Duration::from_secs(60), changes.try_next()).await.unwrap();
+    assert_eq!(withdrawn.unwrap().unwrap().previous.unwrap().value, "b");
+    let mut leaders = keyspace.observe("main");
+    assert_eq!(leaders.try_next().await.unwrap().unwrap().value, "a");
+    first.proclaim("a2").await.unwrap();
+    assert_eq!(leaders.try_next().await.unwrap().unwrap().value, "a2");
+    assert!(!third.is_finished());
+    let fence = first.fence();
+    first.release().await.unwrap();
+    let third = third.await.unwrap().unwrap();
+    assert!(third.fence() > fence);
+    assert_eq!(leaders.try_next().await.unwrap().unwrap().value, "c");
+}
+
+#[tokio::test]
+async fn lock_is_lost_and_not_granted_after_the_keys_were_deleted() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("config");
+    let ttl = Duration::from_secs(600);
+    let held = keyspace.lock("deploy", ttl).await.unwrap();
+    let holder = keyspace.leader("deploy").await.unwrap().unwrap();
+    assert_eq!(holder.key, format!("deploy/{:x}", holder.lease.unwrap()), "the key that etcd uses");
+    let delete = async {
+        keyspace.watch(Keys::all(), Some(held.fence())).try_next().await.unwrap();
+        keyspace.delete(Keys::all()).await.unwrap();
+    };
+    let (waited, (), ()) = tokio::join!(keyspace.lock("deploy", ttl), delete, held.lost());
+    assert_eq!(waited.unwrap_err().code(), ErrorCode::Expired);
+    assert!(!keyspace.transaction().when(held.condition()).await.unwrap().succeeded);
+}

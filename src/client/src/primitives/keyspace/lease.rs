@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::handle::Handle;
 
 /// Maximum pause after a failed renewal: the lease might end before the next regular one.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// A lease. Dropping it does not end it: its keys remain until its TTL has passed.
 #[derive(Clone, Debug)]

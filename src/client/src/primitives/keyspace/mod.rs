@@ -2,6 +2,7 @@
 
 mod background;
 mod lease;
+mod ownership;
 mod transaction;
 mod watch;
 
@@ -21,6 +22,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 
 pub use self::background::{Callback, TemporaryKey};
 pub use self::lease::Lease;
+pub use self::ownership::Ownership;
 pub use self::transaction::{Condition, Put, Step, Transacted, Transaction};
 use super::pages;
 use crate::clock::millis;

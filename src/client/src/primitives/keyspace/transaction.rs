@@ -50,6 +50,11 @@ impl Condition {
         Self::new(key.into(), CompareTarget::Mod, TargetUnion::ModRevision(revision))
     }
 
+    /// The key was created by this revision, and not deleted since then.
+    pub fn created(key: impl Into<Bytes>, revision: i64) -> Self {
+        Self::new(key.into(), CompareTarget::Create, TargetUnion::CreateRevision(revision))
+    }
+
     /// The key does not exist.
     pub fn missing(key: impl Into<Bytes>) -> Self {
         Self::revision(key, 0)
@@ -58,7 +63,7 @@ impl Condition {
 
 /// An operation of a transaction.
 #[derive(Clone, Debug)]
-pub struct Step(Request);
+pub struct Step(pub(super) Request);
 
 impl Step {
     /// Sets a key.
