@@ -71,6 +71,12 @@ impl Gateway {
     /// As [`Gateway::session`], also if the caller requires a leader and there is none.
     pub(super) fn session_without_leader<T>(&self, request: &Request<T>) -> Result<Session, Status> {
         let metadata = request.metadata();
+        if metadata
+            .get("client-api-version")
+            .is_some_and(|version| str::from_utf8(version.as_bytes()).is_err())
+        {
+            return Err(etcd(Code::InvalidArgument, "invalid client api version"));
+        }
         let keyspace = self.keyspace()?.for_call(metadata, request.extensions()).map_err(status)?;
         let requires_leader = metadata.get("hasleader").is_some_and(|value| value == "true");
         let credentials = Credentials::of(request, self.keyspace()?, &self.token_key);

@@ -180,3 +180,13 @@ async fn metrics_have_the_names_of_etcd() {
     assert!(page.contains("synod_replica_leader{"), "{page}");
     assert_eq!(page.matches("# EOF").count(), 1);
 }
+
+/// The Go client cannot send this.
+#[tokio::test]
+async fn client_version_that_is_not_utf_8_is_rejected() {
+    let server = Server::start().await;
+    let mut request = tonic::Request::new(synod_proto::etcd::etcdserverpb::TxnRequest::default());
+    request.metadata_mut().insert("client-api-version", b"\xff".try_into().unwrap());
+    let rejected = server.clients().kv.txn(request).await.unwrap_err();
+    assert_eq!(rejected.message(), "etcdserver: invalid client api version");
+}
