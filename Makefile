@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build test lint doc generate dev image e2e scale nemesis failover sim soak fuzz mutants bench ci
+.PHONY: help build test lint doc generate dev image e2e scale nemesis failover sim soak fuzz mutants bench goclient ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 12
@@ -59,6 +59,10 @@ mutants: ## Insert known bugs into a copy and check that the tests find them.
 bench: ## Compare the performance with etcd (needs Go): make bench ARGUMENTS="--rounds 1 --keys 10000"
 	cargo build --profile dist --package synod-cli
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
+
+goclient: ## Check errors and bad input with the Go client of etcd (needs Go).
+	cargo build --profile dist --package synod-cli
+	SYNOD="$(CURDIR)/target/dist/synod" go test -C tests/bench/etcd -count 1 ./errors
 
 ci: ## Run all checks of CI.
 	.ci/run
