@@ -2,11 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::middleware::map_response;
-use axum::response::Response;
 use futures::Stream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
@@ -25,6 +24,7 @@ use tonic::service::{InterceptorLayer, Routes, RoutesBuilder};
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server as reflection;
+use tower::util::MapResponseLayer;
 
 use crate::accept::{Acceptor, connection_limit};
 use crate::access::{Authenticator, mark_session_stream};
@@ -197,6 +197,24 @@ impl Node {
         Ok(self.serve_gateway(listener, name, self.tls.clone(), routes))
     }
 
+    /// As [`Node::add_gateway`], for a node without TLS: this port uses the files in `tls_dir`. They encrypt the connections and
+    /// verify the [names of clients](crate::client_common_name), but do not restrict access. A node with TLS ignores them.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] and [`StartError::Tls`].
+    pub async fn add_tls_gateway(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        tls_dir: &Path,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+    ) -> Result<SocketAddr, StartError> {
+        let own = Arc::new(Tls::open_for_gateway(tls_dir)?);
+        let listener = listen(address, name).await?;
+        self.servers.spawn(until_shutdown(own.clone().watch_files(), self.shutdown.subscribe()));
+        Ok(self.serve_gateway(listener, name, self.tls.clone().or(Some(own)), routes))
+    }
+
     /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions.
     /// Several processes can share the port, which then distributes the connections between them.
     ///
@@ -225,14 +243,14 @@ impl Node {
     ) -> SocketAddr {
         let address = bound(&listener);
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
-        let authenticator = Authenticator::new(tls.as_ref(), self.host.config().client_access);
-        let routes =
-            authenticated.layer(InterceptorLayer::new(authenticator)).merge(open).merge(self.health.clone());
-        let routes = routes.layer(map_response(|response: Response| async { responses::hold(response) }));
+        let of_node = self.tls.as_ref().filter(|_| tls.is_some());
+        let authenticator = Authenticator::new(of_node, self.host.config().client_access);
+        let layers = (InterceptorLayer::new(authenticator), MapResponseLayer::new(responses::hold));
+        let routes = authenticated.layer(layers).merge(open).merge(self.health.clone());
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
         let failures = self.host.metrics.handshake_failures(name);
-        let incoming = tls::serve(acceptor, tls, Port::Clients, failures);
+        let incoming = tls::serve(acceptor, tls, Port::Gateway, failures);
         serve(
             &mut self.servers,
             server().accept_http1(true).initial_stream_window_size(GATEWAY_WINDOW_BYTES),
@@ -375,7 +393,7 @@ fn client_routes(
         _ => tracing::error!("gRPC reflection is disabled: cannot read the service descriptors"),
     }
     let router = routes.routes().into_axum_router();
-    router.layer(map_response(|response: Response| async { responses::hold(response) })).into()
+    router.layer(MapResponseLayer::new(responses::hold)).into()
 }
 
 fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {

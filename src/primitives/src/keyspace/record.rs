@@ -36,6 +36,15 @@ pub(super) struct Header {
     /// The index of the command that has enabled users, or 0 while they are disabled.
     #[prost(uint64, tag = "8")]
     pub(super) users_enabled: u64,
+    /// The revision at the last step of the compaction, while one is in progress.
+    #[prost(int64, tag = "9")]
+    pub(super) last_step: i64,
+    /// Revisions that were replaced longer ago are compacted; 0 means never.
+    #[prost(uint64, tag = "10")]
+    pub(super) max_age_ms: u64,
+    /// Continues the compaction by age.
+    #[prost(message, optional, tag = "11")]
+    pub(super) aging: Option<StoredTimer>,
 }
 
 /// A lease.
