@@ -262,3 +262,49 @@ async fn stream_accepts_a_burst_of_small_frames_up_to_its_limit_of_watches() {
     put(&mut clients, "77").await;
     assert_eq!(watching.next().await.watch_id, 77);
 }
+
+#[tokio::test]
+async fn range_on_each_node_reflects_the_writes_through_other_nodes() {
+    let synod = Synod::start(3).await;
+    let (mut writer, mut count) = (synod.clients().await, 0);
+    let all = RangeRequest { key: "w".into(), range_end: "x".into(), ..Default::default() };
+    for port in synod.ports() {
+        let mut reader = Clients::connect(port).await.kv;
+        for _ in 0..10 {
+            count += 1;
+            let written = put(&mut writer, &format!("w{count}")).await;
+            for (revision, expected) in [(0, count), (written - 1, count - 1)] {
+                let found =
+                    reader.range(RangeRequest { revision, ..all.clone() }).await.unwrap().into_inner();
+                assert_eq!((found.kvs.len(), found.header.unwrap().revision), (expected, written));
+            }
+            let future = reader.range(RangeRequest { revision: written + 1, ..all.clone() }).await;
+            assert_eq!(future.unwrap_err().code(), Code::OutOfRange);
+        }
+    }
+}
+
+#[tokio::test]
+async fn many_watches_of_a_range_get_all_events_and_a_watch_of_a_key_gets_them_one_by_one() {
+    let synod = Synod::start(1).await;
+    let mut clients = synod.clients().await;
+    let mut watching = Watching::open(&mut clients).await;
+    watching.send(RequestUnion::CreateRequest(WatchCreateRequest { key: "w".into(), ..Default::default() }));
+    (0..100).for_each(|_| watching.create(0));
+    let mut next = [2; 101];
+    for _ in next {
+        assert!(watching.next().await.created);
+    }
+    let writers = vec![clients; 50].into_iter().map(async |mut clients| put(&mut clients, "w").await);
+    futures::future::join_all(writers).await;
+    while next != [52; 101] {
+        let WatchResponse { watch_id, events, .. } = watching.next().await;
+        assert!(watch_id > 0 || events.len() == 1);
+        let next = &mut next[watch_id as usize];
+        for event in events {
+            assert_eq!(event.kv.unwrap().mod_revision, *next);
+            assert_eq!(event.prev_kv.is_some(), watch_id > 0 && *next > 2);
+            *next += 1;
+        }
+    }
+}
