@@ -17,6 +17,7 @@ use synod_types::{Limits, LogIndex, MemberId, Term};
 
 use super::observation::{Member, Node, Observation, Replica, Role, Running};
 use super::plan::{Action, Step, can_decommission, plan};
+use super::scenario::majority_of;
 use super::{BootstrapConfiguration, CAUGHT_UP_ENTRIES};
 
 /// The number of entries per write. A member that lacks two writes has not caught up.

@@ -21,6 +21,11 @@ use super::{BootstrapConfiguration, NewMember};
 /// The commit index in every scenario.
 const COMMIT: u64 = 20_000;
 
+/// The size of a majority, independent of the code under test.
+pub(super) const fn majority_of(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
 fn name_and_id(text: &str) -> (String, MemberId) {
     let digits = text.find(|c: char| c.is_ascii_digit()).unwrap();
     (text[..digits].to_owned(), MemberId(text[digits..].parse().unwrap()))
