@@ -1,5 +1,6 @@
 //! `synod map`.
 
+mod transaction;
 mod watch;
 mod write;
 
@@ -49,6 +50,11 @@ enum Verb {
         #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
     },
+    /// Execute several operations atomically: all or none, also on different partitions.
+    ///
+    /// Each key can occur once. Prints the values of `get`; with -o json, the results of all operations. Exit code 4 if a
+    /// condition does not hold.
+    Transaction(transaction::Arguments),
     /// List the entries, sorted by key.
     List {
         /// Name of the map.
@@ -134,6 +140,7 @@ impl Verb {
             | Self::Configure { name, .. }
             | Self::Stats { name }
             | Self::Clear { name } => name,
+            Self::Transaction(transaction) => &transaction.name,
             Self::Watch(watch) => watch.name(),
         }
     }
@@ -177,6 +184,7 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
         Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
         Verb::Stats { .. } => caches::print(printing, map.stats().await?)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+        Verb::Transaction(transaction) => transaction.run(&map, printing).await?,
         Verb::Watch(watch) => watch.run(&map, printing).await?,
     }
     Ok(Exit::SUCCESS)

@@ -1,0 +1,96 @@
+//! `synod map transaction`.
+
+use serde::Serialize;
+use synod_client::map::Transaction;
+use synod_client::{Map, Version};
+
+use crate::exit::Failure;
+use crate::input;
+use crate::output::{Encoding, Printing, Versioned};
+
+const SYNTAX: &str = "\
+Operations:
+  put KEY VALUE       Create or replace an entry
+  insert KEY VALUE    Create an entry that must not exist
+  update KEY VALUE    Replace an entry that must exist
+  remove KEY          Remove an entry
+  get KEY             Print a value, or an empty line if the key does not exist
+  check KEY VERSION   Require this version; 0: the key must not exist
+  if-version VERSION  Add a condition to the previous put, update or remove
+  ttl DURATION        Add a time to live to the previous put, insert or update
+
+Examples:
+  synod map transaction accounts put alice 90 put bob 110 check frozen 0";
+
+#[derive(clap::Args)]
+#[command(after_help = SYNTAX)]
+pub(super) struct Arguments {
+    /// Name of the map.
+    pub(super) name: String,
+    /// The operations with their arguments.
+    #[arg(required = true, allow_negative_numbers = true)]
+    operations: Vec<String>,
+}
+
+/// The result of an operation, for output.
+#[derive(Serialize)]
+struct Executed<'a> {
+    key: &'a str,
+    version: Option<u64>,
+    previous: Option<Versioned>,
+}
+
+/// The verb and the key of an operation.
+type Operation<'a> = (&'a str, &'a str);
+
+impl Arguments {
+    pub(super) async fn run(self, map: &Map, printing: Printing) -> Result<(), Failure> {
+        let (transaction, operations) = parse(map.transaction(), &self.operations)
+            .map_err(|problem| Failure::usage(problem).hint("see `synod map transaction --help`"))?;
+        let (encoding, mut records, mut lines) = (Encoding::default(), Vec::new(), Vec::new());
+        for ((verb, key), result) in operations.into_iter().zip(transaction.commit().await?) {
+            let previous = result.previous.as_ref();
+            if verb == "get" {
+                lines.push(previous.map(|found| encoding.text(&found.value)).unwrap_or_default());
+            }
+            let previous = previous.map(|found| encoding.versioned(found));
+            records.push(Executed { key, version: result.version.map(Version::get), previous });
+        }
+        let mut printer = printing.printer();
+        if lines.is_empty() {
+            printer.result(&records, "")
+        } else {
+            printer.line_or(&records, &lines.join("\n"))
+        }
+    }
+}
+
+fn parse(
+    mut transaction: Transaction,
+    words: &[String],
+) -> Result<(Transaction, Vec<Operation<'_>>), String> {
+    let (mut words, mut operations) = (words.iter().map(String::as_str), Vec::new());
+    let version = |text: &str| text.parse().map(Version).map_err(|_| format!("invalid version {text:?}"));
+    while let Some(verb) = words.next() {
+        let mut next = || words.next().ok_or_else(|| format!("operation {verb:?} is incomplete"));
+        let first = next()?;
+        transaction = match verb {
+            "put" => transaction.put(first, next()?.to_owned()),
+            "insert" => transaction.insert(first, next()?.to_owned()),
+            "update" => transaction.update(first, next()?.to_owned()),
+            "remove" => transaction.remove(first),
+            "get" => transaction.get(first),
+            "check" => match version(next()?)? {
+                Version(0) => transaction.check_absent(first),
+                version => transaction.check(first, version),
+            },
+            "if-version" => transaction.if_version(version(first)?),
+            "ttl" => transaction.ttl(input::duration(first)?),
+            _ => return Err(format!("unknown operation {verb:?}")),
+        };
+        if !matches!(verb, "if-version" | "ttl") {
+            operations.push((verb, first));
+        }
+    }
+    Ok((transaction, operations))
+}
