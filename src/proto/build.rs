@@ -27,10 +27,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     for message in
         descriptors.file.iter().filter(|file| file.name() == COMMANDS).flat_map(|file| &file.message_type)
     {
-        for oneof in &message.oneof_decl {
+        // Each optional field has a oneof of its own, after the real one.
+        if let Some(oneof) = message.oneof_decl.first() {
             let name = format!("{}::{}", message.name().to_lowercase(), pascal_case(oneof.name()));
             writeln!(kinds, "kinds! {{ {name}")?;
-            for field in message.field.iter().filter(|field| field.oneof_index.is_some()) {
+            for field in message.field.iter().filter(|field| field.oneof_index == Some(0)) {
                 writeln!(kinds, "    {} = {},", pascal_case(field.name()), field.number())?;
             }
             writeln!(kinds, "}}")?;
@@ -44,6 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let serialize = "#[derive(serde::Serialize)] #[serde(rename_all = \"camelCase\")]";
     let mut synod = generator()
         .type_attribute("Options", serialize)
+        .type_attribute("CollectionOptions", serialize)
         .type_attribute("Options.of_type", serialize)
         .field_attribute("Options.of_type", "#[serde(flatten)]")
         .field_attribute("Options.retention", "#[serde(serialize_with = \"crate::convert::retention\")]")

@@ -16,6 +16,7 @@ async fn commands_print_only_their_results() {
     sketches(&synod).await;
     removal_of_sketches(&synod).await;
     collections(&synod).await;
+    conditions(&synod).await;
     objects(&synod).await;
     bytes(&synod).await;
     applications(&synod).await;
@@ -184,6 +185,28 @@ async fn collections(synod: &Synod) {
     synod.ok(&["list", "trim", "steps", "1", "2", "--if-version", &version]).await;
     assert_eq!(synod.run(&["list", "clear", "steps", "--if-version", &version]).await.code, 4);
     assert_eq!(synod.ok(&["list", "get", "steps", "0"]).await, "b\n");
+}
+
+/// Transactions, versions and options, with the primitives of [`collections`].
+async fn conditions(synod: &Synod) {
+    let version = synod.ok(&["multimap", "version", "teams", "a"]).await;
+    let add = format!("multimap add teams a 3 --if-version {version}");
+    for (command, code, out) in [
+        ("map transaction accounts put a 1 put b -2 ttl 1h check c 0", 0, ""),
+        ("map transaction accounts put a 5 insert b 5", 4, ""),
+        ("map transaction accounts put a", 2, ""),
+        ("map transaction accounts get a get c get b", 0, "1\n\n-2\n"),
+        (add.as_str(), 0, ""),
+        (add.as_str(), 4, ""),
+        ("multimap expire teams missing 1h", 3, ""),
+        ("queue configure chores --max-len 5 --default-ttl 1h", 0, ""),
+        ("queue push chores c --if-version 0", 4, ""),
+        ("queue pop chores --wait 10s", 0, "a\n"),
+        ("queue push chores c --if-version 0 --ttl 2h", 0, ""),
+    ] {
+        let done = synod.run(&command.split_whitespace().collect::<Vec<_>>()).await;
+        assert_eq!((done.code, &*done.out), (code, out), "{command}: {done:?}");
+    }
 }
 
 async fn bytes(synod: &Synod) {

@@ -100,7 +100,13 @@ fn create(kind: PrimitiveKind) -> Create {
 /// A command that creates its primitive on first use, as those of clients do.
 fn command(primitive: PrimitiveId, operation: Operation) -> Command {
     let first_use = operation.kind().filter(|kind| !kind.is_keyed()).map(create);
-    Command { primitive: primitive.get(), first_use, guard: None, operation: Some(operation) }
+    Command {
+        primitive: primitive.get(),
+        first_use,
+        guard: None,
+        expected_version: None,
+        operation: Some(operation),
+    }
 }
 
 impl Machine {

@@ -82,7 +82,27 @@
     - {spec: {group: sample, kind: TDigest, tDigest: {compression: 50}}}
     - {spec: {group: sample, kind: Map, map: {eviction: {maxEntries: 100, policy: Oldest}}}}
     - {spec: {group: sample, kind: Hash, hash: {}}}
+    - {spec: {group: sample, kind: MultiMap, multiMap: {maxLen: 5}}}
+    - {spec: {group: sample, kind: List, list: {maxLen: 5}}}
+    - {spec: {group: sample, kind: Queue, queue: {maxLen: 5}}}
+    - {spec: {group: sample, kind: Semaphore, semaphore: {limit: 5}}}
+    - {spec: {group: sample, kind: Objects, objects: {maxLen: 5}}}
   rejects:
+    - spec: {group: sample, kind: Map, multiMap: {}}
+      path: spec.multiMap
+      message: "a Map has no multiMap options: remove them"
+    - spec: {group: sample, kind: Map, list: {}}
+      path: spec.list
+      message: "a Map has no list options: remove them"
+    - spec: {group: sample, kind: Map, queue: {}}
+      path: spec.queue
+      message: "a Map has no queue options: remove them"
+    - spec: {group: sample, kind: Map, semaphore: {}}
+      path: spec.semaphore
+      message: "a Map has no semaphore options: remove them"
+    - spec: {group: sample, kind: Map, objects: {}}
+      path: spec.objects
+      message: "a Map has no objects options: remove them"
     - spec: {group: sample, kind: Map, keyspace: {history: 5}}
       path: spec.keyspace
       message: "a Map has no keyspace options: remove them"

@@ -57,6 +57,8 @@ pub(crate) struct Handle {
     pub(crate) timeout: Duration,
     /// The fencing token with which writes are sent.
     pub(crate) guard: Option<FenceGuard>,
+    /// The version that writes expect.
+    pub(crate) if_version: Option<u64>,
 }
 
 /// The result of a write.
@@ -77,7 +79,18 @@ impl Handle {
         let consistency = Consistency::default();
         let (name, invalid) =
             (name.as_str().into(), PrimitiveName::new(name).err().map(|error| Box::new(error.into())));
-        Self { group, kind, name, invalid, id, must_exist: false, consistency, timeout, guard: None }
+        Self {
+            group,
+            kind,
+            name,
+            invalid,
+            id,
+            must_exist: false,
+            consistency,
+            timeout,
+            guard: None,
+            if_version: None,
+        }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -102,6 +115,11 @@ impl Handle {
         let mut handle = self.clone();
         handle.guard = None;
         handle
+    }
+
+    /// The same handle, whose writes expect this version.
+    pub(crate) fn expecting(&self, if_version: Option<u64>) -> Self {
+        Self { if_version, ..self.clone() }
     }
 
     /// The deadline of a request that starts now.
@@ -174,6 +192,10 @@ impl Handle {
         let answer = self.execute(&at, &command, SessionScope::Any, deadline).await;
         if is_unknown(&answer) {
             Box::pin(self.check(deadline)).await?;
+            if let Some(expected @ 1..) = self.if_version {
+                let message = format!("expected version {expected}, but found version 0");
+                return Err(Error::new(ErrorCode::Conflict, message));
+            }
             return Ok(None);
         }
         found(answer)
@@ -383,7 +405,9 @@ impl Handle {
 
     fn command(&self, operation: Write, first_use: Option<Create>) -> Bytes {
         let (primitive, guard) = (self.id.get(), self.guard);
-        let command = wire::Command { primitive, first_use, guard, operation: Some(operation) };
+        let expected_version = self.if_version.filter(|_| operation.kind().is_some());
+        let command =
+            wire::Command { primitive, first_use, guard, expected_version, operation: Some(operation) };
         command.encode_to_vec().into()
     }
 

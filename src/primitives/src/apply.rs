@@ -14,7 +14,8 @@ use crate::registry::{Found, Lifetime};
 use crate::state_machine::{encode, not_supported, state_machine};
 use crate::timers::Due;
 use crate::{
-    Change, UnfinishedTransaction, cache, contents, fences, map, ownership, purge, quota, registry, timers,
+    Change, UnfinishedTransaction, cache, contents, fences, map, moves, ownership, purge, quota, registry,
+    timers, versions,
 };
 
 /// In how many primitives the end of a session removes what the session owned itself. All replicas must use the same
@@ -64,12 +65,15 @@ pub fn apply(
 fn dispatch(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
-    Command { primitive, first_use, guard, operation }: Command,
+    Command { primitive, first_use, guard, expected_version, operation }: Command,
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
     let primitive = PrimitiveId(primitive);
     if let Some(guard) = &guard {
         fences::check(&*store, environment.limits, primitive, guard)?;
+    }
+    if let (Some(expected), Some(operation)) = (expected_version, &operation) {
+        versions::check(&View::new(&*store, environment, primitive), operation, expected)?;
     }
     match operation.ok_or_else(not_supported)? {
         Operation::Create(create) => {
@@ -77,12 +81,20 @@ fn dispatch(
         }
         Operation::Delete(_) => encode(delete(store, environment, primitive, changes)),
         Operation::Evict(evict) => encode(cache::evict(store, environment, primitive, evict, changes)),
+        Operation::ListMove(request) => {
+            let source = (primitive, PrimitiveKind::List);
+            moves::apply(store, environment, source, (first_use.is_some(), guard), &request, changes)
+        }
+        Operation::QueueMove(request) => {
+            let source = (primitive, PrimitiveKind::Queue);
+            moves::apply(store, environment, source, (first_use.is_some(), guard), &request, changes)
+        }
         command => run(store, environment, primitive, (first_use, guard), command, changes),
     }
 }
 
 /// Executes a command of one primitive type. Creates the primitive before if it does not exist and this is allowed.
-fn run(
+pub(crate) fn run(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     primitive: PrimitiveId,
@@ -273,11 +285,11 @@ fn end_session_in(
     remove_unused(store, environment, primitive, kind)
 }
 
-/// Timers and ended sessions are not requests: a rejection there is a fault.
-fn expect_no_rejection(outcome: Outcome<()>) -> Result<(), Fault> {
+/// Timers, ended sessions and the second half of a move are not requests: a rejection there is a fault.
+pub(crate) fn expect_no_rejection(outcome: Outcome<()>) -> Result<(), Fault> {
     outcome.map_err(|failure| match failure {
         Failure::Fault(fault) => fault,
-        Failure::Rejected(error) => Fault(format!("a timer or the end of a session was rejected: {error}")),
+        Failure::Rejected(error) => Fault(format!("a change that must succeed was rejected: {error}")),
     })
 }
 
@@ -421,6 +433,7 @@ mod tests {
             primitive: primitive.get(),
             first_use: Some(Create { options: Some(Options { of_type }), ..create }),
             guard: None,
+            expected_version: None,
             operation: Some(Operation::StreamPublish(publish)),
         };
         assert!(machine.apply_encoded(command).is_err());

@@ -38,6 +38,9 @@ pub(crate) struct Collection {
     /// The first deadline of the key and its elements.
     #[prost(message, optional, tag = "3")]
     timer: Option<StoredTimer>,
+    /// Only for multimaps: the index of the last command that changed the elements.
+    #[prost(uint64, tag = "4")]
+    pub(crate) version: u64,
 }
 
 /// What a TTL has removed.

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::evict::Victim;
-use synod_proto::primitive::v1::{Command, Create, Delete, DeleteResponse, Evict, Options};
+use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Command, Create, Delete, DeleteResponse, DescribeResponse, Evict, Options};
 use synod_proto::samples::{Draft, Samples, SeededRandom, typical};
 use synod_storage::state::{KeyRange, StateHash, StateRead as _, Table};
 use synod_types::{Error, PrimitiveId, PrimitiveKind, SessionId};
@@ -84,6 +85,7 @@ fn command(samples: &Samples, index: u64, input: &Input) -> Command {
         primitive: primitive.get(),
         first_use: Some(create).filter(|_| action % 2 == 0),
         guard: None,
+        expected_version: (*action >= 38).then_some(0),
         operation,
     }
 }
@@ -138,8 +140,9 @@ proptest! {
         for step in &steps {
             perform(&mut machine, &samples, step);
         }
-        for kind in PrimitiveKind::ALL {
-            let primitive = PrimitiveId::of("default", kind, kind.as_str());
+        // Moves create more primitives.
+        let all: DescribeResponse = machine.query(PrimitiveId(0), Query::Describe(Default::default())).unwrap();
+        for primitive in all.primitives.iter().map(|found| PrimitiveId(found.primitive)) {
             let _: DeleteResponse = machine.apply(primitive, Operation::Delete(Delete {})).unwrap();
         }
         // Other partitions can read the outcomes of transactions until their timers fire.

@@ -99,6 +99,7 @@ mod tests {
             primitive: primitive.get(),
             first_use: Some(create),
             guard: Some(FenceGuard { lock, fence }),
+            expected_version: None,
             operation: Some(operation),
         };
         machine.apply_encoded(command).map(drop).map_err(|error| error.code())

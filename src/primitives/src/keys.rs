@@ -41,7 +41,7 @@
 //! | multimap, hash | `Header` | none | {contents, keys} |
 //! | list | `Item` | none, while not empty | {tree, version} |
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
-//! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting} |
+//! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version} |
 //! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait} |
 //! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages} |
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
@@ -56,7 +56,9 @@
 //! | t-digest | `Header` | none | {compression, new values} |
 //! | t-digest | `Item` | none | `synod.t_digest.v1.Digest` |
 //! | objects | `Header` | none, while in use | {contents, objects, uploads, replaced contents} |
-//! | bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
+//! | bloom, hyperloglog, count-min, top-k, t-digest | `Version` | none, with data | {version} |
+//! | list | `Node` | tree(8) 0(8) node(8) | 1, for a node that a trim has detached |
+//! | list, bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //!
@@ -64,11 +66,11 @@
 //!
 //! | type | record | subkey | value |
 //! |---|---|---|---|
-//! | multimap, hash | `Item` | key | {tree, deadline ms of the key?, timer?} |
+//! | multimap, hash | `Item` | key | {tree, deadline ms of the key?, timer?, version of a multimap} |
 //! | indexed-map | `Item` | index(8) | {key, value, version, timer?} |
 //! | indexed-map | `Request` | key | index(8) |
-//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order} |
-//! | queue | `Holder` | receipt(8) | as `Item`, with {visibility ms, timer} |
+//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?} |
+//! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
 //! | keyspace | `Version` | key, escaped, revision(8) | as `Item`; empty if the key was deleted in this revision |
@@ -88,7 +90,7 @@
 //! | bloom, count-min, top-k | `Item` | number(8) | block of bits or cells, see `sketch/blocks.rs` |
 //! | top-k | `Holder` | item | 1, count (u32, little-endian) |
 //! | top-k | `Queue` | u32::MAX - count(4) item | 1 |
-//! | objects | `Item` | name | {content, chunks, size, SHA-256, version, modified ms, upload ID, metadata} |
+//! | objects | `Item` | name | {content, chunks, size, SHA-256, version, modified ms, upload ID, metadata, timer?} |
 //! | objects | `Request` | upload ID | {content, chunks, size, state of SHA-256, time ms of the last chunk, timer} |
 //! | all | `Deadline` | deadline ms(8) index(8) subkey | 1 |
 //! | all | `Alarm` | none | {timer} |
@@ -98,7 +100,7 @@
 //! the item. Flag 8: the item does not exist. A lease is the message {length ms, deadline ms, index}.
 //!
 //! The timer of primitive 0 ends the session in its subkey. The timer of primitive 1 removes the records with the prefix in its
-//! subkey, and that of primitive 2 the chunks. The subkeys of deadlines of objects are `u` upload ID and `c` content(8).
+//! subkey, and that of primitive 2 the chunks. The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
 //!
 //! Subkeys in `Ownership` are request IDs, candidates, and the subkeys of requests that wait for a queue or stream. Subkeys in `Timers` depend on the primitive type:
 //! - value: none
@@ -107,6 +109,7 @@
 //! - lock: `l` request ID for a lease, `w` index(8) for a wait, `d` for the lock delay
 //! - queue: index(8) for a wait, `c` to continue to deliver
 //! - keyspace: `c` to continue a compaction, `a` to compact by age
+//! - list: `c` to continue a trim
 //! - stream: consumer(8) index(8) for a wait; `d` or `e` and the name of a consumer for its next delivery or its expiry; `s`
 //!   consumer(8) to continue to deliver; `r` to remove messages; `f` to forget message IDs
 //! - all: none for the alarm
@@ -144,7 +147,7 @@ pub enum Record {
     Fence = 9,
     /// Messages that were delivered too often.
     Dead = 10,
-    /// Earlier versions of the keys of a keyspace.
+    /// Earlier versions of the keys of a keyspace. The version of a sketch.
     Version = 11,
     /// The changes of a keyspace, by revision. The message IDs of a stream, by sequence number.
     Change = 12,

@@ -1,12 +1,13 @@
 //! The semaphore: a number of permits that clients share. Its name determines the partition that stores it.
 //!
 //! It is a [lock](crate::lock) whose requests say how many permits they need, and how many can be in use at once. So it keeps
-//! no state while it is not in use, and has no size of its own: each request is granted when its own limit allows it. Its
-//! events are those of a lock.
+//! no state while it is not in use, and each request is granted when its own limit allows it. A limit in the options
+//! replaces that of new requests. Its events are those of a lock.
 
 use bytes::Bytes;
 use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::primitive::v1::command::Operation as Command;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::{AccessLevel, ErrorCode};
 
@@ -22,7 +23,12 @@ use crate::state_machine::{StateMachine, encode, not_supported};
 const PERMITS_MAX: u64 = 1 << 32;
 
 /// Validates what only a semaphore uses, and sets what only a lock uses.
-fn check(request: AcquireRequest) -> Outcome<AcquireRequest> {
+fn check(context: &Context<'_>, mut request: AcquireRequest) -> Outcome<AcquireRequest> {
+    if let Some(Options::Semaphore(options)) = context.options()?
+        && options.limit > 0
+    {
+        request.limit = options.limit;
+    }
     bounds::number("limit", request.limit, 1, PERMITS_MAX)?;
     let permits = request.permits.max(1);
     bounds::number("permits", permits, 1, request.limit)?;
@@ -39,7 +45,7 @@ pub(crate) struct Semaphore;
 impl StateMachine for Semaphore {
     fn apply(&self, context: &mut Context<'_>, command: Command) -> Outcome<Bytes> {
         match command {
-            Command::SemaphoreAcquire(request) => encode(check(request)?.apply(context)),
+            Command::SemaphoreAcquire(request) => encode(check(context, request)?.apply(context)),
             Command::SemaphoreRenew(request) => encode(request.apply(context)),
             Command::SemaphoreRelease(request) => encode(request.apply(context)),
             Command::SemaphoreForceRelease(request) => encode(request.apply(context)),
@@ -69,6 +75,11 @@ impl StateMachine for Semaphore {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Lock.is_in_use(view)
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        let Options::Semaphore(options) = options else { return Err(not_supported()) };
+        Ok(bounds::number("limit", options.limit, 0, PERMITS_MAX)?)
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use prost::Message;
+use synod_proto::primitive::v1::MoveRequest;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -14,6 +15,7 @@ use crate::cache::CacheEntries;
 use crate::context::{Context, Failure, Outcome, View};
 use crate::item::Item;
 use crate::keys::Timer;
+use crate::moves::Move;
 use crate::scan::Listing;
 
 /// The state machine of a primitive type. A new type needs a folder with a [`StateMachine`], and a line here.
@@ -52,6 +54,16 @@ pub(crate) trait StateMachine: Sync {
 
     /// Checks options of this type, and applies them. The registry stores them. By default, the type has none.
     fn configure(&self, _: &mut Context<'_>, _previous: Option<&Options>, _: &Options) -> Outcome<()> {
+        Err(not_supported())
+    }
+
+    /// The version of a [key](Self::key_of), or of the whole primitive. 0 if there is no data. See [`crate::versions`].
+    fn version(&self, _: &View<'_>, _key: &str) -> Outcome<u64> {
+        Err(crate::versions::unversioned())
+    }
+
+    /// How to move a value to another primitive, or `None` if there is no value. See [`crate::moves`].
+    fn plan_move(&self, _: &View<'_>, _: &MoveRequest) -> Outcome<Option<Move>> {
         Err(not_supported())
     }
 

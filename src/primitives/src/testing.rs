@@ -6,8 +6,9 @@ use bytes::Bytes;
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::primitive::v1::{Command, Create, Query};
+use synod_proto::primitive::v1::{Command, Create, Options, Query};
 use synod_storage::state::{KeyRange, MemoryStore, StateHash, StateRead as _, StateStore as _, Table};
 use synod_types::{
     Error, ErrorCode, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, PrimitiveKind, Sequence,
@@ -93,8 +94,13 @@ impl Machine {
         operation: Operation,
     ) -> Result<R, ErrorCode> {
         let first_use = self.first_uses.get(&primitive).cloned();
-        let command =
-            Command { primitive: primitive.get(), first_use, guard: None, operation: Some(operation) };
+        let command = Command {
+            primitive: primitive.get(),
+            first_use,
+            guard: None,
+            expected_version: None,
+            operation: Some(operation),
+        };
         let encoded = self.apply_encoded(command);
         self.decode(encoded)
     }
@@ -143,6 +149,14 @@ impl Machine {
         let (primitive, create) = described(kind, name);
         let _: synod_proto::primitive::v1::CreateResponse =
             self.apply(primitive, Operation::Create(create)).unwrap();
+        primitive
+    }
+
+    /// Creates a primitive with options.
+    pub(crate) fn configure(&mut self, name: &str, options: OfType) -> PrimitiveId {
+        let (primitive, create) = described(options.kind().unwrap(), name);
+        let options = Some(Options { of_type: Some(options) });
+        self.apply::<()>(primitive, Operation::Create(Create { options, ..create })).unwrap();
         primitive
     }
 

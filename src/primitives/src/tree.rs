@@ -7,6 +7,8 @@
 //! Each node knows the number of elements, the last key and the first deadline of its children. A tree is ordered either by
 //! position or by key: its elements have either no keys, or ascending ones.
 
+mod trim;
+
 use bytes::Bytes;
 use prost::Message as _;
 use synod_types::LogTime;

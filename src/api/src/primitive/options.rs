@@ -85,6 +85,51 @@ pub enum EvictionPolicy {
 #[cfg(feature = "kubernetes")]
 const LIMIT_MAX: u64 = 1_000_000_000_000;
 
+/// Options of a list, a multimap or objects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct CollectionOptions {
+    /// Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.
+    #[serde(default)]
+    #[schemars(range(max = LIMIT_MAX))]
+    pub max_len: u64,
+
+    /// TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.
+    #[serde(default)]
+    #[schemars(range(max = 315_360_000_000_u64))]
+    pub default_ttl_ms: u64,
+}
+
+/// Options of a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct QueueOptions {
+    /// Maximum number of messages, with delayed and received ones and dead letters. Defaults to 0: no limit.
+    #[serde(default)]
+    #[schemars(range(max = LIMIT_MAX))]
+    pub max_len: u64,
+
+    /// TTL in milliseconds of messages that have none of their own. Defaults to 0: no expiry.
+    #[serde(default)]
+    #[schemars(range(max = 315_360_000_000_u64))]
+    pub default_ttl_ms: u64,
+
+    /// Messages that were delivered this often become dead letters, unless the client sets a limit. Defaults to 0: no limit.
+    #[serde(default)]
+    #[schemars(range(max = 1_000_000))]
+    pub max_deliveries: u32,
+}
+
+/// Options of a semaphore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SemaphoreOptions {
+    /// Number of permits that can be in use at once. Replaces the limits of clients. Defaults to 0: clients set the limit.
+    #[serde(default)]
+    #[schemars(range(max = 4_294_967_296_u64))]
+    pub limit: u64,
+}
+
 /// Options of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

@@ -11,7 +11,8 @@ use super::rules::{
     kind_is_immutable, length_in_bytes_is_valid, name_is_immutable, options_are_of_kind,
 };
 use super::{
-    BloomOptions, CacheOptions, CountMinOptions, KeyspaceOptions, StreamOptions, TDigestOptions, TopKOptions,
+    BloomOptions, CacheOptions, CollectionOptions, CountMinOptions, KeyspaceOptions, QueueOptions,
+    SemaphoreOptions, StreamOptions, TDigestOptions, TopKOptions,
 };
 use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
@@ -87,7 +88,12 @@ use crate::derives::{CustomResource, JsonSchema, KubeSchema};
     validation = options_are_of_kind("bloom", "Bloom"),
     validation = options_are_of_kind("countMin", "CountMin"),
     validation = options_are_of_kind("topK", "TopK"),
-    validation = options_are_of_kind("tDigest", "TDigest")
+    validation = options_are_of_kind("tDigest", "TDigest"),
+    validation = options_are_of_kind("multiMap", "MultiMap"),
+    validation = options_are_of_kind("list", "List"),
+    validation = options_are_of_kind("queue", "Queue"),
+    validation = options_are_of_kind("semaphore", "Semaphore"),
+    validation = options_are_of_kind("objects", "Objects")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct PrimitiveSpec {
@@ -156,6 +162,26 @@ pub struct PrimitiveSpec {
     /// Options of a `TDigest`. They cannot change after the first value was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub t_digest: Option<TDigestOptions>,
+
+    /// Options of a `MultiMap`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub multi_map: Option<CollectionOptions>,
+
+    /// Options of a `List`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub list: Option<CollectionOptions>,
+
+    /// Options of a `Queue`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<QueueOptions>,
+
+    /// Options of a `Semaphore`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub semaphore: Option<SemaphoreOptions>,
+
+    /// Options of `Objects`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objects: Option<CollectionOptions>,
 }
 
 impl crate::Primitive {

@@ -1,10 +1,11 @@
 //! `synod bloom`.
 
 use serde::Serialize;
-use synod_client::Bloom;
 use synod_client::bloom::{Info as FilterInfo, Options};
+use synod_client::{Bloom, Group};
 
 use super::sketches::{self, Removal};
+use super::versions::{self, Expected};
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, Row};
@@ -19,6 +20,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -60,6 +63,18 @@ enum Verb {
     },
     #[command(flatten)]
     Removal(Removal),
+    /// Add all items of another filter with the same options. The capacity must be enough for both.
+    Merge {
+        /// Name of the filter that changes.
+        name: String,
+        /// Name of the filter to add.
+        other: String,
+    },
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the filter.
@@ -77,6 +92,8 @@ impl Verb {
             | Self::Info { name }
             | Self::Configure { name, .. }
             | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
+            | Self::Merge { name, .. }
+            | Self::Version { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -110,16 +127,20 @@ impl Row for Info {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let bloom = access.bloom(&group, verb.name().clone());
-            run(bloom, verb, printing).await
-        };
+        let Self { target, access, expected, printing, verb } = self;
+        let run = async |group| run(&access, &group, expected, verb, printing).await;
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(bloom: Bloom, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(
+    access: &Access,
+    group: &Group,
+    expected: Expected,
+    verb: Verb,
+    printing: Printing,
+) -> Result<Exit, Failure> {
+    let bloom = expected.apply(access.bloom(group, verb.name().clone()), Bloom::if_version);
     let mut printer = printing.printer();
     match verb {
         Verb::Add { items, .. } => {
@@ -141,6 +162,8 @@ async fn run(bloom: Bloom, verb: Verb, printing: Printing) -> Result<Exit, Failu
         }
         Verb::Removal(Removal::Expire { ttl, .. }) => bloom.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => bloom.reset().await?,
+        Verb::Merge { other, .. } => bloom.merge(&access.bloom(group, other)).await?,
+        Verb::Version { .. } => versions::print(bloom.version().await?, printing)?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(bloom.events()), printing, sketches::report).await?;
         }

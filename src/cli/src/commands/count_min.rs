@@ -1,10 +1,11 @@
 //! `synod count-min`.
 
-use synod_client::Group;
 use synod_client::count_min::Options;
+use synod_client::{CountMin, Group};
 
 use super::records::Count;
 use super::sketches::{self, Removal};
+use super::versions::{self, Expected};
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
@@ -19,6 +20,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -64,6 +67,11 @@ enum Verb {
     },
     #[command(flatten)]
     Removal(Removal),
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the sketch.
@@ -81,6 +89,7 @@ impl Verb {
             | Self::Merge { name, .. }
             | Self::Configure { name, .. }
             | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
+            | Self::Version { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -88,14 +97,20 @@ impl Verb {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| run(&access, &group, verb, printing).await;
+        let Self { target, access, expected, printing, verb } = self;
+        let run = async |group| run(&access, &group, expected, verb, printing).await;
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(access: &Access, group: &Group, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let sketch = access.count_min(group, verb.name().clone());
+async fn run(
+    access: &Access,
+    group: &Group,
+    expected: Expected,
+    verb: Verb,
+    printing: Printing,
+) -> Result<Exit, Failure> {
+    let sketch = expected.apply(access.count_min(group, verb.name().clone()), CountMin::if_version);
     let count = match verb {
         Verb::Increment { item, by, .. } => {
             sketch.increment([(item, by)]).await?.first().copied().unwrap_or(0).into()
@@ -116,6 +131,10 @@ async fn run(access: &Access, group: &Group, verb: Verb, printing: Printing) -> 
         }
         Verb::Removal(Removal::Reset { .. }) => {
             sketch.reset().await?;
+            return Ok(Exit::SUCCESS);
+        }
+        Verb::Version { .. } => {
+            versions::print(sketch.version().await?, printing)?;
             return Ok(Exit::SUCCESS);
         }
         Verb::Watch { from, .. } => {

@@ -1,9 +1,10 @@
 //! `synod hyperloglog`.
 
-use synod_client::Group;
+use synod_client::{Group, HyperLogLog};
 
 use super::records::Count;
 use super::sketches::{self, Removal};
+use super::versions::{self, Expected};
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
@@ -18,6 +19,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -48,6 +51,11 @@ enum Verb {
     },
     #[command(flatten)]
     Removal(Removal),
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the HyperLogLog.
@@ -64,6 +72,7 @@ impl Verb {
             | Self::Count { name }
             | Self::Merge { name, .. }
             | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
+            | Self::Version { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -71,14 +80,20 @@ impl Verb {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| run(&access, &group, verb, printing).await;
+        let Self { target, access, expected, printing, verb } = self;
+        let run = async |group| run(&access, &group, expected, verb, printing).await;
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(access: &Access, group: &Group, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let sketch = access.hyperloglog(group, verb.name().clone());
+async fn run(
+    access: &Access,
+    group: &Group,
+    expected: Expected,
+    verb: Verb,
+    printing: Printing,
+) -> Result<Exit, Failure> {
+    let sketch = expected.apply(access.hyperloglog(group, verb.name().clone()), HyperLogLog::if_version);
     match verb {
         Verb::Add { items, .. } => {
             sketch.add(items).await?;
@@ -90,6 +105,7 @@ async fn run(access: &Access, group: &Group, verb: Verb, printing: Printing) -> 
         Verb::Merge { other, .. } => sketch.merge(&access.hyperloglog(group, other)).await?,
         Verb::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => sketch.reset().await?,
+        Verb::Version { .. } => versions::print(sketch.version().await?, printing)?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(sketch.events()), printing, sketches::report).await?;
         }

@@ -1,14 +1,17 @@
 //! `synod list`.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::Serialize;
 use synod_client::list::Change;
 use synod_client::{List, Version};
 
+use super::collections::{self, Limits, Route};
 use super::records::{self, Cleared, Condition, Count, Show, Value};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input::ValueArgument;
+use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Printing, RecordValue};
 use crate::target::{Access, Target};
 
@@ -113,6 +116,30 @@ enum Verb {
         #[command(flatten)]
         condition: Condition,
     },
+    /// Move a value to another list atomically and print it; exit code 3 if there is none.
+    Move {
+        /// Name of the source.
+        name: String,
+        #[command(flatten)]
+        route: Route,
+        #[command(flatten)]
+        condition: Condition,
+    },
+    /// Create the list with options, or replace its options.
+    Configure {
+        /// Name of the list.
+        name: String,
+        #[command(flatten)]
+        limits: Limits,
+    },
+    /// Set the time after which all values are removed.
+    Expire {
+        /// Name of the list.
+        name: String,
+        /// Time to live [default: no expiry].
+        #[arg(value_parser = input::duration)]
+        ttl: Option<Duration>,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the list.
@@ -130,6 +157,7 @@ impl Verb {
             | Self::Set { condition, .. }
             | Self::Remove { condition, .. }
             | Self::Trim { condition, .. }
+            | Self::Move { condition, .. }
             | Self::Clear { condition, .. } => condition.if_version,
             _ => None,
         }
@@ -146,6 +174,9 @@ impl Verb {
             | Self::Trim { name, .. }
             | Self::Len { name }
             | Self::Clear { name, .. }
+            | Self::Move { name, .. }
+            | Self::Configure { name, .. }
+            | Self::Expire { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -193,6 +224,12 @@ async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure
         Verb::Trim { start, end, .. } => list.trim(start..end).await?,
         Verb::Len { .. } => Count::print(list.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: list.clear().await? }, "")?,
+        Verb::Move { name, route, .. } => {
+            let (from, to) = route.ends();
+            collections::print_moved(&name, list.move_to(&route.destination, from, to).await?, printing)?;
+        }
+        Verb::Configure { limits, .. } => list.configure(limits.into()).await?,
+        Verb::Expire { ttl, .. } => list.expire(ttl).await?,
         Verb::Watch { from, .. } => watching::changes(from.apply(list.events()), printing, report).await?,
     }
     Ok(Exit::SUCCESS)
@@ -204,6 +241,9 @@ struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<u64>,
     values: Vec<RecordValue>,
+    /// The previous positions of the values that remain after a trim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept: Option<std::ops::Range<u64>>,
 }
 
 fn report(change: Change) -> Report<Record> {
@@ -211,13 +251,18 @@ fn report(change: Change) -> Report<Record> {
         Change::Inserted { position, values } => ("inserted", Some(position), values),
         Change::Updated { position, value, .. } => ("updated", Some(position), vec![value]),
         Change::Removed { position, values } => ("removed", Some(position), values),
+        Change::Trimmed { kept } => {
+            let text = format!("trimmed to {kept:?}");
+            let record = Record { event: "trimmed", position: None, values: Vec::new(), kept: Some(kept) };
+            return Report { text, record };
+        }
         _ => ("cleared", None, Vec::new()),
     };
     let mut text = event.to_owned();
     position.iter().for_each(|position| text.push_str(&format!(" at {position}:")));
     values.iter().for_each(|value| text.extend([" ", &Encoding::default().word(value)]));
     let values = values.iter().map(|value| Encoding::default().shown(value)).collect();
-    Report { text, record: Record { event, position, values } }
+    Report { text, record: Record { event, position, values, kept: None } }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod bloom;
 mod caches;
+mod collections;
 mod command_runner;
 mod completion;
 mod count_min;
@@ -36,6 +37,7 @@ mod stream_options;
 mod t_digest;
 mod top_k;
 mod value;
+mod versions;
 mod watchdog;
 mod watching;
 

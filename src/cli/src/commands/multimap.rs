@@ -1,14 +1,18 @@
 //! `synod multimap`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::MultiMap;
 use synod_client::multimap::Change;
 
+use super::collections::Limits;
 use super::records::{self, Added, Cleared, Contained, Count, Text, Value};
+use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::{Encoding, Printing, quoted};
 use crate::target::{Access, Target};
 
@@ -21,6 +25,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -85,6 +91,30 @@ enum Verb {
         /// Name of the multimap.
         name: String,
     },
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+        /// The key.
+        key: String,
+    },
+    /// Create the multimap with options, or replace its options.
+    Configure {
+        /// Name of the multimap.
+        name: String,
+        #[command(flatten)]
+        limits: Limits,
+    },
+    /// Set the time after which a key is removed; exit code 3 if it does not exist.
+    Expire {
+        /// Name of the multimap.
+        name: String,
+        /// The key.
+        key: String,
+        /// Time to live [default: no expiry].
+        #[arg(value_parser = input::duration)]
+        ttl: Option<Duration>,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the multimap.
@@ -129,6 +159,9 @@ impl Verb {
             | Self::Keys { name, .. }
             | Self::Len { name }
             | Self::Clear { name }
+            | Self::Version { name, .. }
+            | Self::Configure { name, .. }
+            | Self::Expire { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -136,9 +169,9 @@ impl Verb {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
+        let Self { target, access, expected, printing, verb } = self;
         let run = async |group| {
-            let map = access.multimap(&group, verb.name().clone());
+            let map = expected.apply(access.multimap(&group, verb.name().clone()), MultiMap::if_version);
             run(map, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
@@ -174,6 +207,13 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
         Verb::Keys { limit, .. } => records::list(printing, map.keys(), limit, Text).await?,
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
+        Verb::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
+        Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
+        Verb::Expire { name, key, ttl, .. } => {
+            if !map.expire(&key, ttl).await? {
+                return Err(Failure::not_found(format!("key {key:?} not found in multimap {name:?}")));
+            }
+        }
         Verb::Watch { key, from, .. } => {
             let mut events = from.apply(map.events());
             if let Some(key) = key {

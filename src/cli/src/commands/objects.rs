@@ -1,6 +1,7 @@
 //! `synod objects`.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use jiff::Timestamp;
@@ -10,9 +11,11 @@ use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
+use super::collections::Limits;
 use super::records;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::{Encoding, Printing, Row, quoted};
 use crate::target::{Access, Target};
 
@@ -45,6 +48,9 @@ enum Verb {
         /// Text of up to 4,096 bytes to store with the object. `info -o json` prints it.
         #[arg(long, value_name = "TEXT")]
         metadata: Option<String>,
+        /// Time to live, for example 5m [default: as in the options].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        ttl: Option<Duration>,
         #[command(flatten)]
         condition: records::Condition,
     },
@@ -75,6 +81,15 @@ enum Verb {
     Delete {
         #[command(flatten)]
         object: ObjectArguments,
+        #[command(flatten)]
+        condition: records::Condition,
+    },
+    /// Create the object store with options, or replace its options.
+    Configure {
+        /// Name of the object store.
+        name: String,
+        #[command(flatten)]
+        limits: Limits,
     },
     /// Print every change until Ctrl-C.
     Watch {
@@ -102,8 +117,8 @@ impl Verb {
             Self::Put { object, .. }
             | Self::Get { object, .. }
             | Self::Info { object }
-            | Self::Delete { object } => &object.name,
-            Self::List { name, .. } | Self::Watch { name, .. } => name,
+            | Self::Delete { object, .. } => &object.name,
+            Self::List { name, .. } | Self::Configure { name, .. } | Self::Watch { name, .. } => name,
         }
     }
 }
@@ -167,7 +182,7 @@ impl Arguments {
 async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
-        Verb::Put { object, file, upload_id, metadata, condition } => {
+        Verb::Put { object, file, upload_id, metadata, ttl, condition } => {
             let content: Box<dyn AsyncRead + Send + Unpin> = match file {
                 Some(path) => {
                     Box::new(File::open(&path).await.map_err(|error| cannot("read", &path, &error))?)
@@ -177,6 +192,9 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
             let mut put = objects.put(object.object, content).metadata(metadata.unwrap_or_default());
             if let Some(version) = condition.if_version {
                 put = put.if_version(version);
+            }
+            if let Some(ttl) = ttl {
+                put = put.ttl(ttl);
             }
             if let Some(id) = upload_id {
                 put = put.upload_id(id);
@@ -199,9 +217,14 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
         Verb::List { prefix, limit, .. } => {
             records::list(printing, objects.list(prefix), limit, Info::from).await?;
         }
-        Verb::Delete { object } => {
-            printer.result(&Deleted { deleted: objects.delete(object.object).await? }, "")?;
+        Verb::Delete { object, condition } => {
+            let deleted = match condition.if_version {
+                Some(version) => objects.delete_if_version(object.object, version).await?,
+                None => objects.delete(object.object).await?,
+            };
+            printer.result(&Deleted { deleted }, "")?;
         }
+        Verb::Configure { limits, .. } => objects.configure(limits.into()).await?,
         Verb::Watch { prefix, from, .. } => {
             let events = from.apply(objects.events());
             let events = if let Some(prefix) = prefix { events.prefix(prefix) } else { events };

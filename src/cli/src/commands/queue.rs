@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Change, Counts, Message as QueueMessage};
+use synod_client::queue::{Change, Counts, Message as QueueMessage, Options};
 
+use super::collections::{self, Limits, Route};
 use super::records::{self, Cleared, Value};
+use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
@@ -22,6 +24,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -46,6 +50,9 @@ enum Verb {
         /// Time until the messages can be delivered [default: at once].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         delay: Option<Duration>,
+        /// Time to live, for example 5m [default: as in the options].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        ttl: Option<Duration>,
     },
     /// Remove a message from the front and print it; exit code 3 if there is none.
     ///
@@ -69,6 +76,9 @@ enum Verb {
         /// Take it from the end instead of the front.
         #[arg(long)]
         back: bool,
+        /// Maximum time to wait for a message [default: 0s].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration, conflicts_with = "back")]
+        wait: Option<Duration>,
     },
     /// List the messages without removing them.
     List {
@@ -99,6 +109,28 @@ enum Verb {
         /// Name of the queue.
         name: String,
     },
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+    },
+    /// Move a value to another queue atomically and print it; exit code 3 if there is none.
+    Move {
+        /// Name of the source.
+        name: String,
+        #[command(flatten)]
+        route: Route,
+    },
+    /// Create the queue with options, or replace its options.
+    Configure {
+        /// Name of the queue.
+        name: String,
+        #[command(flatten)]
+        limits: Limits,
+        /// Number of deliveries after which a message becomes a dead letter. 0: no limit.
+        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+        max_deliveries: u32,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the queue.
@@ -118,6 +150,9 @@ impl Verb {
             | Self::Status { name }
             | Self::Redrive { name, .. }
             | Self::Clear { name }
+            | Self::Version { name, .. }
+            | Self::Move { name, .. }
+            | Self::Configure { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -176,9 +211,14 @@ struct Moved {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
+        let Self { target, access, expected, printing, verb } = self;
+        if expected.if_version.is_some()
+            && matches!(verb, Verb::Receive { .. } | Verb::Pop { wait: Some(_), .. })
+        {
+            return Err(Failure::usage("this command does not support --if-version: use pop without --wait"));
+        }
         let run = async |group| {
-            let queue = access.queue(&group, verb.name().clone());
+            let queue = expected.apply(access.queue(&group, verb.name().clone()), Queue::if_version);
             run(queue, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
@@ -188,7 +228,7 @@ impl Arguments {
 async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
-        Verb::Push { messages, front, priority, delay, .. } => {
+        Verb::Push { messages, front, priority, delay, ttl, .. } => {
             let mut push = queue.push(messages).priority(priority);
             if front {
                 push = push.front();
@@ -196,13 +236,20 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
             if let Some(delay) = delay {
                 push = push.delay(delay);
             }
+            if let Some(ttl) = ttl {
+                push = push.ttl(ttl);
+            }
             push.await?;
         }
         Verb::Receive { max, wait, .. } => return receive(&queue, max, wait, printing).await,
-        Verb::Pop { name, back } => {
-            let popped = if back { queue.pop_back(1).await? } else { queue.pop(1).await? };
+        Verb::Pop { name, back, wait } => {
+            let popped = match wait {
+                Some(wait) => queue.pop_wait(wait).await?,
+                None if back => queue.pop_back(1).await?.pop(),
+                None => queue.pop(1).await?.pop(),
+            };
             let missing = || Failure::not_found(format!("queue {name:?} has no message"));
-            let value = popped.first().ok_or_else(missing)?;
+            let value = popped.as_ref().ok_or_else(missing)?;
             printer.line_or(&Value::new(value), &Encoding::default().text(value))?;
         }
         Verb::List { dead, limit, .. } => {
@@ -219,6 +266,14 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
             printer.result(&Moved { moved }, "")?;
         }
         Verb::Clear { .. } => printer.result(&Cleared { removed: queue.clear().await? }, "")?,
+        Verb::Version { .. } => versions::print(queue.version().await?, printing)?,
+        Verb::Move { name, route, .. } => {
+            let (from, to) = route.ends();
+            collections::print_moved(&name, queue.move_to(&route.destination, from, to).await?, printing)?;
+        }
+        Verb::Configure { limits: Limits { max_len, default_ttl }, max_deliveries, .. } => {
+            queue.configure(Options { max_len, default_ttl, max_deliveries }).await?
+        }
         Verb::Watch { from, .. } => watching::changes(from.apply(queue.events()), printing, report).await?,
     }
     Ok(Exit::SUCCESS)
@@ -253,6 +308,7 @@ fn report(change: Change) -> Report<Record> {
     let (event, count) = match change {
         Change::Pushed { count } => ("pushed", count),
         Change::Delivered { count } => ("delivered", count),
+        Change::Expired => ("expired", 1),
         _ => ("cleared", 0),
     };
     let text = if event == "cleared" { event.to_owned() } else { format!("{event} {count}") };

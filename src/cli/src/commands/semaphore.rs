@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use synod_client::semaphore::Options;
 use synod_client::{Fence, Group, Semaphore};
 
 use super::command_runner::Program;
@@ -43,8 +44,8 @@ enum Verb {
     Run {
         /// Name of the semaphore.
         name: String,
-        /// Number of permits that can be in use at the same time. Use the same number everywhere.
-        #[arg(long, value_name = "NUMBER")]
+        /// Number of permits that can be in use at the same time. Use the same number everywhere, or store it with `configure`.
+        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
         limit: u64,
         /// Number of permits to acquire.
         #[arg(long, value_name = "NUMBER", default_value_t = 1)]
@@ -70,6 +71,14 @@ enum Verb {
         /// Fencing token.
         fence: u64,
     },
+    /// Store a limit, which replaces those of later requests.
+    Configure {
+        /// Name of the semaphore.
+        name: String,
+        /// Number of permits that can be in use at the same time. 0: each request has its own limit.
+        #[arg(long, value_name = "NUMBER")]
+        limit: u64,
+    },
     /// Print every event of a semaphore until Ctrl-C.
     Watch {
         /// Name of the semaphore.
@@ -85,6 +94,7 @@ impl Verb {
             Self::Run { name, .. }
             | Self::Status { name }
             | Self::Release { name, .. }
+            | Self::Configure { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -132,6 +142,7 @@ async fn run(semaphore: Semaphore, verb: Verb, printing: Printing) -> Result<Exi
             printing.printer().table(&record, &record.rows())?;
         }
         Verb::Release { fence, .. } => semaphore.force_release(Fence(fence)).await?,
+        Verb::Configure { limit, .. } => semaphore.configure(Options { limit }).await?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(semaphore.events()), printing, lock_events::report).await?;
         }

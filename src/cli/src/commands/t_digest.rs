@@ -1,10 +1,11 @@
 //! `synod t-digest`.
 
 use serde::Serialize;
-use synod_client::Group;
 use synod_client::t_digest::{Info as DigestInfo, Options};
+use synod_client::{Group, TDigest};
 
 use super::sketches::{self, Removal};
+use super::versions::{self, Expected};
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, Row};
@@ -19,6 +20,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -86,6 +89,11 @@ enum Verb {
     },
     #[command(flatten)]
     Removal(Removal),
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the digest.
@@ -106,6 +114,7 @@ impl Verb {
             | Self::Merge { name, .. }
             | Self::Configure { name, .. }
             | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
+            | Self::Version { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -140,14 +149,21 @@ impl Row for Info {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| run(&access, &group, verb, printing).await;
+        let Self { target, access, expected, printing, verb } = self;
+        let run = async |group| run(&access, &group, expected, verb, printing).await;
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(access: &Access, group: &Group, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
-    let (digest, mut printer) = (access.t_digest(group, verb.name().clone()), printing.printer());
+async fn run(
+    access: &Access,
+    group: &Group,
+    expected: Expected,
+    verb: Verb,
+    printing: Printing,
+) -> Result<Exit, Failure> {
+    let digest = expected.apply(access.t_digest(group, verb.name().clone()), TDigest::if_version);
+    let mut printer = printing.printer();
     let empty = || Failure::not_found(format!("t-digest {:?} has no numbers", digest.name()));
     match verb {
         Verb::Add { values, count, .. } => {
@@ -174,6 +190,7 @@ async fn run(access: &Access, group: &Group, verb: Verb, printing: Printing) -> 
         Verb::Configure { compression, .. } => digest.configure(Options { compression }).await?,
         Verb::Removal(Removal::Expire { ttl, .. }) => digest.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => digest.reset().await?,
+        Verb::Version { .. } => versions::print(digest.version().await?, printing)?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(digest.events()), printing, sketches::report).await?;
         }

@@ -1,11 +1,12 @@
 //! `synod top-k`.
 
 use serde::Serialize;
-use synod_client::TopK;
 use synod_client::top_k::{Counted as CountedItem, Options};
+use synod_client::{Group, TopK};
 
 use super::records::Count;
 use super::sketches::{self, Removal};
+use super::versions::{self, Expected};
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
 use crate::output::{Encoding, Printing, RecordValue, Row};
@@ -20,6 +21,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -70,6 +73,18 @@ enum Verb {
     },
     #[command(flatten)]
     Removal(Removal),
+    /// Add the counts of another list, which does not change.
+    Merge {
+        /// Name of the list that changes.
+        name: String,
+        /// Name of the list to add.
+        other: String,
+    },
+    /// Print the version for --if-version: 0 if there is no data.
+    Version {
+        /// Name of the primitive.
+        name: String,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the list.
@@ -87,6 +102,8 @@ impl Verb {
             | Self::List { name }
             | Self::Configure { name, .. }
             | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
+            | Self::Merge { name, .. }
+            | Self::Version { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -118,16 +135,20 @@ impl Row for Counted {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
-        let run = async |group| {
-            let top = access.top_k(&group, verb.name().clone());
-            run(top, verb, printing).await
-        };
+        let Self { target, access, expected, printing, verb } = self;
+        let run = async |group| run(&access, &group, expected, verb, printing).await;
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(top: TopK, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(
+    access: &Access,
+    group: &Group,
+    expected: Expected,
+    verb: Verb,
+    printing: Printing,
+) -> Result<Exit, Failure> {
+    let top = expected.apply(access.top_k(group, verb.name().clone()), TopK::if_version);
     match verb {
         Verb::Add { items, count, .. } => {
             top.increment(items.into_iter().map(|item| (item, count))).await?;
@@ -145,6 +166,8 @@ async fn run(top: TopK, verb: Verb, printing: Printing) -> Result<Exit, Failure>
         }
         Verb::Removal(Removal::Expire { ttl, .. }) => top.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => top.reset().await?,
+        Verb::Merge { other, .. } => top.merge(&access.top_k(group, other)).await?,
+        Verb::Version { .. } => versions::print(top.version().await?, printing)?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(top.events()), printing, sketches::report).await?;
         }

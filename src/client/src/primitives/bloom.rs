@@ -9,6 +9,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 
 pub use super::sketch::Change;
 use super::sketch::{expires, items};
+use super::versions::versioned;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -60,6 +61,8 @@ pub struct Info {
 }
 
 expires!(Bloom, BloomExpire);
+
+versioned!(Bloom, BloomVersion);
 
 impl Bloom {
     /// Creates the filter with these options. Without this call, it has the default options.
@@ -114,6 +117,28 @@ impl Bloom {
         let found: Option<wire::InfoResponse> = self.handle.read(self.handle.name_partition(), info).await?;
         let wire::InfoResponse { items, capacity, bytes, .. } = found.unwrap_or_default();
         Ok(Info { items, capacity, bytes })
+    }
+
+    /// Adds all items of another filter, which does not change and can be in another group. A filter without options and items
+    /// takes over the options of the other one.
+    ///
+    /// Works in steps of 64 KiB, and [`Bloom::if_version`] applies to the first one. After an error, some items might have been
+    /// added, and later items can raise the error rate above the options. Repeating a merge is safe.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the filters have different options.
+    /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted) if the result would exceed the error rate:
+    /// create both filters with the capacity for all items. See also [`Error`](crate::Error).
+    pub async fn merge(&self, other: &Self) -> Result<()> {
+        let (mut handle, mut first_block) = (self.handle.clone(), 0);
+        loop {
+            let export = Read::BloomExport(wire::ExportRequest { primitive: None, first_block });
+            let found = other.handle.read(other.handle.name_partition(), export).await?;
+            let Some(wire::ExportResponse { page: Some(page), next_block }) = found else { return Ok(()) };
+            let merge = Write::BloomMerge(wire::MergeRequest { primitive: None, page: Some(page) });
+            handle.write::<wire::MergeResponse>(handle.name_partition(), merge).await?;
+            (handle.if_version, first_block) = (None, next_block);
+        }
     }
 
     /// Subscribes to all changes from now on.

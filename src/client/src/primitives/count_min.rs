@@ -9,6 +9,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 
 pub use super::sketch::Change;
 use super::sketch::{expires, items};
+use super::versions::versioned;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -49,6 +50,8 @@ impl Default for Options {
 }
 
 expires!(CountMin, CountMinExpire);
+
+versioned!(CountMin, CountMinVersion);
 
 impl CountMin {
     /// Creates the sketch with these options. Without this call, it has the default options.

@@ -8,6 +8,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 
 pub use super::sketch::Change;
 use super::sketch::{expires, items};
+use super::versions::versioned;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -33,6 +34,8 @@ handle! {
 }
 
 expires!(HyperLogLog, HyperloglogExpire);
+
+versioned!(HyperLogLog, HyperloglogVersion);
 
 impl HyperLogLog {
     /// Adds items. Returns whether the estimate can have changed: `false` if all items were probably added before.

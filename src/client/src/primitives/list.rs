@@ -1,6 +1,7 @@
 //! The list: a sequence of byte strings.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -8,16 +9,17 @@ use synod_proto::list::v1 as wire;
 use synod_proto::list::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::Version;
 
+pub use super::moves::End;
+pub use super::options::Options;
 use super::pages;
+use super::versions::versioned;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
-
-/// How many values one request removes: the default limit of a request.
-const REMOVED_MAX: u64 = 128;
 
 handle! {
     /// A replicated sequence of byte strings. Positions start at 0. Reading, inserting and removing take logarithmic time at
@@ -35,7 +37,7 @@ handle! {
     /// # Ok(())
     /// # }
     /// ```
-    List, List { expected_version: Option<u64> = None }
+    List, List
 }
 
 /// A change of a [`List`].
@@ -65,19 +67,18 @@ pub enum Change {
         /// The values.
         values: Vec<Bytes>,
     },
+    /// All values outside of a range were removed.
+    Trimmed {
+        /// The previous positions of the remaining values.
+        kept: Range<u64>,
+    },
     /// All values were removed.
     Cleared,
 }
 
-impl List {
-    /// Writes through this handle fail with [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict) if the list has
-    /// another version, as returned by [`List::version`]. The version of an empty list is 0.
-    #[must_use]
-    pub const fn if_version(mut self, version: Version) -> Self {
-        self.expected_version = Some(version.get());
-        self
-    }
+versioned!(List);
 
+impl List {
     /// Inserts values before a position, which can be the length of the list.
     ///
     /// # Errors
@@ -105,8 +106,7 @@ impl List {
         values: impl IntoIterator<Item = V>,
     ) -> Result<u64> {
         let values = values.into_iter().map(Into::into).collect();
-        let expected_version = self.expected_version;
-        let insert = wire::InsertRequest { primitive: None, position, values, expected_version };
+        let insert = wire::InsertRequest { primitive: None, position, values, expected_version: None };
         let response: wire::InsertResponse =
             self.handle.write(self.handle.name_partition(), Write::ListInsert(insert)).await?;
         Ok(response.position)
@@ -118,8 +118,7 @@ impl List {
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if there is no value at the position. See also
     /// [`Error`](crate::Error).
     pub async fn set(&self, position: u64, value: impl Into<Bytes>) -> Result<Bytes> {
-        let (value, expected_version) = (value.into(), self.expected_version);
-        let set = wire::SetRequest { primitive: None, position, value, expected_version };
+        let set = wire::SetRequest { position, value: value.into(), ..Default::default() };
         let response: wire::SetResponse =
             self.handle.write(self.handle.name_partition(), Write::ListSet(set)).await?;
         Ok(response.previous)
@@ -131,55 +130,29 @@ impl List {
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if there is no value at the position. See also
     /// [`Error`](crate::Error).
     pub async fn remove(&self, position: u64) -> Result<Bytes> {
-        Ok(self.remove_at(position, 1).await?.values.pop().unwrap_or_default())
+        let remove = Write::ListRemove(wire::RemoveRequest { position, ..Default::default() });
+        let mut response: wire::RemoveResponse =
+            self.handle.write(self.handle.name_partition(), remove).await?;
+        Ok(response.values.pop().unwrap_or_default())
     }
 
-    async fn remove_at(&self, position: u64, count: u64) -> Result<wire::RemoveResponse> {
-        let expected_version = self.expected_version;
-        let remove = wire::RemoveRequest { primitive: None, position, count, expected_version };
-        self.handle.write(self.handle.name_partition(), Write::ListRemove(remove)).await
-    }
-
-    /// Removes all values outside of a range, in steps: other clients can see the list in between. With [`List::if_version`],
-    /// it stops with an error as soon as another client changes the list.
+    /// Removes all values outside of a range, atomically.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn trim(&self, range: Range<u64>) -> Result<()> {
-        self.clone().remove_outside(range).await.map(drop)
+        let trim =
+            Write::ListTrim(wire::TrimRequest { primitive: None, start: range.start, end: Some(range.end) });
+        self.handle.write_if_exists::<wire::TrimResponse>(self.handle.name_partition(), trim).await.map(drop)
     }
 
-    /// Returns the length before the first step.
-    async fn remove_outside(mut self, range: Range<u64>) -> Result<u64> {
-        let wire::GetResponse { len: before, version, .. } = self.read(u64::MAX, 1).await?;
-        if let Some(expected) = self.expected_version.filter(|expected| *expected != version) {
-            let message = format!("expected version {expected}, but found version {version}");
-            return Err(crate::Error::new(synod_types::ErrorCode::Conflict, message));
-        }
-        let mut len = before;
-        while len > range.end {
-            let position = range.end.max(len.saturating_sub(REMOVED_MAX));
-            len = self.remove_step(position, len - position).await?.len;
-        }
-        let mut left = range.start.min(len);
-        while left > 0 {
-            let removed = self.remove_step(0, left.min(REMOVED_MAX)).await?;
-            left = left.saturating_sub(removed.values.len() as u64).min(removed.len);
-        }
-        Ok(before)
-    }
-
-    /// Removes values unless another client has already done it. The next step expects the resulting version.
-    async fn remove_step(&mut self, position: u64, count: u64) -> Result<wire::RemoveResponse> {
-        let mut result = self.remove_at(position, count).await;
-        let is_invalid = result.as_ref().is_err_and(|error| error.code() == synod_types::ErrorCode::Invalid);
-        if is_invalid && self.expected_version.is_none() {
-            let len = self.len().await?;
-            if len <= position {
-                result = Ok(wire::RemoveResponse { len, ..Default::default() });
-            }
-        }
-        result.inspect(|removed| self.expected_version = self.expected_version.and(Some(removed.version)))
+    /// Removes all values after this time, 1 millisecond to 10 years, or never. The last call counts. The TTL ends when the last
+    /// value is removed.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn expire(&self, ttl: Option<Duration>) -> Result<()> {
+        super::sketch::expire(&self.handle, Write::ListExpire, ttl).await
     }
 
     /// Returns the value at a position, or `None` if there is none.
@@ -227,18 +200,32 @@ impl List {
         Ok(Version(self.read(u64::MAX, 1).await?.version))
     }
 
-    /// Removes all values and returns their number. With [`List::if_version`], it works in steps, as [`List::trim`].
+    /// Removes all values and returns their number.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn clear(&self) -> Result<u64> {
-        if self.expected_version.is_some() {
-            return self.clone().remove_outside(0..0).await;
-        }
         let clear = Write::ListClear(wire::ClearRequest::default());
         let response: Option<wire::ClearResponse> =
             self.handle.write_if_exists(self.handle.name_partition(), clear).await?;
         Ok(response.unwrap_or_default().removed)
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::List(options.into_wire())).await
+    }
+
+    /// Moves a value to another list of this application, atomically. Returns it, or `None` if there is none.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the two names belong to different partitions.
+    /// See also [`Error`](crate::Error).
+    pub async fn move_to(&self, destination: &str, from: End, to: End) -> Result<Option<Bytes>> {
+        super::moves::send(&self.handle, Write::ListMove, destination, (from, to)).await
     }
 
     /// Subscribes to all changes from now on.
@@ -259,6 +246,7 @@ fn change(event: WireEvent) -> Option<Change> {
         WireChange::Removed(wire::event::Removed { position, values }) => {
             Change::Removed { position, values }
         }
+        WireChange::Trimmed(wire::event::Trimmed { start, end }) => Change::Trimmed { kept: start..end },
         WireChange::Cleared(wire::event::Cleared {}) => Change::Cleared,
     })
 }

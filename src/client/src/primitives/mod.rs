@@ -26,8 +26,11 @@ pub mod value;
 
 mod cache;
 mod listing;
+mod moves;
+mod options;
 mod pages;
 mod sketch;
+mod versions;
 mod waiting;
 mod watch;
 

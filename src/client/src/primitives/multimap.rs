@@ -1,17 +1,23 @@
 //! The multimap: string keys with sets of strings.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
+use synod_proto::hash::v1::{ExpireRequest, ExpireResponse};
 use synod_proto::multimap::v1 as wire;
 use synod_proto::multimap::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{LenRequest, LenResponse};
+use synod_types::Version;
 
+pub use super::options::Options;
 use super::pages;
+use super::versions::versioned;
 use crate::clock;
 use crate::error::Result;
 use crate::events::{Events, Filter};
@@ -54,7 +60,7 @@ pub enum Change {
         /// The removed values.
         values: Vec<String>,
     },
-    /// A key has only these values now. Without values, it was removed.
+    /// A key has only these values now. Without values, it was removed or has expired.
     Replaced {
         /// The key.
         key: String,
@@ -68,6 +74,8 @@ pub enum Change {
 fn strings<S: Into<String>>(values: impl IntoIterator<Item = S>) -> Vec<String> {
     values.into_iter().map(Into::into).collect()
 }
+
+versioned!(MultiMap);
 
 impl MultiMap {
     /// Adds values to a key. Returns how many of them did not exist.
@@ -245,6 +253,35 @@ impl MultiMap {
     pub async fn clear(&self) -> Result<u64> {
         let clear = || Write::MultimapClear(wire::ClearRequest::default());
         self.handle.sum_of_writes(clear, |response: wire::ClearResponse| response.removed).await
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::Multimap(options.into_wire())).await
+    }
+
+    /// Returns the version of a key, which changes with its values, or 0 if the key does not exist. Read it before the values
+    /// on which a write depends.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn version(&self, key: impl Into<String>) -> Result<Version> {
+        super::versions::read(&self.handle, Read::MultimapVersion, key.into()).await
+    }
+
+    /// Removes a key after this time, 1 millisecond to 10 years, or never. Returns whether the key exists.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn expire(&self, key: impl Into<String>, ttl: Option<Duration>) -> Result<bool> {
+        let request = ExpireRequest { primitive: None, key: key.into(), ttl_ms: ttl.map(clock::millis) };
+        let partition = self.handle.partition_of(&request.key);
+        let found: Option<ExpireResponse> =
+            self.handle.write_if_exists(partition, Write::MultimapExpire(request)).await?;
+        Ok(found.is_some())
     }
 
     /// Subscribes to all changes from now on.

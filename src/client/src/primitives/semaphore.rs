@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use synod_proto::primitive::v1::options::OfType;
+use synod_proto::semaphore::v1 as wire;
 use synod_types::Fence;
 
 use crate::error::Result;
@@ -15,7 +17,7 @@ handle! {
     /// order in which they arrive.
     ///
     /// The limit belongs to the handle, not to the semaphore: a request is granted when the permits in use and its own do not
-    /// exceed its limit. So use the same limit everywhere.
+    /// exceed its limit. So use the same limit everywhere, or store it with [`Semaphore::configure`].
     ///
     /// A grant has the same guarantees as that of a [`Lock`](crate::Lock): a fencing token, an optional lease, and timely
     /// notice of its loss.
@@ -30,6 +32,13 @@ handle! {
     /// # }
     /// ```
     Semaphore, Semaphore { limit: u64 = 1 }
+}
+
+/// Options of a semaphore. Changes apply to later requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    /// How many permits can be in use at the same time. Replaces the limits of all handles. 0: each handle has its own limit.
+    pub limit: u64,
 }
 
 impl Semaphore {
@@ -68,6 +77,14 @@ impl Semaphore {
     /// [`Error`](crate::Error).
     pub async fn force_release(&self, fence: Fence) -> Result<()> {
         self.lock().force_release(fence).await
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, Options { limit }: Options) -> Result<()> {
+        self.handle.configure(OfType::Semaphore(wire::Options { limit })).await
     }
 
     /// Subscribes to everything that happens to requests from now on.

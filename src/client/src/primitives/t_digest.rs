@@ -8,6 +8,7 @@ use synod_proto::t_digest::v1 as wire;
 
 pub use super::sketch::Change;
 use super::sketch::expires;
+use super::versions::versioned;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -57,6 +58,8 @@ pub struct Info {
 }
 
 expires!(TDigest, TDigestExpire);
+
+versioned!(TDigest, TDigestVersion);
 
 impl TDigest {
     /// Creates the digest with these options. Without this call, it has the default options.

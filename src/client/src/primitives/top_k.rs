@@ -9,6 +9,7 @@ use synod_proto::top_k::v1 as wire;
 
 pub use super::sketch::Change;
 use super::sketch::{expires, items};
+use super::versions::versioned;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -63,6 +64,8 @@ pub struct Counted {
 }
 
 expires!(TopK, TopKExpire);
+
+versioned!(TopK, TopKVersion);
 
 impl TopK {
     /// Creates the list with these options. Without this call, it has the default options.
@@ -122,6 +125,18 @@ impl TopK {
         let response: Option<wire::QueryResponse> =
             self.handle.read(self.handle.name_partition(), query).await?;
         Ok(response.unwrap_or_default().counts.first().copied().filter(|count| *count > 0))
+    }
+
+    /// Adds the counts of another list, which does not change, and can be in another group and have other options. Items that are
+    /// not in that list do not count.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn merge(&self, other: &Self) -> Result<()> {
+        let items =
+            other.list().await?.into_iter().map(|Counted { item, count }| wire::Counted { item, count });
+        let merge = Write::TopKMerge(wire::MergeRequest { primitive: None, items: items.collect() });
+        self.handle.write::<wire::MergeResponse>(self.handle.name_partition(), merge).await.map(drop)
     }
 
     /// Subscribes to all changes from now on.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::TryStreamExt as _;
 use synod_types::ErrorCode;
 
+use crate::queue::End;
 use crate::{Client, Group};
 
 async fn group(partitions: u32) -> (Client, Group) {
@@ -118,4 +119,30 @@ async fn write_with_an_outdated_fencing_token_is_rejected() {
     let late = map.clone().if_fence(&old).put("a", "3").await.unwrap_err();
     assert_eq!(late.code(), ErrorCode::NotHeld);
     assert_eq!(map.get("a").await.unwrap().unwrap().value, "2");
+}
+
+#[tokio::test]
+async fn blocking_pop_gets_a_message_that_is_moved_from_another_queue() {
+    let (_client, group) = group(1).await;
+    let (from, to) = (group.queue("from"), group.queue("to"));
+    from.push(["a", "b"]).await.unwrap();
+    let moved = async {
+        while to.counts().await.unwrap().waiting == 0 {
+            tokio::task::yield_now().await;
+        }
+        from.move_to("to", End::Back, End::Back).await
+    };
+    let (popped, moved) = tokio::join!(to.pop_wait(Duration::from_secs(20)), moved);
+    assert_eq!((popped.unwrap(), moved.unwrap()), (Some("b".into()), Some("b".into())));
+    assert_eq!(to.counts().await.unwrap(), Default::default());
+    assert_eq!(from.pop(5).await.unwrap(), ["a"]);
+}
+
+#[tokio::test]
+async fn stored_limit_of_a_semaphore_replaces_those_of_handles() {
+    let (_client, group) = group(1).await;
+    let semaphore = group.semaphore("s");
+    semaphore.configure(crate::semaphore::Options { limit: 2 }).await.unwrap();
+    let _held = semaphore.acquire().permits(2).await.unwrap();
+    assert!(semaphore.limit(9).acquire().if_free().await.unwrap().is_none());
 }

@@ -106,3 +106,44 @@ async fn watch_reports_changes_without_data() {
         assert_eq!(changes.next().await.unwrap().unwrap().change, expected);
     }
 }
+
+#[tokio::test]
+async fn bloom_merge_adds_all_items_once_and_keeps_the_error_rate() {
+    let client = Client::embedded().partitions(3).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let [a, b] = names(&group).map(|name| group.bloom(name));
+    let items = |numbers: std::ops::Range<u32>| numbers.map(|number| number.to_string());
+    b.configure(bloom::Options { capacity: 1_300, ..Default::default() }).await.unwrap();
+    b.add(items(0..500)).await.unwrap();
+    a.merge(&b).await.unwrap();
+    a.add(items(500..700)).await.unwrap();
+    b.add(items(700..1_000)).await.unwrap();
+    a.merge(&b).await.unwrap();
+    let version = a.version().await.unwrap();
+    a.clone().if_version(version).merge(&b).await.unwrap();
+    assert_eq!(a.version().await.unwrap(), version);
+    assert!(!a.contains_each(items(0..1_000)).await.unwrap().contains(&false));
+    assert!(a.info().await.unwrap().items.abs_diff(1_000) < 50);
+    b.add(items(1_000..2_000)).await.unwrap();
+    assert_eq!(a.merge(&b).await.unwrap_err().code(), ErrorCode::ResourceExhausted);
+
+    // A filter that has grown has several pages.
+    let copy = group.bloom("copy");
+    copy.merge(&b).await.unwrap();
+    assert!(!copy.contains_each(items(1_000..2_000)).await.unwrap().contains(&false));
+    group.bloom("other").add(["x"]).await.unwrap();
+    assert_eq!(a.merge(&group.bloom("other")).await.unwrap_err().code(), ErrorCode::Invalid);
+}
+
+#[tokio::test]
+async fn top_k_merge_adds_counts_of_any_size() {
+    let client = Client::embedded().partitions(3).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let [a, b] = names(&group).map(|name| group.top_k(name));
+    for (list, item) in [(&a, "x"), (&b, "x"), (&b, "y")] {
+        list.increment([(item, 100_000)]).await.unwrap();
+    }
+    a.merge(&b).await.unwrap();
+    a.add(["y"]).await.unwrap();
+    assert_eq!((a.count("x").await.unwrap(), a.count("y").await.unwrap()), (Some(200_000), Some(100_001)));
+}

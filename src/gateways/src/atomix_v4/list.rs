@@ -97,6 +97,20 @@ impl Copy {
             Change::Removed { position, values } => {
                 Ok(values.iter().filter_map(|_| self.remove(place(position))).collect())
             }
+            Change::Trimmed { kept } => {
+                // From the end, so that the positions stay valid.
+                let (mut values, mut events) = (Vec::new(), Vec::new());
+                for index in (0..self.values.len()).rev() {
+                    if kept.contains(&(index as u64)) {
+                        values.extend(self.values.pop());
+                    } else {
+                        events.extend(self.remove(index));
+                    }
+                }
+                values.reverse();
+                self.values = values;
+                Ok(events)
+            }
             Change::Cleared => Ok(std::iter::from_fn(|| self.remove(0)).collect()),
             _ => Ok(Vec::new()),
         }

@@ -43,7 +43,13 @@ fn map_id() -> u64 {
 }
 
 fn write(operation: Write) -> request::Body {
-    let command = Command { primitive: map_id(), first_use: None, guard: None, operation: Some(operation) };
+    let command = Command {
+        primitive: map_id(),
+        first_use: None,
+        guard: None,
+        expected_version: None,
+        operation: Some(operation),
+    };
     request::Body::Propose(session::Propose { command: command.encode_to_vec().into(), ..Default::default() })
 }
 

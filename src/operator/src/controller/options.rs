@@ -2,8 +2,8 @@
 
 use synod_api::{EvictionPolicy, EvictionSpec, StreamOptions, StreamRetention};
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{Eviction, Options, eviction::Policy};
-use synod_proto::{bloom, count_min, hash, keyspace, map, stream, t_digest, top_k};
+use synod_proto::primitive::v1::{CollectionOptions, Eviction, Options, eviction::Policy};
+use synod_proto::{bloom, count_min, hash, keyspace, map, queue, semaphore, stream, t_digest, top_k};
 
 /// The options in the spec of a primitive.
 pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
@@ -32,8 +32,19 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
         }),
         spec.t_digest
             .map(|options| OfType::TDigest(t_digest::v1::Options { compression: options.compression })),
+        spec.multi_map.map(collection).map(OfType::Multimap),
+        spec.list.map(collection).map(OfType::List),
+        spec.objects.map(collection).map(OfType::Objects),
+        spec.queue.map(|synod_api::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {
+            OfType::Queue(queue::v1::Options { max_len, default_ttl_ms, max_deliveries })
+        }),
+        spec.semaphore.map(|options| OfType::Semaphore(semaphore::v1::Options { limit: options.limit })),
     ];
     options.into_iter().flatten().next().map(|options| Options { of_type: Some(options) })
+}
+
+const fn collection(options: synod_api::CollectionOptions) -> CollectionOptions {
+    CollectionOptions { max_len: options.max_len, default_ttl_ms: options.default_ttl_ms }
 }
 
 fn stream_options(options: &StreamOptions) -> stream::v1::Options {

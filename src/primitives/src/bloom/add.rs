@@ -25,7 +25,7 @@ impl Apply for AddRequest {
         if blocks.is_changed() {
             blocks.write(&mut contents)?;
             context.write(Record::Header, b"", &filter)?;
-            super::emit(context, false);
+            super::emit(context, false)?;
         }
         Ok(AddResponse { added })
     }

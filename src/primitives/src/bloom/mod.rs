@@ -12,6 +12,7 @@
 mod add;
 mod contains;
 mod info;
+mod merge;
 mod size;
 
 #[cfg(test)]
@@ -32,8 +33,8 @@ use crate::query::Execute as _;
 use crate::sketch;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
-fn emit(context: &mut Context<'_>, deleted: bool) {
-    context.emit("", event::Event::Bloom(Event { deleted }));
+fn emit(context: &mut Context<'_>, deleted: bool) -> Outcome<()> {
+    sketch::changed(context, deleted, event::Event::Bloom(Event { deleted }))
 }
 
 /// The state machine.
@@ -43,6 +44,7 @@ impl StateMachine for Bloom {
     fn apply(&self, context: &mut Context<'_>, command: Command) -> Outcome<Bytes> {
         match command {
             Command::BloomAdd(request) => encode(request.apply(context)),
+            Command::BloomMerge(request) => encode(request.apply(context)),
             Command::BloomExpire(request) => encode(sketch::expire(context, self, &request)),
             _ => Err(not_supported()),
         }
@@ -50,7 +52,9 @@ impl StateMachine for Bloom {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::BloomVersion(request) => crate::versions::query(view, self, request),
             Query::BloomContains(request) => encode(request.execute(view)),
+            Query::BloomExport(request) => encode(request.execute(view)),
             Query::BloomInfo(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
@@ -70,10 +74,14 @@ impl StateMachine for Bloom {
         Ok(view.get(Record::Header, b"")?.is_some() || sketch::expires(view)?)
     }
 
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        sketch::version(view)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let contents = Filter::read(&context.view())?.contents;
         if sketch::delete(context, contents)? {
-            emit(context, true);
+            emit(context, true)?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use crate::context::{Failure, Outcome, View};
 use crate::keys::Record;
 use crate::sketch::{Blocks, Numbers, option};
 
-const BLOCK_BITS: u64 = 8 * Blocks::BYTES as u64;
+pub(super) const BLOCK_BITS: u64 = 8 * Blocks::BYTES as u64;
 
 /// Maximum number of parts. A request for an item reads a block of each.
 const PARTS_MAX: usize = 12;
@@ -26,7 +26,7 @@ pub(super) struct Filter {
     #[prost(uint64, tag = "1")]
     pub(super) contents: u64,
     #[prost(uint64, tag = "2")]
-    capacity: u64,
+    pub(super) capacity: u64,
     #[prost(uint32, tag = "3")]
     pub(super) errors_per_million: u32,
     #[prost(message, repeated, tag = "4")]
@@ -37,12 +37,12 @@ pub(super) struct Filter {
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Part {
     #[prost(uint64, tag = "1")]
-    first_block: u64,
+    pub(super) first_block: u64,
     #[prost(uint64, tag = "2")]
     pub(super) blocks: u64,
     /// How many bits are set for an item.
     #[prost(uint32, tag = "3")]
-    hashes: u32,
+    pub(super) hashes: u32,
     #[prost(uint64, tag = "4")]
     pub(super) capacity: u64,
     #[prost(uint64, tag = "5")]
@@ -91,7 +91,7 @@ impl Filter {
 
     /// Adds a part. An error rate of 1 / 2^n needs n bits for an item, and a part that has space for 1 / ln 2 = 1.4427 times as
     /// many. Some blocks have more items than others, which takes another 2.6%.
-    fn grow(&mut self) -> Outcome<()> {
+    pub(super) fn grow(&mut self) -> Outcome<()> {
         let growth = self.parts.len();
         let capacity = self.capacity << growth;
         let errors = u64::from(self.errors_per_million);

@@ -32,8 +32,8 @@ use crate::query::Execute as _;
 use crate::sketch;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
-fn emit(context: &mut Context<'_>, deleted: bool) {
-    context.emit("", event::Event::CountMin(Event { deleted }));
+fn emit(context: &mut Context<'_>, deleted: bool) -> Outcome<()> {
+    sketch::changed(context, deleted, event::Event::CountMin(Event { deleted }))
 }
 
 /// The state machine.
@@ -51,6 +51,7 @@ impl StateMachine for CountMin {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::CountMinVersion(request) => crate::versions::query(view, self, request),
             Query::CountMinQuery(request) => encode(request.execute(view)),
             Query::CountMinExport(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
@@ -71,10 +72,14 @@ impl StateMachine for CountMin {
         Ok(view.get(Record::Header, b"")?.is_some() || sketch::expires(view)?)
     }
 
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        sketch::version(view)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let contents = Table::read(&context.view())?.contents;
         if sketch::delete(context, contents)? {
-            emit(context, true);
+            emit(context, true)?;
         }
         Ok(())
     }

@@ -86,7 +86,7 @@ impl Table {
         self.total = self.total.saturating_add(count);
         blocks.write(&mut context.within(self.contents))?;
         context.write(Record::Header, b"", &self)?;
-        super::emit(context, false);
+        super::emit(context, false)?;
         Ok(())
     }
 }

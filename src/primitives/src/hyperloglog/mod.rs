@@ -62,13 +62,13 @@ fn raise(context: &mut Context<'_>, values: impl Iterator<Item = (usize, u8)>) -
     let is_changed = blocks.is_changed();
     blocks.write(context)?;
     if is_changed {
-        emit(context, false);
+        emit(context, false)?;
     }
     Ok(is_changed)
 }
 
-fn emit(context: &mut Context<'_>, deleted: bool) {
-    context.emit("", event::Event::Hyperloglog(Event { deleted }));
+fn emit(context: &mut Context<'_>, deleted: bool) -> Outcome<()> {
+    sketch::changed(context, deleted, event::Event::Hyperloglog(Event { deleted }))
 }
 
 /// The state machine.
@@ -86,6 +86,7 @@ impl StateMachine for HyperLogLog {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::HyperloglogVersion(request) => crate::versions::query(view, self, request),
             Query::HyperloglogCount(request) => encode(request.execute(view)),
             Query::HyperloglogExport(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
@@ -100,12 +101,16 @@ impl StateMachine for HyperLogLog {
         Ok(sketch::has_blocks(view)? || sketch::expires(view)?)
     }
 
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        sketch::version(view)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         sketch::disarm(context)?;
         if sketch::has_blocks(&context.view())? {
             // There are so few blocks that all of them are removed at once.
             context.discard(Record::Item, b"")?;
-            emit(context, true);
+            emit(context, true)?;
         }
         Ok(())
     }

@@ -6,7 +6,6 @@ use synod_proto::list::v1::{ClearRequest, ClearResponse};
 use super::Values;
 use crate::apply::Apply;
 use crate::context::{Context, Outcome};
-use crate::keys::Record;
 
 impl Apply for ClearRequest {
     type Response = ClearResponse;
@@ -21,8 +20,7 @@ pub(super) fn clear(context: &mut Context<'_>) -> Outcome<u64> {
     let list = Values::read(&context.view())?;
     let removed = list.values.len();
     if removed > 0 {
-        list.values.discard(context)?;
-        context.delete(Record::Item, b"")?;
+        list.discard(context)?;
         super::emit(context, EventKind::Cleared(Cleared {}));
     }
     Ok(removed)

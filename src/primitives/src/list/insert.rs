@@ -6,9 +6,10 @@ use synod_types::ErrorCode;
 
 use super::Values;
 use crate::apply::Apply;
-use crate::bounds;
 use crate::context::{Context, Failure, Outcome};
+use crate::options::SharedOptions;
 use crate::tree::Place;
+use crate::{bounds, expiry};
 
 impl Apply for InsertRequest {
     type Response = InsertResponse;
@@ -28,6 +29,14 @@ impl Apply for InsertRequest {
         }
         if self.values.is_empty() {
             return Ok(InsertResponse { position, len, version: list.version });
+        }
+        let options = SharedOptions::read(context)?;
+        options.check_len(len, self.values.len() as u64)?;
+        if let Some(ttl_ms) = options.default_ttl_ms
+            && len == 0
+            && !expiry::expires(&context.view())?
+        {
+            expiry::arm(context, ttl_ms)?;
         }
         for (place, value) in (position..).zip(&self.values) {
             list.values.insert(context, Place::Position(place), super::element(value.clone()))?;

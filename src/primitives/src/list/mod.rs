@@ -7,24 +7,32 @@ mod get;
 mod insert;
 mod remove;
 mod set;
+mod trim;
 
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
-use synod_proto::list::v1::Event;
 use synod_proto::list::v1::event::Event as EventKind;
+use synod_proto::list::v1::{Event, InsertRequest, RemoveRequest};
+use synod_proto::primitive::v1::MoveRequest;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::ErrorCode;
 
 use crate::apply::Apply as _;
 use crate::context::{Context, Failure, Outcome, View};
-use crate::keys::Record;
+use crate::expiry;
+use crate::keys::{Record, Timer};
+use crate::moves::Move;
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::state_machine::{StateMachine, encode, not_supported};
-use crate::tree::{Element, Tree};
+use crate::tree::{Element, Place, Tree};
 
 /// A list. The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -65,13 +73,19 @@ impl Values {
 
     /// Stores the list after a change, with a new version, and returns the version.
     fn write(mut self, context: &mut Context<'_>) -> Outcome<u64> {
-        self.version = if self.values.len() == 0 { 0 } else { context.version().get() };
-        if self.version == 0 {
-            context.delete(Record::Item, b"")?;
-        } else {
-            context.write(Record::Item, b"", &self)?;
+        if self.values.len() == 0 {
+            return self.discard(context).map(|()| 0);
         }
+        self.version = context.version().get();
+        context.write(Record::Item, b"", &self)?;
         Ok(self.version)
+    }
+
+    /// Removes the list with all its nodes and its TTL.
+    fn discard(self, context: &mut Context<'_>) -> Outcome<()> {
+        self.values.discard(context)?;
+        context.delete(Record::Item, b"")?;
+        expiry::disarm(context)
     }
 }
 
@@ -92,7 +106,9 @@ impl StateMachine for List {
             Command::ListInsert(request) => encode(request.apply(context)),
             Command::ListSet(request) => encode(request.apply(context)),
             Command::ListRemove(request) => encode(request.apply(context)),
+            Command::ListExpire(request) => encode(expiry::expire(context, self, &request)),
             Command::ListClear(request) => encode(request.apply(context)),
+            Command::ListTrim(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
     }
@@ -105,14 +121,49 @@ impl StateMachine for List {
     }
 
     fn adds_data(&self, command: &Command) -> bool {
-        matches!(command, Command::ListInsert(_) | Command::ListSet(_))
+        matches!(command, Command::ListInsert(_) | Command::ListSet(_) | Command::ListMove(_))
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
-        Ok(view.get(Record::Item, b"")?.is_some())
+        Ok(view.get(Record::Item, b"")?.is_some() || expiry::expires(view)?)
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
+    }
+
+    fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
+        if let Command::ListMove(request) = command { request.destination.as_str().into() } else { "".into() }
+    }
+
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        Ok(Values::read(view)?.version)
+    }
+
+    fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
+        let values = Values::read(view)?.values;
+        let position = if request.from_back { values.len().saturating_sub(1) } else { 0 };
+        Ok(values.get(view, Place::Position(position))?.map(|Element { value, .. }| Move {
+            add: Command::ListInsert(InsertRequest {
+                position: request.to_front.then_some(0),
+                values: vec![value.clone()],
+                ..Default::default()
+            }),
+            remove: Command::ListRemove(RemoveRequest { position, ..Default::default() }),
+            value,
+        }))
+    }
+
+    fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, subkey: Vec<u8>) -> Outcome<()> {
+        if subkey == trim::CONTINUE {
+            trim::sweep(context)
+        } else {
+            expiry::timer_fired(context, self, timer)
+        }
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
+        expiry::disarm(context)?;
         clear::clear(context).map(drop)
     }
 }

@@ -16,14 +16,17 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use synod_proto::multimap::v1::Event;
-use synod_proto::multimap::v1::event::{Cleared, Event as EventKind};
+use synod_proto::multimap::v1::event::{Cleared, Event as EventKind, Replaced};
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 
 use crate::apply::Apply as _;
+use crate::collection::{Collection, Expired};
 use crate::context::{Context, Failure, Outcome, View};
 use crate::keys::Timer;
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::state_machine::{StateMachine, encode, not_supported};
 use crate::tree::Element;
@@ -36,6 +39,15 @@ fn check(context: &Context<'_>, key: &str, values: &[String]) -> Outcome<()> {
         bounds::name("value", value, context.limits().key_bytes)?;
     }
     Ok(())
+}
+
+/// Applies the options before a key gets `added` more values.
+fn admit(context: &Context<'_>, collection: &mut Collection, added: u64) -> Outcome<()> {
+    let (options, len) = (SharedOptions::read(context)?, collection.elements.len());
+    if len == 0 {
+        collection.deadline_ms = options.default_ttl_ms.map(|ttl_ms| context.now().plus_ms(ttl_ms).get());
+    }
+    options.check_len(len, added)
 }
 
 fn element(value: &str) -> Element {
@@ -62,12 +74,14 @@ impl StateMachine for MultiMap {
             Command::MultimapRemove(request) => encode(request.apply(context)),
             Command::MultimapReplace(request) => encode(request.apply(context)),
             Command::MultimapClear(request) => encode(request.apply(context)),
+            Command::MultimapExpire(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
     }
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::MultimapVersion(request) => crate::versions::query(view, self, request),
             Query::MultimapContains(request) => encode(request.execute(view)),
             Query::MultimapGet(request) => encode(request.execute(view)),
             Query::MultimapSample(request) => encode(request.execute(view)),
@@ -89,6 +103,7 @@ impl StateMachine for MultiMap {
             Command::MultimapAdd(request) => &request.key,
             Command::MultimapRemove(request) => &request.key,
             Command::MultimapReplace(request) => &request.key,
+            Command::MultimapExpire(request) => &request.key,
             _ => "",
         };
         key.into()
@@ -99,8 +114,18 @@ impl StateMachine for MultiMap {
             Query::MultimapContains(request) => &request.key,
             Query::MultimapGet(request) => &request.key,
             Query::MultimapSample(request) => &request.key,
+            Query::MultimapVersion(request) => &request.key,
             _ => "",
         }
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
+    }
+
+    fn version(&self, view: &View<'_>, key: &str) -> Outcome<u64> {
+        bounds::key(&view.environment, "key", key)?;
+        collection::read(view, key, |_, found| Ok(found.version))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
@@ -108,7 +133,10 @@ impl StateMachine for MultiMap {
     }
 
     fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, _: Vec<u8>) -> Outcome<()> {
-        collection::timer_fired(context, timer).map(drop)
+        if let Some(Expired::Key(key)) = collection::timer_fired(context, timer)? {
+            emit(context, &text(&key)?, EventKind::Replaced(Replaced { values: Vec::new() }));
+        }
+        Ok(())
     }
 }
 

@@ -18,6 +18,7 @@ impl Apply for RemoveRequest {
             for value in self.values {
                 if collection.elements.remove(contents, Place::Key(value.as_bytes()))?.is_some() {
                     removed.push(value);
+                    collection.version = contents.version().get();
                 }
             }
             Ok(removed)

@@ -18,6 +18,8 @@ impl Apply for ReplaceRequest {
         let values: Vec<_> = self.values.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
         let replaced = collection::change(context, self.key.as_bytes(), |contents, collection| {
             let replaced = collection.elements.len();
+            super::admit(contents, collection, (values.len() as u64).saturating_sub(replaced))?;
+            collection.version = contents.version().get();
             collection.remove_all(contents)?;
             for value in &values {
                 collection.elements.put(contents, Place::Key(value.as_bytes()), super::element(value))?;

@@ -10,6 +10,7 @@ use super::{check_upload_id, digest};
 use crate::apply::Apply;
 use crate::bounds;
 use crate::context::{Context, Failure, Outcome};
+use crate::options::SharedOptions;
 
 /// Maximum size of the metadata of an object.
 const METADATA_BYTES_MAX: u64 = 4_096;
@@ -21,6 +22,8 @@ impl Apply for CommitRequest {
         bounds::name("name of the object", &self.name, context.limits().key_bytes)?;
         check_upload_id(&self.upload_id)?;
         bounds::text("metadata", &self.metadata, METADATA_BYTES_MAX)?;
+        bounds::ttl(self.ttl_ms)?;
+        let options = SharedOptions::read(context)?;
         let (version, modified_ms) = (context.version().get(), context.now().get());
         let mut transition = Transition::start(context)?;
         let found = transition.upload(&self.upload_id)?;
@@ -41,6 +44,7 @@ impl Apply for CommitRequest {
             let message = format!("expected version {expected}, but found version {current}");
             return Err(Failure::rejected(ErrorCode::Conflict, message));
         }
+        options.check_len(transition.header.objects, u64::from(current == 0))?;
         let upload = found.clone().unwrap_or_default();
         let sha256 = digest::finish(&upload.digest)?;
         if !is_expected(&self, upload.chunks, upload.size, &sha256) {
@@ -51,8 +55,9 @@ impl Apply for CommitRequest {
         }
         let Upload { content, chunks, size, .. } = upload;
         let (upload_id, metadata) = (self.upload_id, self.metadata);
-        let object = Stored { content, chunks, size, sha256, version, modified_ms, upload_id, metadata };
-        transition.put_object(&self.name, &object)?;
+        let mut object =
+            Stored { content, chunks, size, sha256, version, modified_ms, upload_id, metadata, timer: None };
+        transition.put_object(&self.name, &mut object, self.ttl_ms.or(options.default_ttl_ms))?;
         let object = Some(object.described(self.name.clone()));
         super::emit(
             transition.context,

@@ -31,14 +31,16 @@ use synod_proto::objects::v1::Event;
 use synod_proto::objects::v1::event::{Cleared, Event as EventKind};
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 
-use self::record::Header;
+use self::record::{Header, Stored};
 use self::transition::Transition;
 use crate::apply::Apply as _;
 use crate::bounds;
 use crate::context::{Context, Outcome, View};
 use crate::keys::{Record, Timer};
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
@@ -100,6 +102,17 @@ impl StateMachine for Objects {
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
+    }
+
+    fn version(&self, view: &View<'_>, name: &str) -> Outcome<u64> {
+        if name.is_empty() {
+            return Err(crate::versions::unversioned());
+        }
+        Ok(Stored::read(&view.within(Header::read(view)?.contents), name)?.map_or(0, |object| object.version))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -41,6 +41,9 @@ pub(super) struct Stored {
     pub(super) upload_id: String,
     #[prost(string, tag = "8")]
     pub(super) metadata: String,
+    /// When the TTL ends.
+    #[prost(message, optional, tag = "9")]
+    pub(super) timer: Option<StoredTimer>,
 }
 
 /// An upload.
@@ -87,7 +90,7 @@ impl Stored {
     }
 
     pub(super) fn described(self, name: String) -> Object {
-        let Self { content, chunks, size, sha256, version, modified_ms, upload_id: _, metadata } = self;
+        let Self { content, chunks, size, sha256, version, modified_ms, metadata, .. } = self;
         Object { name, size, sha256, version, modified_ms, content, chunks, metadata }
     }
 }

@@ -1,5 +1,7 @@
 //! Changes of objects, with the counts and deadlines that follow from them.
 
+use synod_proto::objects::v1::event::{Deleted, Event as EventKind};
+
 use super::record::{Header, Stored, Upload};
 use super::{ABANDONED_MS, READERS_MS};
 use crate::context::{Context, Failure, Outcome};
@@ -7,14 +9,15 @@ use crate::deadlines;
 use crate::keys::{self, Record, Timer};
 use crate::timers::StoredTimer;
 
-/// What the subkey of a deadline starts with: the deadline of an upload or of a content.
+/// What the subkey of a deadline starts with: the deadline of an upload, a content or an object.
 const UPLOAD: u8 = b'u';
 const CONTENT: u8 = b'c';
+const OBJECT: u8 = b'o';
 
 /// A change in progress. Always end it with [`Transition::finish`], which stores the header.
 pub(super) struct Transition<'c, 'a> {
     pub(super) context: &'c mut Context<'a>,
-    header: Header,
+    pub(super) header: Header,
 }
 
 impl<'c, 'a> Transition<'c, 'a> {
@@ -64,10 +67,11 @@ impl<'c, 'a> Transition<'c, 'a> {
     }
 
     /// Stores an object. The content of the previous one stays for its readers.
-    pub(super) fn put_object(&mut self, name: &str, object: &Stored) -> Outcome<()> {
+    pub(super) fn put_object(&mut self, name: &str, object: &mut Stored, ttl_ms: Option<u64>) -> Outcome<()> {
         self.remove_object(name)?;
+        object.timer = ttl_ms.map(|ttl_ms| self.set_deadline(OBJECT, name.as_bytes(), ttl_ms)).transpose()?;
         self.header.objects += 1;
-        Ok(self.contents().write(Record::Item, name.as_bytes(), object)?)
+        Ok(self.contents().write(Record::Item, name.as_bytes(), &*object)?)
     }
 
     /// Removes an object, and returns whether it existed. Its content stays for its readers.
@@ -75,6 +79,9 @@ impl<'c, 'a> Transition<'c, 'a> {
         let Some(object) = self.object(name)? else { return Ok(false) };
         self.contents().delete(Record::Item, name.as_bytes())?;
         self.header.objects = self.header.objects.saturating_sub(1);
+        if let Some(timer) = object.timer {
+            deadlines::cancel(&mut self.contents(), timer.timer(), &subkey(OBJECT, name.as_bytes()))?;
+        }
         if object.chunks > 0 {
             self.header.replaced += 1;
             self.set_deadline(CONTENT, &object.content.to_be_bytes(), READERS_MS)?;
@@ -82,7 +89,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         Ok(true)
     }
 
-    /// Removes an abandoned upload, or the content of a former object.
+    /// Removes an expired object, an abandoned upload, or the content of a former object.
     pub(super) fn timer_fired(&mut self, fired: Timer) -> Outcome<()> {
         let Some((_, due)) = deadlines::take_due(&mut self.contents(), fired)? else { return Ok(()) };
         let unreadable = || Failure::unreadable("deadline of an object");
@@ -91,6 +98,12 @@ impl<'c, 'a> Transition<'c, 'a> {
                 let content = keys::subkey_number(content).ok_or_else(unreadable)?;
                 self.contents().discard_chunks(content)?;
                 self.header.replaced = self.header.replaced.saturating_sub(1);
+                Ok(())
+            }
+            Some((&OBJECT, name)) => {
+                let name = super::record::name(name)?;
+                self.remove_object(&name)?;
+                super::emit(self.context, &name, EventKind::Deleted(Deleted { name: name.clone() }));
                 Ok(())
             }
             Some((&UPLOAD, upload_id)) => {

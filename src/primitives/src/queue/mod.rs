@@ -11,7 +11,8 @@
 //!
 //! Records: `Header`, counts, while the queue is in use; `Queue`, a waiting request by the index of its command; `Request`,
 //! the place of a waiting request. In the [contents](crate::contents): `Item`, a ready message by priority and order;
-//! `Holder`, a hidden message by receipt; `Dead`, a dead letter by its number; `Deadline`, the end of each hidden message.
+//! `Holder`, a hidden message by receipt; `Dead`, a dead letter by its number; `Deadline`, the end of each hidden message
+//! and the TTL of each ready one.
 
 mod acknowledge;
 mod clear;
@@ -30,17 +31,24 @@ mod withdraw;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
+use synod_proto::primitive::v1::MoveRequest;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_proto::queue::v1::Event;
 use synod_proto::queue::v1::event::Event as EventKind;
+use synod_proto::queue::v1::{Event, PopRequest, PushRequest};
 
+use self::record::{Header, Stored};
 use self::transition::Transition;
 use crate::apply::Apply as _;
 use crate::context::{Context, Outcome, View};
 use crate::keys::{Record, Timer};
+use crate::moves::Move;
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
@@ -76,6 +84,7 @@ impl StateMachine for Queue {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::QueueVersion(request) => crate::versions::query(view, self, request),
             Query::QueueList(request) => encode(request.execute(view)),
             Query::QueueLen(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
@@ -84,11 +93,42 @@ impl StateMachine for Queue {
 
     /// A full partition can still deliver its messages.
     fn adds_data(&self, command: &Command) -> bool {
-        matches!(command, Command::QueuePush(_))
+        matches!(command, Command::QueuePush(_) | Command::QueueMove(_))
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
+    }
+
+    fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
+        if let Command::QueueMove(request) = command {
+            request.destination.as_str().into()
+        } else {
+            "".into()
+        }
+    }
+
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        Ok(Header::read(view)?.version)
+    }
+
+    fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
+        let next = Stored::next(&view.within(Header::read(view)?.contents), request.from_back)?;
+        Ok(next.map(|Stored { value, priority, deadline_ms, .. }| Move {
+            add: Command::QueuePush(PushRequest {
+                values: vec![value.clone()],
+                front: request.to_front,
+                priority,
+                ttl_ms: deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
+                ..Default::default()
+            }),
+            remove: Command::QueuePop(PopRequest { back: request.from_back, ..Default::default() }),
+            value,
+        }))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

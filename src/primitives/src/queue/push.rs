@@ -9,6 +9,7 @@ use super::transition::Transition;
 use crate::apply::Apply;
 use crate::bounds;
 use crate::context::{Context, Outcome};
+use crate::options::SharedOptions;
 
 impl Apply for PushRequest {
     type Response = PushResponse;
@@ -20,15 +21,20 @@ impl Apply for PushRequest {
         }
         bounds::number("priority", self.priority.into(), 0, u8::MAX.into())?;
         bounds::delay(self.delay_ms)?;
+        bounds::ttl(self.ttl_ms)?;
+        let options = SharedOptions::read(context)?;
+        let deadline_ms =
+            self.ttl_ms.or(options.default_ttl_ms).map(|ttl_ms| context.now().plus_ms(ttl_ms).get());
         let count = self.values.len() as u64;
         let mut transition = Transition::start(context)?;
+        options.check_len(transition.header.messages(), count)?;
         let mut values = self.values;
         if self.front {
             values.reverse();
         }
         for value in values {
             let order = transition.header.next_order(self.front);
-            let message = Stored { value, priority: self.priority, order, ..Stored::default() };
+            let message = Stored { value, priority: self.priority, order, deadline_ms, ..Stored::default() };
             match self.delay_ms {
                 None | Some(0) => transition.add_ready(message)?,
                 Some(delay_ms) => transition.delay(message, delay_ms)?,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use synod_proto::queue::v1::Message;
 
-use crate::context::{Context, Outcome, View};
+use crate::context::{Context, Outcome, View, decode};
 use crate::keys::Record;
 use crate::timers::StoredTimer;
 
@@ -32,6 +32,9 @@ pub(super) struct Header {
     /// Number of waiting requests.
     #[prost(uint64, tag = "8")]
     pub(super) waiting: u64,
+    /// The index of the last command or timer that added or removed messages.
+    #[prost(uint64, tag = "9")]
+    pub(super) version: u64,
 }
 
 /// A message.
@@ -48,9 +51,12 @@ pub(super) struct Stored {
     /// The visibility timeout of a received message; 0 for all others.
     #[prost(uint64, tag = "5")]
     pub(super) visibility_ms: u64,
-    /// When a hidden message becomes ready.
+    /// When a hidden message becomes ready, or a ready one expires.
     #[prost(message, optional, tag = "6")]
     pub(super) timer: Option<StoredTimer>,
+    /// When the TTL ends.
+    #[prost(uint64, optional, tag = "7")]
+    pub(super) deadline_ms: Option<u64>,
 }
 
 impl Header {
@@ -86,6 +92,16 @@ impl Header {
 }
 
 impl Stored {
+    /// The next ready message from the front or the end. `contents` is the view of the contents.
+    pub(super) fn next(contents: &View<'_>, back: bool) -> Outcome<Option<Self>> {
+        let found = if back {
+            contents.last_before(Record::Item, &[u8::MAX; 10])?
+        } else {
+            contents.scan(Record::Item).next().transpose()?
+        };
+        found.map(|(_, stored)| decode(stored, "message")).transpose()
+    }
+
     /// The subkey of the message while it is ready: higher priorities come first.
     pub(super) fn place(&self) -> [u8; 9] {
         let mut place = [u8::MAX - u8::try_from(self.priority).unwrap_or(u8::MAX); 9];

@@ -29,7 +29,7 @@ impl Apply for RedriveRequest {
             if !self.discard {
                 let order = transition.header.next_order(false);
                 let message = decode::<Stored>(stored, "message")?;
-                transition.add_ready(Stored { deliveries: 0, order, ..message })?;
+                transition.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })?;
             }
         }
         let left = transition.header.dead;

@@ -1,9 +1,11 @@
-//! Timers of a queue: the end of waits, visibility timeouts and delays.
+//! Timers of a queue: the end of waits, visibility timeouts, delays and TTLs.
+
+use synod_proto::queue::v1::event::{Event as EventKind, Expired};
 
 use super::transition::{CONTINUE, Transition};
 use crate::context::{Context, Failure, Outcome};
 use crate::deadlines;
-use crate::keys::{self, Timer};
+use crate::keys::{self, Record, Timer};
 
 /// Runs the action of a timer: `subkey` is the place of a waiting request, or empty for messages, or [`CONTINUE`].
 pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]) -> Outcome<()> {
@@ -17,7 +19,13 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         return transition.finish().map(drop);
     }
     let Some((_, subkey)) = deadlines::take_due(&mut transition.contents(), timer)? else { return Ok(()) };
-    let receipt = keys::subkey_number(&subkey).ok_or_else(|| Failure::unreadable("deadline of a message"))?;
+    let Some(receipt) = keys::subkey_number(&subkey) else {
+        // The place of a ready message is longer than a receipt.
+        let message = transition.contents().view().read(Record::Item, &subkey, "message")?;
+        transition.remove_ready(&message.ok_or_else(|| Failure::unreadable("deadline of a message"))?)?;
+        super::emit(transition.context, super::MESSAGES, EventKind::Expired(Expired {}));
+        return transition.finish().map(drop);
+    };
     let mut message = transition.expect_hidden(receipt)?;
     message.timer = None;
     transition.unhide(&message, receipt)?;

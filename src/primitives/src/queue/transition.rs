@@ -1,11 +1,12 @@
 //! State transitions of a queue: messages change their place, and waiting requests get them.
 
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::Message;
-use synod_proto::queue::v1::event::{Cleared, Delivered, Event as EventKind, GaveUp};
+use synod_proto::queue::v1::event::{Cleared, Delivered, Event as EventKind, Expired, GaveUp};
 use synod_types::LogTime;
 
 use super::record::{Header, Stored};
-use crate::context::{Context, Failure, Outcome, decode};
+use crate::context::{Context, Failure, Outcome};
 use crate::keys::Record;
 use crate::page::Page;
 use crate::waiting::Waiter;
@@ -24,6 +25,8 @@ pub(super) struct Transition<'c, 'a> {
     pub(super) header: Header,
     /// How many receipts this command has assigned.
     receipts: u64,
+    /// The number of messages at the start. No transition both adds and removes messages.
+    messages: u64,
 }
 
 impl<'c, 'a> Transition<'c, 'a> {
@@ -32,7 +35,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         if header.contents == 0 {
             header.contents = context.environment.index.get();
         }
-        Ok(Self { context, header, receipts: 0 })
+        Ok(Self { context, header, receipts: 0, messages: header.messages() })
     }
 
     /// Returns the state of the queue afterward.
@@ -52,6 +55,11 @@ impl<'c, 'a> Transition<'c, 'a> {
             // This command has no receipts left.
             self.context.set_timer(self.context.now(), CONTINUE)?;
         }
+        match self.header.messages() {
+            0 => self.header.version = 0,
+            messages if messages != self.messages => self.header.version = self.context.version().get(),
+            _ => {}
+        }
         self.header.write(self.context)?;
         Ok(self.header)
     }
@@ -66,27 +74,30 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.context.environment.index.get().wrapping_mul(RECEIPTS_MAX).wrapping_add(self.receipts)
     }
 
-    /// Adds a message that can be delivered.
+    /// Adds a message that can be delivered, or drops it if its TTL has ended.
     pub(super) fn add_ready(&mut self, message: Stored) -> Outcome<()> {
-        let message = Stored { visibility_ms: 0, timer: None, ..message };
+        let mut message = Stored { visibility_ms: 0, timer: None, ..message };
+        if let Some(deadline) = message.deadline_ms.map(LogTime) {
+            if deadline <= self.context.now() {
+                super::emit(self.context, super::MESSAGES, EventKind::Expired(Expired {}));
+                return Ok(());
+            }
+            message.timer = Some(deadlines::set(&mut self.contents(), deadline, &message.place())?.into());
+        }
         self.header.ready += 1;
         Ok(self.contents().write(Record::Item, &message.place(), &message)?)
     }
 
     /// The next message from the front or the end.
     pub(super) fn next_ready(&mut self, back: bool) -> Outcome<Option<Stored>> {
-        let contents = self.contents();
-        let view = contents.view();
-        let found = if back {
-            view.last_before(Record::Item, &[u8::MAX; 10])?
-        } else {
-            view.scan(Record::Item).next().transpose()?
-        };
-        found.map(|(_, stored)| decode(stored, "message")).transpose()
+        Stored::next(&self.contents().view(), back)
     }
 
     pub(super) fn remove_ready(&mut self, message: &Stored) -> Outcome<()> {
         self.header.ready = self.header.ready.saturating_sub(1);
+        if let Some(timer) = message.timer {
+            deadlines::cancel(&mut self.contents(), timer.timer(), &message.place())?;
+        }
         Ok(self.contents().delete(Record::Item, &message.place())?)
     }
 
@@ -154,7 +165,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 break;
             }
             let receipt = self.next_receipt();
-            if max_deliveries > 0 && message.deliveries >= max_deliveries {
+            if self.is_exhausted(&message, max_deliveries)? {
                 self.remove_ready(&message)?;
                 self.header.dead += 1;
                 self.contents().write(Record::Dead, &receipt.to_be_bytes(), &message)?;
@@ -167,6 +178,17 @@ impl<'c, 'a> Transition<'c, 'a> {
             self.hide(message, receipt, until, visibility_ms)?;
         }
         Ok(page.items)
+    }
+
+    /// Whether a message was delivered as often as the request or the options allow.
+    fn is_exhausted(&self, message: &Stored, mut max_deliveries: u32) -> Outcome<bool> {
+        if max_deliveries == 0
+            && message.deliveries > 0
+            && let Some(OfType::Queue(options)) = self.context.options()?
+        {
+            max_deliveries = options.max_deliveries;
+        }
+        Ok(max_deliveries > 0 && message.deliveries >= max_deliveries)
     }
 
     /// Removes all messages, however many there are, and returns their number. Requests continue to wait.

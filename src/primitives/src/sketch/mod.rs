@@ -1,21 +1,21 @@
-//! What the probabilistic types share: hashes of items, storage in blocks, and expiry.
+//! What the probabilistic types share: hashes of items, storage in blocks, versions, and expiry.
 //!
 //! Their options set the size, so they are fixed once there is data. No item can be removed.
 
 mod blocks;
-mod expire;
 mod numbers;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use prost::Message;
+use synod_proto::primitive::v1::event::Event;
 use synod_types::ErrorCode;
 
 pub(crate) use self::blocks::Blocks;
-pub(crate) use self::expire::{disarm, expire, expires, timer_fired};
 pub(crate) use self::numbers::Numbers;
 use crate::bounds;
 use crate::context::{Context, Failure, Outcome, View};
+pub(crate) use crate::expiry::{disarm, expire, expires, timer_fired};
 use crate::keys::Record;
 
 /// Maximum number of items in a request.
@@ -75,4 +75,20 @@ pub(crate) fn delete(context: &mut Context<'_>, contents: u64) -> Outcome<bool> 
         context.discard_contents(contents)?;
     }
     Ok(contents != 0)
+}
+
+/// The index of the last change, or 0 if there is no data.
+pub(crate) fn version(view: &View<'_>) -> Outcome<u64> {
+    Ok(view.read(Record::Version, b"", "version of a sketch")?.unwrap_or(0))
+}
+
+/// Updates the version after a change, and emits the event.
+pub(crate) fn changed(context: &mut Context<'_>, deleted: bool, event: Event) -> Outcome<()> {
+    if deleted {
+        context.delete(Record::Version, b"")?;
+    } else {
+        context.write(Record::Version, b"", &context.version().get())?;
+    }
+    context.emit("", event);
+    Ok(())
 }

@@ -31,7 +31,7 @@ impl Apply for AddRequest {
             }
             digest.merge(context, repeated)?;
         }
-        super::emit(context, false);
+        super::emit(context, false)?;
         Ok(AddResponse {})
     }
 }

@@ -14,7 +14,7 @@ impl Apply for MergeRequest {
         let others = centroids::import(&self.digest.unwrap_or_default())?;
         if !others.is_empty() {
             Header::read(&context.view())?.merge(context, others)?;
-            super::emit(context, false);
+            super::emit(context, false)?;
         }
         Ok(MergeResponse {})
     }

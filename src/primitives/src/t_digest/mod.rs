@@ -44,8 +44,8 @@ use crate::query::Execute as _;
 use crate::sketch;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
-fn emit(context: &mut Context<'_>, deleted: bool) {
-    context.emit("", event::Event::TDigest(Event { deleted }));
+fn emit(context: &mut Context<'_>, deleted: bool) -> Outcome<()> {
+    sketch::changed(context, deleted, event::Event::TDigest(Event { deleted }))
 }
 
 /// The state machine.
@@ -63,6 +63,7 @@ impl StateMachine for TDigest {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::TDigestVersion(request) => crate::versions::query(view, self, request),
             Query::TDigestQuantile(request) => encode(request.execute(view)),
             Query::TDigestRank(request) => encode(request.execute(view)),
             Query::TDigestValues(request) => encode(request.execute(view)),
@@ -88,13 +89,17 @@ impl StateMachine for TDigest {
         Ok(view.get(Record::Header, b"")?.is_some() || sketch::expires(view)?)
     }
 
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        sketch::version(view)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         sketch::disarm(context)?;
         let had_data = Header::read(&context.view())?.has_data(&context.view())?;
         context.delete(Record::Header, b"")?;
         context.delete(Record::Item, b"")?;
         if had_data {
-            emit(context, true);
+            emit(context, true)?;
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
-//! `top-k add`: counts items.
+//! `top-k add` and `top-k merge`: count items.
 
 use std::iter::repeat;
 
 use bytes::Bytes;
-use synod_proto::top_k::v1::{AddRequest, AddResponse};
+use synod_proto::top_k::v1::{AddRequest, AddResponse, MergeRequest, MergeResponse};
 
 use super::cells::Cells;
 use super::ranking;
@@ -23,35 +23,62 @@ impl Apply for AddRequest {
     type Response = AddResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<AddResponse> {
-        sketch::check_count("items", self.items.len())?;
-        for item in &self.items {
-            bounds::bytes("item", item, ITEM_BYTES_MAX)?;
-        }
+        check(&self.items)?;
         sketch::check_counts(self.items.len(), self.counts.len())?;
         bounds::number("sum of the counts", self.counts.iter().copied().map(u64::from).sum(), 0, COUNTS_MAX)?;
-        let mut expelled = Vec::new();
-        if self.items.is_empty() {
-            return Ok(AddResponse { expelled });
-        }
-        let (found, index) = (Cells::read(&context.view())?, context.environment.index.get());
-        let mut cells = found.clone();
-        if cells.contents == 0 {
-            cells.contents = index;
-        }
-        let (mut blocks, mut chance) = (Blocks::default(), Numbers::seeded(index));
-        let mut contents = context.within(cells.contents);
-        let added = self.counts.into_iter().chain(repeat(1));
-        for (item, added) in self.items.into_iter().zip(added).filter(|(_, added)| *added > 0) {
-            let count = cells.add(&contents.view(), &mut blocks, (&*item, added), &mut chance)?;
-            expelled.extend(rank(&mut contents, &mut cells, &item, count)?);
-        }
-        blocks.write(&mut contents)?;
-        if cells != found {
-            context.write(Record::Header, b"", &cells)?;
-        }
-        super::emit(context, false);
-        Ok(AddResponse { expelled })
+        let chance = Numbers::seeded(context.environment.index.get());
+        Ok(AddResponse { expelled: add(context, self.items, self.counts, Some(chance))? })
     }
+}
+
+impl Apply for MergeRequest {
+    type Response = MergeResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<MergeResponse> {
+        let (items, counts): (Vec<_>, _) = self.items.into_iter().map(|it| (it.item, it.count)).unzip();
+        check(&items)?;
+        add(context, items, counts, None).map(|_| MergeResponse {})
+    }
+}
+
+fn check(items: &[Bytes]) -> Outcome<()> {
+    sketch::check_count("items", items.len())?;
+    Ok(items.iter().try_for_each(|item| bounds::bytes("item", item, ITEM_BYTES_MAX))?)
+}
+
+/// Counts items, and returns those that have left the list. A merge has no `chance`.
+fn add(
+    context: &mut Context<'_>,
+    items: Vec<Bytes>,
+    counts: Vec<u32>,
+    mut chance: Option<Numbers>,
+) -> Outcome<Vec<Bytes>> {
+    let mut expelled = Vec::new();
+    if items.is_empty() {
+        return Ok(expelled);
+    }
+    let (found, index) = (Cells::read(&context.view())?, context.environment.index.get());
+    let mut cells = found.clone();
+    if cells.contents == 0 {
+        cells.contents = index;
+    }
+    let mut blocks = Blocks::default();
+    let mut contents = context.within(cells.contents);
+    let added = counts.into_iter().chain(repeat(1));
+    for (item, added) in items.into_iter().zip(added).filter(|(_, added)| *added > 0) {
+        let mut count = cells.add(&contents.view(), &mut blocks, (&*item, added), chance.as_mut())?;
+        if chance.is_none() {
+            // The counts of both lists are known, even if other items have all cells.
+            count = count.max(ranking::count_of(&contents.view(), &item)?.unwrap_or(0).saturating_add(added));
+        }
+        expelled.extend(rank(&mut contents, &mut cells, &item, count)?);
+    }
+    blocks.write(&mut contents)?;
+    if cells != found {
+        context.write(Record::Header, b"", &cells)?;
+    }
+    super::emit(context, false)?;
+    Ok(expelled)
 }
 
 /// Updates the list with a new estimate. Returns the item that has left the list.

@@ -63,12 +63,13 @@ impl Cells {
     }
 
     /// Adds to the count of an item, and returns its estimated count: 0 if other items have all its cells.
+    /// Without `chance`, the greater count gets a cell, so the work does not depend on the counts.
     pub(super) fn add(
         &self,
         view: &View<'_>,
         blocks: &mut Blocks,
         (item, added): (&[u8], u32),
-        chance: &mut Numbers,
+        mut chance: Option<&mut Numbers>,
     ) -> Outcome<u32> {
         let mut numbers = Numbers::of(item);
         let fingerprint = u32::try_from(numbers.below(1 << 32)).unwrap_or(0);
@@ -80,12 +81,16 @@ impl Cells {
             let (owner, count) = decode(found.copied().unwrap_or_default());
             let changed = if count == 0 || owner == fingerprint {
                 (fingerprint, count.saturating_add(added))
-            } else {
+            } else if let Some(chance) = chance.as_deref_mut() {
                 match self.decayed(count, added, chance) {
                     (0, left) => (fingerprint, left),
                     (decayed, _) if decayed < count => (owner, decayed),
                     _ => continue,
                 }
+            } else if added > count {
+                (fingerprint, added)
+            } else {
+                continue;
             };
             if changed.0 == fingerprint {
                 estimate = estimate.max(changed.1);

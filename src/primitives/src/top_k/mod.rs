@@ -34,8 +34,8 @@ use crate::query::Execute as _;
 use crate::sketch;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
-fn emit(context: &mut Context<'_>, deleted: bool) {
-    context.emit("", event::Event::TopK(Event { deleted }));
+fn emit(context: &mut Context<'_>, deleted: bool) -> Outcome<()> {
+    sketch::changed(context, deleted, event::Event::TopK(Event { deleted }))
 }
 
 /// The state machine.
@@ -45,6 +45,7 @@ impl StateMachine for TopK {
     fn apply(&self, context: &mut Context<'_>, command: Command) -> Outcome<Bytes> {
         match command {
             Command::TopKAdd(request) => encode(request.apply(context)),
+            Command::TopKMerge(request) => encode(request.apply(context)),
             Command::TopKExpire(request) => encode(sketch::expire(context, self, &request)),
             _ => Err(not_supported()),
         }
@@ -52,6 +53,7 @@ impl StateMachine for TopK {
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
+            Query::TopKVersion(request) => crate::versions::query(view, self, request),
             Query::TopKList(request) => encode(request.execute(view)),
             Query::TopKQuery(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
@@ -72,10 +74,14 @@ impl StateMachine for TopK {
         Ok(view.get(Record::Header, b"")?.is_some() || sketch::expires(view)?)
     }
 
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        sketch::version(view)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let contents = Cells::read(&context.view())?.contents;
         if sketch::delete(context, contents)? {
-            emit(context, true);
+            emit(context, true)?;
         }
         Ok(())
     }

@@ -160,7 +160,31 @@ fn check_memory_of_collections(elements: u64) {
     }
 }
 
+/// `SYNOD_ELEMENTS` sets the number of elements, a multiple of 100.
+#[expect(clippy::disallowed_methods, reason = "it only sets the size of the test")]
 #[test]
 fn collections_need_at_most_twice_the_size_of_their_elements() {
-    check_memory_of_collections(20_000);
+    let elements = std::env::var("SYNOD_ELEMENTS").map_or(20_000, |text| text.parse().unwrap());
+    check_memory_of_collections(elements);
+}
+
+#[test]
+fn trim_keeps_exactly_the_range_and_sweeps_free_the_rest() {
+    for keep in [0usize..1, 1..299, 101..180, 299..300] {
+        let machine = with_context(|context| {
+            let (mut tree, model) =
+                (Tree::default(), Vec::from_iter((0..300).map(|at| element(b"", at as u8, 900))));
+            for new in &model {
+                tree.insert(context, Place::Position(tree.len()), new.clone()).unwrap();
+            }
+            tree.trim(context, keep.start as u64..keep.end as u64).unwrap();
+            assert_eq!(tree.sweep(context).unwrap(), keep.len() < 100, "much work needs several steps");
+            while tree.sweep(context).unwrap() {}
+            assert_eq!(all(&tree, &context.view()), model[keep.clone()]);
+            for _ in keep {
+                tree.remove(context, Place::Position(0)).unwrap().unwrap();
+            }
+        });
+        assert!(machine.is_empty());
+    }
 }

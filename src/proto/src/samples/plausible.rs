@@ -22,6 +22,15 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
             append.number /= 4;
             append.data = append.data.iter().copied().cycle().take(CHUNK_BYTES).collect();
         }
+        // The names of the simulator.
+        Operation::ListMove(request) => {
+            request.destination = format!("list-{}", request.destination.len() % 2)
+        }
+        Operation::QueueMove(request) => {
+            request.destination = format!("queue-{}", request.destination.len() % 2)
+        }
+        Operation::ListTrim(trim) => trim.start /= 3,
+        Operation::BloomMerge(merge) => merge.page.get_or_insert_default().options = None,
         _ => {}
     }
     sample
@@ -51,10 +60,11 @@ pub fn follow_up(command: &Command, response: &Bytes) -> Option<Command> {
                 upload_id: append.upload_id.clone(),
                 chunks,
                 size: chunks * CHUNK_BYTES as u64,
+                ttl_ms: (append.upload_id == "b").then_some(300),
                 ..Default::default()
             })
         }
         _ => return None,
     };
-    Some(Command { operation: Some(operation), ..command.clone() })
+    Some(Command { operation: Some(operation), expected_version: None, ..command.clone() })
 }

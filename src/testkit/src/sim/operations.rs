@@ -3,9 +3,9 @@
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::primitive::v1::{Command, Create, Eviction, Options, Query, Scan};
+use synod_proto::primitive::v1::{CollectionOptions, Command, Create, Eviction, Options, Query, Scan};
 use synod_proto::samples::Draft;
-use synod_proto::{hash, map, set};
+use synod_proto::{hash, map, queue, semaphore, set};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::random::SeededRandom;
@@ -26,7 +26,8 @@ impl ClientRequest {
             Draft::Command(operation) => {
                 let first_use = (!kind.is_keyed()).then(|| creation(kind, name));
                 let operation = Some(operation);
-                Self::Command(Command { primitive, first_use, guard: None, operation })
+                let expected_version = (has_versions(kind) && random.one_in(8)).then_some(0);
+                Self::Command(Command { primitive, first_use, guard: None, expected_version, operation })
             }
             Draft::Query(operation) => {
                 let query = Query { primitive, operation: Some(operation), ..Default::default() };
@@ -40,16 +41,35 @@ impl ClientRequest {
     }
 }
 
-/// Hashes are caches with fewer entries than keys.
-fn creation(kind: PrimitiveKind, name: String) -> Create {
-    let eviction = Some(Eviction { max_entries: 2, ..Eviction::default() });
-    let of_type = Some(OfType::Hash(hash::v1::Options { eviction }));
-    let options = Some(Options { of_type }).filter(|_| kind == PrimitiveKind::Hash);
-    Create { application: APPLICATION.to_owned(), kind: kind.number(), name, options }
+/// Whether commands can have an expected version, and the model of the type knows it.
+pub(super) const fn has_versions(kind: PrimitiveKind) -> bool {
+    use PrimitiveKind as Kind;
+    matches!(kind, Kind::List | Kind::MultiMap | Kind::Queue | Kind::Objects | Kind::HyperLogLog | Kind::TopK)
+}
+
+pub(super) fn creation(kind: PrimitiveKind, name: String) -> Create {
+    Create { application: APPLICATION.to_owned(), kind: kind.number(), name, options: None }
+}
+
+/// Limits that the workload reaches. Hashes are caches with fewer entries than keys.
+fn options(kind: PrimitiveKind) -> Option<Options> {
+    let (eviction, default_ttl_ms) = (Some(Eviction { max_entries: 2, ..Eviction::default() }), 2_000);
+    let of_type = match kind {
+        PrimitiveKind::Hash => OfType::Hash(hash::v1::Options { eviction }),
+        PrimitiveKind::List => OfType::List(CollectionOptions { max_len: 6, default_ttl_ms }),
+        PrimitiveKind::MultiMap => OfType::Multimap(CollectionOptions { max_len: 3, default_ttl_ms }),
+        PrimitiveKind::Objects => OfType::Objects(CollectionOptions { max_len: 3, default_ttl_ms }),
+        PrimitiveKind::Queue => {
+            OfType::Queue(queue::v1::Options { max_len: 6, default_ttl_ms, max_deliveries: 2 })
+        }
+        PrimitiveKind::Semaphore => OfType::Semaphore(semaphore::v1::Options { limit: 3 }),
+        _ => return None,
+    };
+    Some(Options { of_type: Some(of_type) })
 }
 
 pub(super) fn create(kind: PrimitiveKind, name: String) -> Operation {
-    Operation::Create(creation(kind, name))
+    Operation::Create(Create { options: options(kind), ..creation(kind, name) })
 }
 
 /// A cheap read of an existing primitive.

@@ -95,7 +95,9 @@ fn section(page: &mut String, protos: &Protos, kind: PrimitiveKind) -> anyhow::R
             request.fields.iter().try_for_each(|field| describe(page, protos, field))?;
         }
     }
-    if let Some(options) = protos.message(&format!(".{package}.Options")) {
+    let of_types = &protos.message(".synod.primitive.v1.Options").context("no options")?.fields;
+    let of_type = of_types.iter().find(|field| field.name == kind.as_str().replace('-', "_"));
+    if let Some(options) = of_type.and_then(|field| protos.message(&field.type_name)) {
         writeln!(page, "\nOptions:\n")?;
         for Field { name, comment, .. } in &options.fields {
             item(page, 0, &format!("`{name}`: {comment}"))?;

@@ -11,12 +11,14 @@ use synod_proto::objects::v1 as wire;
 use synod_proto::objects::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{ErrorCode, Version};
 use tokio::io::AsyncRead;
 
 pub use self::get::Object;
 pub use self::put::Put;
+pub use super::options::Options;
 use super::pages;
 use crate::error::{Error, Result};
 use crate::events::{Events, Filter};
@@ -91,7 +93,7 @@ pub enum Change {
         /// The new object.
         info: Info,
     },
-    /// An object was deleted.
+    /// An object was deleted, or has expired.
     Deleted {
         /// The name.
         name: String,
@@ -176,6 +178,23 @@ impl Objects {
         let response: Option<wire::DeleteResponse> =
             self.handle.write_if_exists(self.handle.name_partition(), delete).await?;
         Ok(response.unwrap_or_default().deleted)
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::Objects(options.into_wire())).await
+    }
+
+    /// As [`Objects::delete`], only if the object has this version.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict) if it has another version, or does not exist.
+    /// See also [`Error`](crate::Error).
+    pub async fn delete_if_version(&self, name: impl Into<String>, version: Version) -> Result<bool> {
+        Self { handle: self.handle.expecting(Some(version.get())) }.delete(name).await
     }
 
     /// Subscribes to all changes from now on.

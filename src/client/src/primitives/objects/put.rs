@@ -1,6 +1,7 @@
 //! Uploads an object: reads its content, and sends it in chunks.
 
 use std::future::ready;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -35,6 +36,7 @@ pub struct Put<R> {
     chunk_bytes: usize,
     metadata: String,
     expected_version: Option<u64>,
+    ttl_ms: Option<u64>,
 }
 
 /// The content that was read so far.
@@ -70,6 +72,7 @@ impl<R: AsyncRead + Send + Unpin + 'static> Put<R> {
             chunk_bytes: CHUNK_BYTES,
             metadata: String::new(),
             expected_version: None,
+            ttl_ms: None,
         }
     }
 
@@ -98,8 +101,14 @@ impl<R: AsyncRead + Send + Unpin + 'static> Put<R> {
         self
     }
 
+    /// Deletes the object this long after its upload, 1 millisecond to 10 years [default: as in the options].
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.ttl_ms = Some(clock::millis(ttl));
+        self
+    }
+
     async fn run(self) -> Result<Info> {
-        let Self { handle, name, content, upload_id, chunk_bytes, metadata, expected_version } = self;
+        let Self { handle, name, content, upload_id, chunk_bytes, metadata, expected_version, ttl_ms } = self;
         let mut content = Content { reader: content, digest: Sha256::new(), chunks: 0, size: 0 };
         let is_resumable = upload_id.is_some();
         let id = upload_id.unwrap_or_else(|| format!("{:016x}{:016x}", clock::random(), clock::random()));
@@ -121,6 +130,7 @@ impl<R: AsyncRead + Send + Unpin + 'static> Put<R> {
             sha256,
             metadata,
             expected_version,
+            ttl_ms,
         };
         let response: wire::CommitResponse =
             handle.write(handle.name_partition(), Write::ObjectsCommit(commit)).await?;

@@ -2,6 +2,7 @@
 
 mod receive;
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,13 +11,16 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
 use synod_proto::queue::v1::event::Event as WireChange;
 
 pub use self::receive::Receive;
+pub use super::moves::End;
 use super::pages;
-use crate::clock::millis;
+use super::versions::versioned;
+use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::{Handle, handle};
@@ -47,6 +51,18 @@ handle! {
     Queue, Queue
 }
 
+/// Options of a queue. Changes apply to later requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Options {
+    /// Maximum number of messages, with delayed and received ones and dead letters. Pushing more fails with
+    /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted).
+    pub max_len: Option<NonZeroU64>,
+    /// The default of [`Push::ttl`].
+    pub default_ttl: Option<Duration>,
+    /// The default of [`Receive::max_deliveries`]. 0: no limit.
+    pub max_deliveries: u32,
+}
+
 /// A change of a [`Queue`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -61,6 +77,8 @@ pub enum Change {
         /// Number of messages.
         count: u64,
     },
+    /// A message was removed after its TTL.
+    Expired,
     /// All messages were removed.
     Cleared,
 }
@@ -97,6 +115,8 @@ impl From<wire::Message> for Message {
     }
 }
 
+versioned!(Queue, QueueVersion);
+
 impl Queue {
     /// Adds messages at the end, at most 128 in one call by default. Awaiting the result sends the write.
     pub fn push<V: Into<Bytes>>(&self, values: impl IntoIterator<Item = V>) -> Push {
@@ -105,8 +125,15 @@ impl Queue {
     }
 
     /// Receives a message. Awaiting the result returns the messages, or none if the queue is empty.
+    /// [`Queue::if_version`] does not apply.
     pub fn receive(&self) -> Receive {
-        Receive { handle: self.handle.clone(), max: 1, visibility: VISIBILITY, wait: None, max_deliveries: 0 }
+        Receive {
+            handle: self.handle.expecting(None),
+            max: 1,
+            visibility: VISIBILITY,
+            wait: None,
+            max_deliveries: 0,
+        }
     }
 
     /// Removes up to `max` messages from the front and returns them. If the response is lost because this client ends, so are
@@ -124,6 +151,22 @@ impl Queue {
     /// See [`Error`](crate::Error).
     pub async fn pop_back(&self, max: u64) -> Result<Vec<Bytes>> {
         self.pop_from(max, true).await
+    }
+
+    /// Removes a message from the front and returns it. Waits up to `wait` for one, in the order of arrival.
+    ///
+    /// This is a [`Queue::receive`] and its acknowledgment. So dropping the future while it waits loses no message.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn pop_wait(&self, wait: Duration) -> Result<Option<Bytes>> {
+        let until = clock::now() + wait;
+        while let Some(delivery) = self.receive().wait(until.since(clock::now())).await?.pop() {
+            if delivery.acknowledge().await? {
+                return Ok(Some(delivery.value));
+            }
+        }
+        Ok(None)
     }
 
     async fn pop_from(&self, count: u64, back: bool) -> Result<Vec<Bytes>> {
@@ -189,11 +232,12 @@ impl Queue {
     }
 
     async fn move_dead_letters(&self, discard: bool) -> Result<u64> {
-        let mut total = 0;
+        let (mut handle, mut total) = (self.handle.clone(), 0);
         loop {
             let redrive = Write::QueueRedrive(wire::RedriveRequest { primitive: None, discard, count: 0 });
             let response: Option<wire::RedriveResponse> =
-                self.handle.write_if_exists(self.handle.name_partition(), redrive).await?;
+                handle.write_if_exists(handle.name_partition(), redrive).await?;
+            handle.if_version = None;
             let wire::RedriveResponse { moved, left } = response.unwrap_or_default();
             total += moved;
             if moved == 0 || left == 0 {
@@ -213,6 +257,25 @@ impl Queue {
         Ok(response.unwrap_or_default().removed)
     }
 
+    /// Moves a ready message to another queue of this application, atomically. Returns it, or `None` if there is none.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the two names belong to different partitions.
+    /// See also [`Error`](crate::Error).
+    pub async fn move_to(&self, destination: &str, from: End, to: End) -> Result<Option<Bytes>> {
+        super::moves::send(&self.handle, Write::QueueMove, destination, (from, to)).await
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, Options { max_len, default_ttl, max_deliveries }: Options) -> Result<()> {
+        let shared = super::options::Options { max_len, default_ttl }.into_wire();
+        let (max_len, default_ttl_ms) = (shared.max_len, shared.default_ttl_ms);
+        self.handle.configure(OfType::Queue(wire::Options { max_len, default_ttl_ms, max_deliveries })).await
+    }
+
     /// Subscribes to all changes from now on. Use [`Queue::receive`] to wait for messages.
     pub fn events(&self) -> Events<Change> {
         Events::new(&self.handle, |event| {
@@ -223,6 +286,7 @@ impl Queue {
                     Some(Change::Delivered { count: messages.len() as u64 })
                 }
                 WireChange::Cleared(wire::event::Cleared {}) => Some(Change::Cleared),
+                WireChange::Expired(_) => Some(Change::Expired),
                 WireChange::GaveUp(_) => None,
             }
         })
@@ -247,6 +311,13 @@ impl Push {
     /// Sets the priority [default: 0]. Messages with a higher priority are delivered first.
     pub fn priority(mut self, priority: u8) -> Self {
         self.request.priority = priority.into();
+        self
+    }
+
+    /// Removes the messages after this time instead of delivering them, 1 millisecond to 10 years [default: as in the options].
+    /// A received message can still be acknowledged, and dead letters do not expire.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.request.ttl_ms = Some(millis(ttl));
         self
     }
 

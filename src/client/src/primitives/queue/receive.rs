@@ -49,7 +49,8 @@ impl Receive {
         self
     }
 
-    /// Turns messages that were delivered this often into dead letters instead of delivering them again [default: no limit].
+    /// Turns messages that were delivered this often into dead letters instead of delivering them again [default: as in
+    /// the options of the queue].
     pub const fn max_deliveries(mut self, max_deliveries: u32) -> Self {
         self.max_deliveries = max_deliveries;
         self

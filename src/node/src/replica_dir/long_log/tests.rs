@@ -46,6 +46,7 @@ fn entry(index: u64) -> wal::Entry {
         primitive: PrimitiveId::of("a", kind, "c").get(),
         first_use: Some(create),
         guard: None,
+        expected_version: None,
         operation: Some(Operation::CounterIncrement(IncrementRequest { delta: 1, ..Default::default() })),
     };
     let body = Some(Body::Command(Bytes::from(command.encode_to_vec())));

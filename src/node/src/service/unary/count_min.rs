@@ -2,7 +2,7 @@
 
 use synod_proto::count_min::v1::count_min_server::CountMin;
 use synod_proto::count_min::v1::*;
-use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse};
+use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse, VersionRequest, VersionResponse};
 
 use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
@@ -27,5 +27,6 @@ service! {
     read {
         query: QueryRequest -> QueryResponse = CountMinQuery,
         export: ExportRequest -> ExportResponse = CountMinExport,
+        version: VersionRequest -> VersionResponse = CountMinVersion,
     }
 }

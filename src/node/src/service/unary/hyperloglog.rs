@@ -2,7 +2,7 @@
 
 use synod_proto::hyperloglog::v1::hyper_log_log_server::HyperLogLog;
 use synod_proto::hyperloglog::v1::*;
-use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse};
+use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse, VersionRequest, VersionResponse};
 
 use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
@@ -27,5 +27,6 @@ service! {
     read {
         count: CountRequest -> CountResponse = HyperloglogCount,
         export: ExportRequest -> ExportResponse = HyperloglogExport,
+        version: VersionRequest -> VersionResponse = HyperloglogVersion,
     }
 }

@@ -2,6 +2,7 @@
 
 use synod_proto::list::v1::list_server::List;
 use synod_proto::list::v1::*;
+use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse, MoveRequest, MoveResponse};
 
 use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
@@ -13,6 +14,7 @@ primitive_requests!(
     RemoveRequest,
     GetRequest,
     ClearRequest,
+    TrimRequest,
     WatchRequest
 );
 
@@ -24,6 +26,9 @@ service! {
         set: SetRequest -> SetResponse = ListSet,
         remove: RemoveRequest -> RemoveResponse = ListRemove,
         clear: ClearRequest -> ClearResponse = ListClear,
+        trim: TrimRequest -> TrimResponse = ListTrim,
+        expire: ExpireRequest -> ExpireResponse = ListExpire,
+        r#move: MoveRequest -> MoveResponse = ListMove,
     }
     read {
         get: GetRequest -> GetResponse = ListGet,

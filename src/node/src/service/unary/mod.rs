@@ -41,7 +41,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use prost::Message;
 use synod_proto::primitive::v1::{
-    ExpireRequest, KeysRequest, LenRequest, PrimitiveReference, command, query, scan,
+    ExpireRequest, KeysRequest, LenRequest, MoveRequest, PrimitiveReference, VersionRequest, command, query,
+    scan,
 };
 use synod_proto::session::v1::{Reply, reply};
 use synod_proto::types::v1::Error as WireError;
@@ -125,7 +126,11 @@ macro_rules! primitive_requests {
 use primitive_requests;
 
 primitive_requests!(|request| Routing::Partition(request.partition), KeysRequest, LenRequest);
-primitive_requests!(|_request| Routing::Name, ExpireRequest);
+primitive_requests!(|_request| Routing::Name, ExpireRequest, MoveRequest);
+primitive_requests!(
+    |request| if request.key.is_empty() { Routing::Name } else { Routing::Key(&request.key) },
+    VersionRequest
+);
 
 /// Implements the service of a primitive type. Each method passes its request on as a command or query. `watch` has the type
 /// of the events and the filter of a watch. Other methods follow at the end.

@@ -1,8 +1,11 @@
 //! Unary calls for multimaps.
 
+use synod_proto::hash::v1::{ExpireRequest, ExpireResponse};
 use synod_proto::multimap::v1::multi_map_server::MultiMap;
 use synod_proto::multimap::v1::*;
-use synod_proto::primitive::v1::{KeysRequest, KeysResponse, LenRequest, LenResponse};
+use synod_proto::primitive::v1::{
+    KeysRequest, KeysResponse, LenRequest, LenResponse, VersionRequest, VersionResponse,
+};
 
 use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
@@ -26,6 +29,7 @@ service! {
         remove: RemoveRequest -> RemoveResponse = MultimapRemove,
         replace: ReplaceRequest -> ReplaceResponse = MultimapReplace,
         clear: ClearRequest -> ClearResponse = MultimapClear,
+        expire: ExpireRequest -> ExpireResponse = MultimapExpire,
     }
     read {
         contains: ContainsRequest -> ContainsResponse = MultimapContains,
@@ -33,5 +37,6 @@ service! {
         sample: SampleRequest -> SampleResponse = MultimapSample,
         keys: KeysRequest -> KeysResponse = MultimapKeys,
         len: LenRequest -> LenResponse = MultimapLen,
+        version: VersionRequest -> VersionResponse = MultimapVersion,
     }
 }

@@ -4,6 +4,7 @@
 
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event as AnyEvent;
+use synod_proto::primitive::v1::{MoveRequest, MoveResponse, VersionRequest, VersionResponse};
 use synod_proto::queue::v1::event::Event as QueueEvent;
 use synod_proto::queue::v1::queue_server::Queue;
 use synod_proto::queue::v1::*;
@@ -41,10 +42,12 @@ service! {
         redrive: RedriveRequest -> RedriveResponse = QueueRedrive,
         clear: ClearRequest -> ClearResponse = QueueClear,
         withdraw: WithdrawRequest -> WithdrawResponse = QueueWithdraw,
+        r#move: MoveRequest -> MoveResponse = QueueMove,
     }
     read {
         list: ListRequest -> ListResponse = QueueList,
         len: LenRequest -> LenResponse = QueueLen,
+        version: VersionRequest -> VersionResponse = QueueVersion,
     }
     async fn receive(&self, request: Request<ReceiveRequest>) -> Result<Response<ReceiveResponse>, Status> {
         self.receive_or_wait(request).await

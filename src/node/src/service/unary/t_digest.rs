@@ -1,6 +1,6 @@
 //! Unary calls for t-digests.
 
-use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse};
+use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse, VersionRequest, VersionResponse};
 use synod_proto::t_digest::v1::t_digest_server::TDigest;
 use synod_proto::t_digest::v1::*;
 
@@ -35,5 +35,6 @@ service! {
         trimmed_mean: TrimmedMeanRequest -> TrimmedMeanResponse = TDigestTrimmedMean,
         info: InfoRequest -> InfoResponse = TDigestInfo,
         export: ExportRequest -> ExportResponse = TDigestExport,
+        version: VersionRequest -> VersionResponse = TDigestVersion,
     }
 }

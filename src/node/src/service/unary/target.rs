@@ -53,6 +53,8 @@ pub(crate) struct Target {
     existing: bool,
     /// The fencing token with which the caller writes.
     guard: Option<FenceGuard>,
+    /// The version that the write of the caller expects.
+    if_version: Option<u64>,
 }
 
 impl Target {
@@ -106,7 +108,7 @@ impl Target {
         kind: PrimitiveKind,
         reference: PrimitiveReference,
     ) -> Result<Self, Error> {
-        let PrimitiveReference { application, name, existing, if_fence, .. } = reference;
+        let PrimitiveReference { application, name, existing, if_fence, if_version, .. } = reference;
         let application =
             if application.is_empty() { Application::default() } else { Application::new(application)? };
         let name = PrimitiveName::new(name)?;
@@ -121,7 +123,18 @@ impl Target {
             None => None,
         };
         let primitive = id_of(kind, name.as_str());
-        Ok(Self { client, primitive, partition, name_partition, kind, application, name, existing, guard })
+        Ok(Self {
+            client,
+            primitive,
+            partition,
+            name_partition,
+            kind,
+            application,
+            name,
+            existing,
+            guard,
+            if_version,
+        })
     }
 
     /// The same target for another client.
@@ -133,7 +146,8 @@ impl Target {
     /// transaction, so it does not create the primitive.
     pub(super) fn on(&self, partition: u32, is_guarded: bool) -> Self {
         let guard = self.guard.filter(|_| is_guarded);
-        Self { partition, guard, existing: self.existing || !is_guarded, ..self.clone() }
+        let if_version = self.if_version.filter(|_| is_guarded);
+        Self { partition, guard, if_version, existing: self.existing || !is_guarded, ..self.clone() }
     }
 
     /// A unique key of the primitive on its partition.
@@ -219,7 +233,7 @@ impl Target {
 
     /// The same target with a new deadline, for a request after a long wait or after the caller is gone.
     pub(super) fn with_new_deadline(&self) -> Self {
-        Self { client: self.client.with_new_deadline(), ..self.clone() }
+        Self { client: self.client.with_new_deadline(), if_version: None, ..self.clone() }
     }
 
     /// Proposes an idempotent command in the background, to clean up after a caller that is gone.
@@ -251,7 +265,8 @@ impl Target {
     fn command(&self, id: RequestId, operation: command::Operation) -> request::Body {
         let first_use = (!self.existing && !self.is_keyed()).then(|| self.description());
         let (primitive, guard) = (self.primitive.get(), self.guard);
-        let command = Command { primitive, first_use, guard, operation: Some(operation) };
+        let expected_version = self.if_version.filter(|_| operation.kind().is_some());
+        let command = Command { primitive, first_use, guard, expected_version, operation: Some(operation) };
         let RequestId { session, sequence, acknowledged } = id;
         let command = command.encode_to_vec().into();
         request::Body::Propose(Propose { session_id: session, sequence, acknowledged, command })

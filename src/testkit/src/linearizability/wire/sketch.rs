@@ -32,7 +32,7 @@ pub(super) fn command(sketch: PrimitiveId, operation: &Operation) -> Option<Inpu
             let counts = request.counts.iter().copied().chain(std::iter::repeat(1));
             Action::Add(request.values.iter().zip(counts).map(|(_, count)| (Bytes::new(), count)).collect())
         }
-        Operation::CountMinMerge(_) | Operation::TDigestMerge(_) => Action::Merge,
+        Operation::BloomMerge(_) | Operation::CountMinMerge(_) | Operation::TDigestMerge(_) => Action::Merge,
         Operation::BloomExpire(request)
         | Operation::CountMinExpire(request)
         | Operation::TDigestExpire(request) => expire(request),

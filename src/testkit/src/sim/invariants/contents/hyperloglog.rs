@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_proto::hyperloglog::v1 as wire;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, require};
+use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, require, same};
 
 #[derive(Default)]
 pub(super) struct HyperLogLog {
     items: BTreeSet<Bytes>,
     deadline_ms: Option<u64>,
+    version: u64,
 }
 
 impl Model for HyperLogLog {
@@ -21,7 +22,12 @@ impl Model for HyperLogLog {
             Write::HyperloglogAdd(add) if add.items.iter().all(|item| self.items.contains(item)) => {
                 done.returns(wire::AddResponse { changed: false })?;
             }
-            Write::HyperloglogAdd(add) => self.items.extend(add.items),
+            Write::HyperloglogAdd(add) => {
+                self.items.extend(add.items);
+                if done.response::<wire::AddResponse>()?.changed {
+                    self.version = done.index;
+                }
+            }
             Write::HyperloglogExpire(expire) if expire.ttl_ms == Some(0) => *self = Self::default(),
             Write::HyperloglogExpire(expire) => self.deadline_ms = done.deadline(expire.ttl_ms),
             _ => {}
@@ -36,7 +42,12 @@ impl Model for HyperLogLog {
         Ok(())
     }
 
+    fn version_of(&self, _: &str) -> Option<u64> {
+        Some(self.version)
+    }
+
     fn compare(&mut self, state: &State<'_>) -> Verdict {
+        same("version", state.version(Read::HyperloglogVersion, "")?, self.version)?;
         let wire::CountResponse { count } = state.read(Read::HyperloglogCount(Default::default()))?;
         let items = self.items.len() as u64;
         // Two items can have the same register.

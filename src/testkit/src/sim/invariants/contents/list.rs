@@ -1,14 +1,18 @@
 //! A list is a vector.
 
 use bytes::Bytes;
-use synod_proto::list::v1::{ClearResponse, GetResponse, InsertResponse, RemoveResponse, SetResponse};
+use synod_proto::list::v1::{
+    ClearResponse, GetResponse, InsertResponse, RemoveResponse, SetResponse, TrimResponse, event,
+};
 
-use super::{Done, Model, Read, State, Verdict, Write, require, same};
+use super::{Done, Event, Model, MoveRequest, Read, State, Verdict, Write, check_due, require, same};
 
 #[derive(Default)]
 pub(super) struct List {
     values: Vec<Bytes>,
     changed_at: u64,
+    /// The earliest time at which the values can expire.
+    deadline_ms: Option<u64>,
 }
 
 impl List {
@@ -34,7 +38,20 @@ impl List {
             self.changed_at = done.index;
         }
         let end = (position + count).min(self.len());
-        Ok(self.values.splice(position as usize..end as usize, new).collect())
+        let before = self.len();
+        let removed = self.values.splice(position as usize..end as usize, new).collect();
+        match (before, self.len()) {
+            (0, 1..) => self.deadline_ms = self.deadline_ms.or(done.default_deadline()),
+            (1.., 0) => self.deadline_ms = None,
+            _ => {}
+        }
+        done.check_growth(before, self.len())?;
+        Ok(removed)
+    }
+
+    /// Removes up to `count` values, and returns their number.
+    fn remove(&mut self, position: u64, count: u64, done: &Done) -> Verdict<u64> {
+        Ok(self.splice((position, count), Vec::new(), None, done)?.len() as u64)
     }
 }
 
@@ -55,9 +72,52 @@ impl Model for List {
                 let values = self.splice(range, Vec::new(), remove.expected_version, done)?;
                 done.returns(RemoveResponse { values, len: self.len(), version: self.version() })
             }
-            Write::ListClear(_) => done.returns(ClearResponse { removed: std::mem::take(self).len() }),
+            Write::ListClear(_) => done.returns(ClearResponse { removed: self.remove(0, self.len(), done)? }),
+            Write::ListTrim(trim) => {
+                let end = trim.end.unwrap_or(u64::MAX).min(self.len());
+                let removed =
+                    self.remove(end, self.len() - end, done)? + self.remove(0, trim.start.min(end), done)?;
+                done.returns(TrimResponse { removed })
+            }
+            Write::ListExpire(expire) => {
+                self.deadline_ms = done.deadline(expire.ttl_ms);
+                if expire.ttl_ms == Some(0) {
+                    *self = Self::default();
+                }
+                Ok(())
+            }
             _ => Ok(()),
         }
+    }
+
+    fn version_of(&self, _: &str) -> Option<u64> {
+        Some(self.version())
+    }
+
+    fn move_out(
+        &mut self,
+        request: &MoveRequest,
+        value: Option<&Bytes>,
+        done: &Done,
+    ) -> Verdict<Option<u64>> {
+        let position = if request.from_back { self.len().saturating_sub(1) } else { 0 };
+        same("moved value", value, self.values.get(position as usize))?;
+        self.remove(position, self.len().min(1), done).map(|_| None)
+    }
+
+    fn move_in(&mut self, request: &MoveRequest, value: Bytes, _: Option<u64>, done: &Done) -> Verdict {
+        let position = if request.to_front { 0 } else { self.len() };
+        self.splice((position, 0), vec![value], None, done).map(drop)
+    }
+
+    fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
+        if let Event::List(change) = event
+            && matches!(change.event, Some(event::Event::Cleared(_)))
+            && !self.values.is_empty()
+        {
+            check_due(std::mem::take(self).deadline_ms, now_ms)?;
+        }
+        Ok(())
     }
 
     fn compare(&mut self, state: &State<'_>) -> Verdict {

@@ -27,13 +27,17 @@ use synod_primitives::{Change, Environment};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_proto::primitive::v1::{Command, Query};
+use synod_proto::primitive::v1::{
+    Command, MoveRequest, MoveResponse, Query, VersionRequest, VersionResponse,
+};
 use synod_storage::state::StateRead;
-use synod_types::{Index, PrimitiveKind};
+use synod_types::{Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};
+use crate::sim::workload::APPLICATION;
 
 /// The error describes a difference from the model.
 type Verdict<T = ()> = Result<T, String>;
@@ -42,6 +46,21 @@ type Verdict<T = ()> = Result<T, String>;
 trait Model {
     /// Executes a command that succeeded, and checks its response.
     fn apply(&mut self, command: Write, done: &Done) -> Verdict;
+
+    /// The version of a key or of the whole primitive, if the model knows it.
+    fn version_of(&self, _key: &str) -> Option<u64> {
+        None
+    }
+
+    /// Removes the value that a move has returned. Returns the earliest time at which its own TTL can end.
+    fn move_out(&mut self, _: &MoveRequest, _value: Option<&Bytes>, _: &Done) -> Verdict<Option<u64>> {
+        Err("unexpected move".to_owned())
+    }
+
+    /// Adds the value of a move.
+    fn move_in(&mut self, _: &MoveRequest, _value: Bytes, _deadline_ms: Option<u64>, _: &Done) -> Verdict {
+        Err("unexpected move".to_owned())
+    }
 
     /// Follows what a timer or the leader has caused, for example an expiry.
     fn observe(&mut self, _event: &Event, _now_ms: u64) -> Verdict {
@@ -72,6 +91,8 @@ struct Done {
     index: u64,
     now_ms: u64,
     response: Bytes,
+    /// The options of the primitive.
+    options: Option<OfType>,
 }
 
 impl Done {
@@ -81,6 +102,26 @@ impl Done {
 
     fn returns<R: Message + Default + Debug + PartialEq>(&self, expected: R) -> Verdict {
         same("response", self.response()?, expected)
+    }
+
+    /// The maximum length and the default TTL; 0 if there is none.
+    const fn limits(&self) -> (u64, u64) {
+        match &self.options {
+            Some(OfType::List(it) | OfType::Multimap(it) | OfType::Objects(it)) => {
+                (it.max_len, it.default_ttl_ms)
+            }
+            Some(OfType::Queue(it)) => (it.max_len, it.default_ttl_ms),
+            _ => (0, 0),
+        }
+    }
+
+    fn default_deadline(&self) -> Option<u64> {
+        self.deadline(Some(self.limits().1).filter(|ttl_ms| *ttl_ms > 0))
+    }
+
+    fn check_growth(&self, before: u64, after: u64) -> Verdict {
+        let (max, _) = self.limits();
+        require(max == 0 || after <= before.max(max), "longer than the maximum")
     }
 
     fn deadline(&self, ttl_ms: Option<u64>) -> Option<u64> {
@@ -96,6 +137,12 @@ struct State<'a> {
 }
 
 impl State<'_> {
+    fn version(&self, query: fn(VersionRequest) -> Read, key: &str) -> Verdict<u64> {
+        Ok(self
+            .read::<VersionResponse>(query(VersionRequest { primitive: None, key: key.to_owned() }))?
+            .version)
+    }
+
     fn read<R: Message + Default>(&self, query: Read) -> Verdict<R> {
         let query = Query { primitive: self.primitive, must_exist: false, operation: Some(query) };
         let result = synod_primitives::query(self.store, self.environment, &query)
@@ -120,6 +167,7 @@ fn check_due(deadline_ms: Option<u64>, now_ms: u64) -> Verdict {
 #[derive(Default)]
 pub(in crate::sim) struct Contents {
     models: BTreeMap<u64, (PrimitiveKind, Box<dyn Model>)>,
+    options: BTreeMap<u64, OfType>,
     /// The primitives with commands or events since the last comparison.
     touched: BTreeSet<u64>,
     last_executed: Index,
@@ -147,24 +195,52 @@ impl Contents {
                 self.observe(change, now_ms)?;
             }
             let command = Command::decode(command.clone()).map_err(|error| error.to_string())?;
-            let done = |response| Done { index: outcome.index.get(), now_ms, response };
+            let done = |response| Done { index: outcome.index.get(), now_ms, response, options: None };
             self.apply(command, outcome.result.clone().ok().map(done))?;
         }
         changes.try_for_each(|change| self.observe(change, now_ms))?;
         self.compare(log.machine().store(), log.machine().query_environment())
     }
 
-    fn apply(&mut self, Command { primitive, operation, .. }: Command, done: Option<Done>) -> Verdict {
+    fn apply(
+        &mut self,
+        Command { primitive, operation, expected_version, .. }: Command,
+        done: Option<Done>,
+    ) -> Verdict {
         self.touched.insert(primitive);
         let (Some(operation), Some(done)) = (operation, done) else { return Ok(()) };
+        match &operation {
+            Write::Create(create) => self
+                .options
+                .extend(create.options.clone().and_then(|options| Some((primitive, options.of_type?)))),
+            Write::Delete(_) => drop(self.options.remove(&primitive)),
+            _ => {}
+        }
+        let done = Done { options: self.options.get(&primitive).cloned(), ..done };
         let new = match (self.models.get(&primitive), &operation) {
             (Some((kind, _)), Write::Delete(_)) => Some(*kind),
             (Some(_), _) => None,
             (None, _) => operation.kind(),
         };
         self.models.extend(new.and_then(|kind| Some((primitive, (kind, model_of(kind)?)))));
-        let Some((_, model)) = self.models.get_mut(&primitive) else { return Ok(()) };
-        model.apply(operation.clone(), &done).map_err(|what| format!("{operation:?}: {what}"))
+        let Some((kind, model)) = self.models.get_mut(&primitive) else { return Ok(()) };
+        let about = |what: String| format!("{operation:?}: {what}");
+        if let Some((accepted, current)) =
+            expected_version.zip(model.version_of(&synod_primitives::keys_of(&operation)))
+        {
+            same("accepted version", accepted, current).map_err(about)?;
+        }
+        let (Write::ListMove(request) | Write::QueueMove(request)) = &operation else {
+            return model.apply(operation.clone(), &done).map_err(about);
+        };
+        let (kind, MoveResponse { value }) = (*kind, done.response()?);
+        let deadline_ms = model.move_out(request, value.as_ref(), &done).map_err(about)?;
+        let (Some(value), Some(empty)) = (value, model_of(kind)) else { return Ok(()) };
+        let destination = PrimitiveId::of(APPLICATION, kind, &request.destination).get();
+        let done = Done { options: self.options.get(&destination).cloned(), ..done };
+        self.touched.insert(destination);
+        let (_, model) = self.models.entry(destination).or_insert((kind, empty));
+        model.move_in(request, value, deadline_ms, &done).map_err(about)
     }
 
     fn observe(&mut self, change: &Change, now_ms: u64) -> Verdict {

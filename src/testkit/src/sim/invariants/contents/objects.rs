@@ -1,4 +1,4 @@
-//! An object has exactly the chunks of its upload, from its commit until it is replaced or deleted.
+//! An object has exactly the chunks of its upload, from its commit until it is replaced, is deleted or expires.
 //!
 //! No run is long enough for an upload to be abandoned.
 
@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_proto::objects::v1 as wire;
 
-use super::{Done, Model, Read, State, Verdict, Write, same};
+use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, same};
 
 #[derive(Default)]
 pub(super) struct Objects {
     uploads: BTreeMap<String, Vec<Bytes>>,
     objects: BTreeMap<String, (wire::Object, Vec<Bytes>)>,
+    deadlines_ms: BTreeMap<String, Option<u64>>,
 }
 
 impl Objects {
@@ -25,8 +26,11 @@ impl Objects {
         }
         let chunks = self.uploads.remove(&commit.upload_id).unwrap_or_default();
         same("size", (object.chunks, object.size), (chunks.len() as u64, chunks.concat().len() as u64))?;
+        let before = self.objects.len() as u64;
+        self.deadlines_ms
+            .insert(commit.name.clone(), done.deadline(commit.ttl_ms).or(done.default_deadline()));
         self.objects.insert(commit.name, (object, chunks));
-        Ok(())
+        done.check_growth(before, self.objects.len() as u64)
     }
 }
 
@@ -50,6 +54,19 @@ impl Model for Objects {
             }
             _ => Ok(()),
         }
+    }
+
+    fn version_of(&self, name: &str) -> Option<u64> {
+        Some(self.objects.get(name).map_or(0, |(object, _)| object.version))
+    }
+
+    fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
+        if let Event::Objects(wire::Event { event: Some(wire::event::Event::Deleted(deleted)) }) = event
+            && self.objects.remove(&deleted.name).is_some()
+        {
+            check_due(self.deadlines_ms.remove(&deleted.name).flatten(), now_ms)?;
+        }
+        Ok(())
     }
 
     fn compare(&mut self, state: &State<'_>) -> Verdict {

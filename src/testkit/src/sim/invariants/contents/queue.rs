@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_proto::queue::v1 as wire;
 use synod_proto::queue::v1::event::Event as QueueEvent;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, require, same};
+use super::{Done, Event, Model, MoveRequest, OfType, Read, State, Verdict, Write, check_due, require, same};
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -18,9 +18,27 @@ pub(super) struct Queue {
     /// The receipts that no command has used up.
     receipts: BTreeSet<u64>,
     last_receipt: u64,
+    /// The ends of TTLs, the earliest one last. Each allows one expiry.
+    deadlines_ms: Vec<u64>,
+    /// The last command that added or removed messages. `None` after an expiry.
+    changed_at: Option<u64>,
 }
 
 impl Queue {
+    fn push(&mut self, value: Bytes, deadline_ms: Option<u64>, done: &Done) -> Verdict {
+        self.values.push(value);
+        self.deadlines_ms.extend(deadline_ms);
+        self.deadlines_ms.sort_by(|one, other| other.cmp(one));
+        (self.messages, self.changed_at) = (self.messages + 1, Some(done.index));
+        done.check_growth(self.messages - 1, self.messages)
+    }
+
+    fn pop(&mut self, popped: &Bytes, done: &Done) -> Verdict {
+        let at = self.values.iter().position(|value| value == popped);
+        self.values.remove(at.ok_or("unknown message popped")?);
+        self.remove(1, Some(done.index))
+    }
+
     fn deliver(&mut self, messages: &[wire::Message]) -> Verdict {
         for message in messages {
             require(message.receipt > self.last_receipt, "receipt issued again")?;
@@ -36,7 +54,10 @@ impl Queue {
         require(ended <= valid, "invalid receipt accepted")
     }
 
-    fn remove(&mut self, count: u64) -> Verdict {
+    fn remove(&mut self, count: u64, index: Option<u64>) -> Verdict {
+        if count > 0 {
+            self.changed_at = index;
+        }
         self.messages = self.messages.checked_sub(count).ok_or("more messages removed than pushed")?;
         if self.messages == 0 {
             *self = Self { last_receipt: self.last_receipt, ..Self::default() };
@@ -49,22 +70,27 @@ impl Model for Queue {
     fn apply(&mut self, command: Write, done: &Done) -> Verdict {
         match command {
             Write::QueuePush(push) => {
-                self.messages += push.values.len() as u64;
-                self.values.extend(push.values);
-                Ok(())
+                let deadline_ms = done.deadline(push.ttl_ms).or(done.default_deadline());
+                push.values.into_iter().try_for_each(|value| self.push(value, deadline_ms, done))
             }
-            Write::QueuePop(_) => {
-                done.response::<wire::PopResponse>()?.values.iter().try_for_each(|popped| {
-                    let at = self.values.iter().position(|value| value == popped);
-                    self.values.remove(at.ok_or("unknown message popped")?);
-                    self.remove(1)
-                })
+            Write::QueuePop(_) => done
+                .response::<wire::PopResponse>()?
+                .values
+                .iter()
+                .try_for_each(|popped| self.pop(popped, done)),
+            Write::QueueReceive(receive) => {
+                let wire::ReceiveResponse { messages, .. } = done.response()?;
+                let max = match (receive.max_deliveries, &done.options) {
+                    (0, Some(OfType::Queue(options))) => options.max_deliveries,
+                    (max, _) => max,
+                };
+                require(max == 0 || messages.iter().all(|it| it.deliveries <= max), "delivered too often")?;
+                self.deliver(&messages)
             }
-            Write::QueueReceive(_) => self.deliver(&done.response::<wire::ReceiveResponse>()?.messages),
             Write::QueueAcknowledge(request) => {
                 let wire::AcknowledgeResponse { acknowledged } = done.response()?;
                 self.end_deliveries(&request.receipts, acknowledged)?;
-                self.remove(acknowledged)
+                self.remove(acknowledged, Some(done.index))
             }
             Write::QueueReject(reject) => {
                 self.end_deliveries(&reject.receipts, done.response::<wire::RejectResponse>()?.rejected)
@@ -73,18 +99,22 @@ impl Model for Queue {
                 require(self.receipts.contains(&extend.receipt), "invalid receipt accepted")
             }
             Write::QueueRedrive(redrive) if redrive.discard => {
-                self.remove(done.response::<wire::RedriveResponse>()?.moved)
+                self.remove(done.response::<wire::RedriveResponse>()?.moved, Some(done.index))
             }
             Write::QueueClear(_) => {
                 done.returns(wire::ClearResponse { removed: self.messages })?;
-                self.remove(self.messages)
+                self.remove(self.messages, Some(done.index))
             }
             _ => Ok(()),
         }
     }
 
-    fn observe(&mut self, event: &Event, _: u64) -> Verdict {
+    fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
         match event {
+            Event::Queue(wire::Event { event: Some(QueueEvent::Expired(_)) }) => {
+                check_due(self.deadlines_ms.pop(), now_ms)?;
+                self.remove(1, None)
+            }
             Event::Queue(wire::Event { event: Some(QueueEvent::Delivered(to)) }) => {
                 self.deliver(&to.messages)
             }
@@ -92,7 +122,23 @@ impl Model for Queue {
         }
     }
 
+    fn version_of(&self, _: &str) -> Option<u64> {
+        if self.messages == 0 { Some(0) } else { self.changed_at }
+    }
+
+    fn move_out(&mut self, _: &MoveRequest, value: Option<&Bytes>, done: &Done) -> Verdict<Option<u64>> {
+        let earliest = self.deadlines_ms.last().copied();
+        value.map_or(Ok(()), |value| self.pop(value, done)).map(|()| earliest)
+    }
+
+    fn move_in(&mut self, _: &MoveRequest, value: Bytes, deadline_ms: Option<u64>, done: &Done) -> Verdict {
+        self.push(value, deadline_ms.into_iter().chain(done.default_deadline()).min(), done)
+    }
+
     fn compare(&mut self, state: &State<'_>) -> Verdict {
+        if let Some(version) = self.version_of("") {
+            same("version", state.version(Read::QueueVersion, "")?, version)?;
+        }
         let len: wire::LenResponse = state.read(Read::QueueLen(Default::default()))?;
         same("messages", len.ready + len.delayed + len.received + len.dead, self.messages)?;
         require(len.received <= self.receipts.len() as u64, "a message is hidden without a receipt")?;

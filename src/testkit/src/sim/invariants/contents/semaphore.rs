@@ -6,17 +6,21 @@ use std::collections::BTreeMap;
 
 use synod_proto::lock::v1::GetResponse;
 
-use super::{Done, Model, Read, State, Verdict, Write, require};
+use super::{Done, Model, OfType, Read, State, Verdict, Write, require};
 
 /// The greatest limit with which each current request was sent.
 #[derive(Default)]
 pub(super) struct Semaphore(BTreeMap<String, u64>);
 
 impl Model for Semaphore {
-    fn apply(&mut self, command: Write, _: &Done) -> Verdict {
+    fn apply(&mut self, command: Write, done: &Done) -> Verdict {
         if let Write::SemaphoreAcquire(acquire) = command {
             let limit = self.0.entry(acquire.request_id).or_default();
-            *limit = acquire.limit.max(*limit);
+            *limit = match &done.options {
+                Some(OfType::Semaphore(options)) if options.limit > 0 => options.limit,
+                _ => acquire.limit,
+            }
+            .max(*limit);
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use synod_storage::state::MemoryStore;
 use synod_types::{Limits, LogTime, PartitionId, Position, Sequence, SessionId, SlotTable};
 
 use super::*;
-use crate::sim::operations::create;
+use crate::sim::operations::{create, creation, has_versions};
 use crate::sim::random::SeededRandom;
 use crate::sim::workload::primitive;
 
@@ -27,19 +27,30 @@ fn run(kind: PrimitiveKind, hides_commands: bool) -> Verdict {
         user: 0,
     };
     let (id, name) = primitive(kind, 0);
-    let command =
-        |operation| Command { primitive: id.get(), operation: Some(operation), ..Default::default() };
+    let first_use = Some(creation(kind, name.clone()));
+    let command = |operation| Command {
+        first_use: first_use.clone(),
+        primitive: id.get(),
+        operation: Some(operation),
+        ..Default::default()
+    };
     let (mut store, mut contents) = (MemoryStore::default(), Contents::default());
     let mut next = Some(command(create(kind, name)));
     for index in 1..5_000 {
         let (now, mut changes) = (at(index).now, Vec::new());
         if !fire_timer(&mut store, at(index), now, &mut changes, &mut Vec::new()).unwrap() {
             let sample = samples.command(kind, index, &mut |bound| random.below(bound)).unwrap();
-            let sent = next.take().unwrap_or_else(|| command(make_plausible(sample)));
+            let mut sent = next.take().unwrap_or_else(|| command(make_plausible(sample)));
+            if index > 3 && has_versions(kind) && random.one_in(8) {
+                sent.expected_version = random.pick(&[0, index - 1, index - 2, index - 3]);
+            }
             let response = apply(&mut store, at(index), sent.clone(), &mut changes).unwrap().ok();
             next = response.as_ref().and_then(|it| follow_up(&sent, it)).filter(|_| random.one_in(2));
             let response = response.filter(|_| !(hides_commands && random.one_in(10)));
-            contents.apply(sent, response.map(|response| Done { index, now_ms: now.get(), response }))?;
+            contents.apply(
+                sent,
+                response.map(|response| Done { index, now_ms: now.get(), response, options: None }),
+            )?;
         }
         changes.iter().try_for_each(|change| contents.observe(change, now.get()))?;
         contents.compare(&store, at(index))?;

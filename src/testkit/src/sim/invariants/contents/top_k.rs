@@ -15,17 +15,27 @@ const K: usize = 10;
 pub(super) struct TopK {
     counts: BTreeMap<Bytes, u32>,
     deadline_ms: Option<u64>,
+    version: u64,
+}
+
+impl TopK {
+    fn add(&mut self, added: impl Iterator<Item = (Bytes, u32)>, done: &Done) {
+        for (item, count) in added {
+            self.version = done.index;
+            if count > 0 {
+                *self.counts.entry(item).or_default() += count;
+            }
+        }
+    }
 }
 
 impl Model for TopK {
     fn apply(&mut self, command: Write, done: &Done) -> Verdict {
         match command {
             Write::TopKAdd(add) => {
-                let added = add.items.into_iter().zip(add.counts.into_iter().chain(repeat(1)));
-                for (item, count) in added.filter(|(_, count)| *count > 0) {
-                    *self.counts.entry(item).or_default() += count;
-                }
+                self.add(add.items.into_iter().zip(add.counts.into_iter().chain(repeat(1))), done)
             }
+            Write::TopKMerge(merge) => self.add(merge.items.into_iter().map(|it| (it.item, it.count)), done),
             Write::TopKExpire(expire) if expire.ttl_ms == Some(0) => *self = Self::default(),
             Write::TopKExpire(expire) => self.deadline_ms = done.deadline(expire.ttl_ms),
             _ => {}
@@ -34,13 +44,18 @@ impl Model for TopK {
     }
 
     fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
-        if matches!(event, Event::TopK(wire::Event { deleted: true })) && !self.counts.is_empty() {
+        if matches!(event, Event::TopK(wire::Event { deleted: true })) && self.version != 0 {
             check_due(std::mem::take(self).deadline_ms, now_ms)?;
         }
         Ok(())
     }
 
+    fn version_of(&self, _: &str) -> Option<u64> {
+        Some(self.version)
+    }
+
     fn compare(&mut self, state: &State<'_>) -> Verdict {
+        same("version", state.version(Read::TopKVersion, "")?, self.version)?;
         let wire::ListResponse { items } = state.read(Read::TopKList(Default::default()))?;
         require(items.iter().rev().is_sorted_by_key(|item| item.count), "not sorted by count")?;
         same("length", items.len(), self.counts.len().min(K))?;

@@ -1,4 +1,4 @@
-//! `expire` of all sketches: removes the data, at once or later.
+//! `expire` of lists and sketches: removes the data, at once or later.
 //!
 //! Record `Alarm`: the timer. Missing if the data does not expire.
 
@@ -11,28 +11,27 @@ use crate::state_machine::StateMachine;
 use crate::timers::StoredTimer;
 
 fn alarm(view: &View<'_>) -> Outcome<Option<StoredTimer>> {
-    view.read(Record::Alarm, b"", "timer of a sketch")
+    view.read(Record::Alarm, b"", "timer of a TTL")
 }
 
-/// Whether the data of a sketch expires.
+/// Whether the data of a primitive expires.
 pub(crate) fn expires(view: &View<'_>) -> Outcome<bool> {
     Ok(alarm(view)?.is_some())
 }
 
-/// Executes the command for a sketch of this type.
+/// Executes the command for a primitive of this type.
 pub(crate) fn expire(
     context: &mut Context<'_>,
-    sketch: &dyn StateMachine,
+    of_type: &dyn StateMachine,
     request: &ExpireRequest,
 ) -> Outcome<ExpireResponse> {
     match request.ttl_ms {
-        Some(0) => reset(context, sketch)?,
+        Some(0) => reset(context, of_type)?,
         ttl_ms => {
             bounds::ttl(ttl_ms)?;
             disarm(context)?;
             if let Some(ttl_ms) = ttl_ms {
-                let timer = context.set_timer(context.now().plus_ms(ttl_ms), b"")?;
-                context.write(Record::Alarm, b"", &StoredTimer::from(timer))?;
+                arm(context, ttl_ms)?;
             }
         }
     }
@@ -40,18 +39,22 @@ pub(crate) fn expire(
 }
 
 /// Removes the data when its timer has fired.
-pub(crate) fn timer_fired(context: &mut Context<'_>, sketch: &dyn StateMachine, fired: Timer) -> Outcome<()> {
+pub(crate) fn timer_fired(
+    context: &mut Context<'_>,
+    of_type: &dyn StateMachine,
+    fired: Timer,
+) -> Outcome<()> {
     if alarm(&context.view())?.map(StoredTimer::timer) == Some(fired) {
-        reset(context, sketch)?;
+        reset(context, of_type)?;
     }
     Ok(())
 }
 
 /// Removes all data, and keeps the options.
-fn reset(context: &mut Context<'_>, sketch: &dyn StateMachine) -> Outcome<()> {
-    sketch.delete(context)?;
+fn reset(context: &mut Context<'_>, of_type: &dyn StateMachine) -> Outcome<()> {
+    of_type.delete(context)?;
     match context.options()? {
-        Some(options) => sketch.configure(context, None, &options),
+        Some(options) => of_type.configure(context, None, &options),
         None => Ok(()),
     }
 }
@@ -63,4 +66,10 @@ pub(crate) fn disarm(context: &mut Context<'_>) -> Outcome<()> {
         context.delete(Record::Alarm, b"")?;
     }
     Ok(())
+}
+
+/// Sets the TTL of data that has none.
+pub(crate) fn arm(context: &mut Context<'_>, ttl_ms: u64) -> Outcome<()> {
+    let timer = context.set_timer(context.now().plus_ms(ttl_ms), b"")?;
+    Ok(context.write(Record::Alarm, b"", &StoredTimer::from(timer))?)
 }

@@ -1,0 +1,32 @@
+//! Compare-and-set for types whose writes all have the same condition.
+
+use serde::Serialize;
+use synod_client::Version;
+
+use crate::exit::Failure;
+use crate::output::Printing;
+
+/// The condition of all writes.
+#[derive(Clone, Copy, clap::Args)]
+#[group(skip)]
+pub(super) struct Expected {
+    /// Write only if the command `version` would print this number; otherwise exit with code 4.
+    #[arg(long, global = true, value_name = "VERSION")]
+    pub(super) if_version: Option<u64>,
+}
+
+impl Expected {
+    /// Adds the condition to a handle.
+    pub(super) fn apply<H>(self, handle: H, if_version: fn(H, Version) -> H) -> H {
+        self.if_version.map(Version).into_iter().fold(handle, if_version)
+    }
+}
+
+#[derive(Serialize)]
+struct Current {
+    version: u64,
+}
+
+pub(super) fn print(version: Version, printing: Printing) -> Result<(), Failure> {
+    printing.printer().result(&Current { version: version.get() }, &version.to_string())
+}
