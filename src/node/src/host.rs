@@ -9,6 +9,7 @@
 mod delivery;
 mod identity;
 mod load;
+mod protocol;
 mod recovery;
 mod restart;
 
@@ -140,6 +141,7 @@ impl Host {
         let dir = ReplicaDir::new(self.disk.clone(), dir, segment_bytes, features).with_chunks_on_disk();
         let dir = Arc::new(dir);
         let handle = Arc::new(ReplicaHandle::new(group.to_owned(), partition, dir, self.changed.clone()));
+        self.check_protocol(&handle)?;
         self.open(&handle);
         handles.insert(key, handle.clone());
         Ok(handle)
@@ -290,6 +292,7 @@ impl Host {
                 Err(error.context("the replica has failed: delete its directory first"))
             }
             ReplicaStatus::Uninitialized => {
+                self.record_protocol(handle.dir().path())?;
                 let prepared = handle
                     .dir()
                     .prepare(&self.config.name, group, partition, &mut SystemRandom)

@@ -4,6 +4,7 @@
 //! ```text
 //!  <data>/replicas/<namespace>/<group>/<partition>/
 //!      identity        member ID, and whether the replica has data
+//!      protocol        name of the replication protocol; can be missing for Raft
 //!      log/            the write-ahead log
 //!      snapshots/      the newest two snapshots
 //!      chunks/         large values of the current state; not durable

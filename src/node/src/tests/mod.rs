@@ -8,6 +8,7 @@ mod http;
 mod lock;
 mod peers;
 mod ports;
+mod protocol;
 mod recovery;
 mod replication;
 mod services;
