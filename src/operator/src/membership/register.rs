@@ -9,6 +9,7 @@
 //!
 //! Normally, only a proposal of a replica replaces a configuration. The exception is a configuration that is missing or
 //! older than the replicas: after a bootstrap, a recovery or the loss of the register. It is rebuilt from the logs.
+//! Until then, an outdated configuration is stored without members, because the replica that contradicts it can fail.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,11 +37,26 @@ pub fn next(stored: &[Configuration], observations: &[Observation]) -> Vec<Confi
         let stored = stored.iter().find(|stored| stored.partition == partition);
         let next = match stored {
             Some(stored) if is_current(stored, observation) => proposed(stored, observation),
-            _ => rebuilt(partition, stored, observation),
+            _ => rebuilt(partition, stored, observation).or_else(|| stored.map(revoked)),
         };
         next.or_else(|| stored.cloned())
     };
     (0..).zip(observations).filter_map(of_partition).collect()
+}
+
+/// The content of the register, in which every configuration that is older than in an `earlier` read is revoked. Pure.
+pub fn without_rollbacks(stored: &[Configuration], earlier: &[Configuration]) -> Vec<Configuration> {
+    let checked = |stored: &Configuration| {
+        let earlier = earlier.iter().find(|earlier| earlier.partition == stored.partition);
+        let newer = earlier.filter(|earlier| (earlier.term, earlier.epoch) > (stored.term, stored.epoch));
+        newer.map_or_else(|| stored.clone(), revoked)
+    };
+    stored.iter().map(checked).collect()
+}
+
+/// A configuration that is never reported, and must be rebuilt.
+fn revoked(outdated: &Configuration) -> Configuration {
+    Configuration { members: Vec::new(), ..outdated.clone() }
 }
 
 /// Makes the planner ignore the configurations that replicas remember. Use it if the register has none for the
@@ -53,11 +69,12 @@ pub fn forget(observation: &mut Observation) {
     }
 }
 
-/// Whether no replica has seen anything that is newer than a configuration.
+/// Whether a configuration is not revoked, and no replica has seen anything newer.
 fn is_current(stored: &Configuration, observation: &Observation) -> bool {
-    observation
-        .running()
-        .all(|(_, replica)| replica.term.get() <= stored.term && epoch(replica) <= stored.epoch)
+    !stored.members.is_empty()
+        && observation
+            .running()
+            .all(|(_, replica)| replica.term.get() <= stored.term && epoch(replica) <= stored.epoch)
 }
 
 fn epoch(replica: &Running) -> u64 {
@@ -71,7 +88,12 @@ fn proposed(stored: &Configuration, observation: &Observation) -> Option<Configu
         let is_valid = replica.configuration.as_deref() == Some(stored)
             && stored.epoch.checked_add(1) == Some(proposal.epoch)
             && stored.members.contains(&proposal.primary);
-        is_valid.then_some((replica.member.get() == stored.primary, proposal))
+        let is_of_primary = replica.member.get() == stored.primary;
+        // Replicas forget epochs in a restart. Then only the logs show that a restored register names an excluded backup.
+        let lacks_writes = observation.running().any(|(_, other)| {
+            other.member != replica.member && other.term.get() == stored.term && other.commit > replica.last
+        });
+        (is_valid && (is_of_primary || !lacks_writes)).then_some((is_of_primary, proposal))
     });
     proposals.max_by_key(|(is_of_primary, _)| *is_of_primary).map(|(_, proposal)| proposal.clone())
 }

@@ -220,7 +220,9 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
 /// A partition without a primary cannot rely on a configuration that the status has lost.
 fn forget_lost_configurations(group: &PartitionGroup, observed: &mut [ObservedPartition]) {
     for (partition, ObservedPartition { observation, .. }) in (0..).zip(observed) {
-        let is_stored = registers::configurations(group).iter().any(|stored| stored.partition == partition);
+        let is_stored = registers::configurations(group)
+            .iter()
+            .any(|stored| stored.partition == partition && !stored.members.is_empty());
         if !is_stored && observation.leader().is_none() {
             register::forget(observation);
         }

@@ -132,14 +132,18 @@ impl<'a> Register<'a> {
         }
     }
 
-    /// Writes `next` if the register still has the content on which it is based. Returns the content afterwards.
+    /// Writes `next` if the register still has the content on which it is based, and revokes content that was
+    /// restored from a backup. Returns the content afterwards.
     async fn swap(&self, next: Vec<Configuration>) -> Result<Vec<Configuration>, kube::Error> {
         let api: Api<PartitionGroup> = Api::namespaced(self.context.client.clone(), &self.scope.namespace);
         let mut group = api.get(&self.scope.name).await?;
         if !self.is_of(&group) {
             return Ok(Vec::new());
         }
-        if configurations(&group) == self.stored && next != self.stored {
+        let current = configurations(&group);
+        let next =
+            if current == self.stored { next } else { register::without_rollbacks(current, &self.stored) };
+        if current != next {
             let patch = json!({
                 "metadata": {"resourceVersion": group.resource_version()},
                 "status": {"configurations": next},

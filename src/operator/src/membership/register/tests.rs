@@ -23,7 +23,6 @@ fn proposal_replaces_only_the_configuration_that_it_is_based_on() {
     for (what, stored) in [
         ("the primary was faster", vec![configuration(6, 2, &[1])]),
         ("another history", vec![configuration(5, 2, &[1, 2, 3])]),
-        ("restored from a backup", vec![configuration(3, 2, &[1, 2])]),
         ("lost", Vec::new()),
     ] {
         assert_eq!(next(&stored, &seen), stored, "{what}");
@@ -68,4 +67,40 @@ fn backup_is_no_quorum_without_the_register() {
     assert!(has_quorum(&seen));
     forget(&mut seen);
     assert!(!has_quorum(&seen));
+}
+
+#[test]
+fn outdated_configuration_stays_revoked_until_all_voters_respond() {
+    let restored = [configuration(3, 2, &[1, 2])];
+    let expected = [Configuration { members: Vec::new(), ..restored[0].clone() }];
+    let newer = pair("a=down b=backup:2", |b| b.proposal = Some(Box::new(configuration(6, 3, &[2]))));
+    assert_eq!(next(&restored, &newer), expected);
+    let without_evidence = pair("a=down b=restarted:2", |_| {});
+    assert_eq!(next(&expected, &without_evidence), expected);
+    assert!(!is_current(&expected[0], &without_evidence[0]));
+    let all = pair("a=restarted:1 b=restarted:2", |b| b.last = LogIndex(9));
+    assert_eq!(next(&expected, &all), [configuration(5, 4, &[2])]);
+}
+
+#[test]
+fn register_that_goes_back_is_revoked() {
+    let earlier = [configuration(6, 2, &[1])];
+    assert_eq!(without_rollbacks(&[configuration(5, 2, &[1, 2])], &earlier), [revoked(&earlier[0])]);
+    for later in [earlier.clone(), [configuration(7, 2, &[1, 2])], [configuration(2, 4, &[1])]] {
+        assert_eq!(without_rollbacks(&later, &earlier), later);
+    }
+}
+
+#[test]
+fn backup_that_lacks_committed_entries_does_not_take_over() {
+    let (stored, takeover) = ([configuration(5, 2, &[1, 2])], configuration(6, 3, &[2]));
+    let lacking = |entries: u64| {
+        pair("a=restarted:1 b=backup:2", |b| {
+            b.last = LogIndex(b.commit.get() - entries);
+            b.proposal = Some(Box::new(takeover.clone()));
+        })
+    };
+    let (behind, complete) = (lacking(1), lacking(0));
+    assert_eq!(next(&stored, &behind), stored);
+    assert_eq!(next(&stored, &complete), [takeover]);
 }
