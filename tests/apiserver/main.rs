@@ -22,6 +22,7 @@ mod operator;
 mod outages;
 mod page;
 mod proxy;
+mod registers;
 mod restore;
 mod rules;
 mod scale;

@@ -1,5 +1,7 @@
 //! Failures that only the protocols `Log` and `Paxos` tolerate.
 
+use std::time::{Duration, Instant};
+
 use rustix::process::{Signal, kill_process};
 use synod_tests::running::{Dev, eventually};
 
@@ -56,6 +58,27 @@ async fn two_replicas_survive_the_loss_of_either_disk() {
         dev.replace_node("sample", node).await;
     }
     assert_eq!(counter.get().await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn healthy_log_group_serves_without_its_register() {
+    /// Longer than a lease, and than the two election timeouts after which an isolated primary stops.
+    const OUTAGE: Duration = Duration::from_secs(3);
+
+    let dir = tempfile::tempdir().unwrap();
+    let file = write(dir.path(), "group.yaml", &(group("sample", 1, 2) + "  protocol: {type: Log}\n"));
+    let dev = Dev::ready(&dir.path().join("data"), &[&file]).await;
+    let client = dev.client().await;
+    let counter = client.default_group().await.unwrap().counter("writes");
+    counter.increment(1).await.unwrap();
+    dev.signal(Signal::STOP);
+    let (started, mut expected) = (Instant::now(), 1);
+    while started.elapsed() < OUTAGE {
+        counter.increment(1).await.unwrap();
+        expected += 1;
+        assert_eq!(counter.get().await.unwrap(), expected);
+    }
+    dev.signal(Signal::CONT);
 }
 
 #[tokio::test]
