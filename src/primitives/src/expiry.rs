@@ -29,6 +29,10 @@ pub(crate) fn expire(
         Some(0) => reset(context, of_type)?,
         ttl_ms => {
             bounds::ttl(ttl_ms)?;
+            // A TTL keeps even an empty primitive in the registry.
+            if ttl_ms.is_some() && !of_type.is_in_use(&context.view())? {
+                context.check_space(size_of::<Timer>())?;
+            }
             disarm(context)?;
             if let Some(ttl_ms) = ttl_ms {
                 arm(context, ttl_ms)?;
@@ -72,4 +76,28 @@ pub(crate) fn disarm(context: &mut Context<'_>) -> Outcome<()> {
 pub(crate) fn arm(context: &mut Context<'_>, ttl_ms: u64) -> Outcome<()> {
     let timer = context.set_timer(context.now().plus_ms(ttl_ms), b"")?;
     Ok(context.write(Record::Alarm, b"", &StoredTimer::from(timer))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_proto::primitive::v1::command::Operation;
+    use synod_proto::samples::typical;
+    use synod_types::{ErrorCode, PrimitiveKind};
+
+    use super::*;
+    use crate::testing::Machine;
+
+    #[test]
+    fn full_partition_accepts_a_ttl_only_for_existing_data() {
+        let request = ExpireRequest { primitive: None, ttl_ms: Some(100) };
+        for operation in [Operation::ListExpire(request.clone()), Operation::BloomExpire(request)] {
+            let kind: PrimitiveKind = operation.kind().unwrap();
+            let mut machine = Machine::new();
+            let [used, new] = ["used", "new"].map(|name| machine.create_on_first_use(kind, name));
+            machine.apply::<()>(used, typical::commands(kind, 0).0).unwrap();
+            machine.limits.state_bytes = 1;
+            assert_eq!(machine.apply::<()>(new, operation.clone()), Err(ErrorCode::ResourceExhausted));
+            assert_eq!(machine.apply::<()>(used, operation), Ok(()));
+        }
+    }
 }
