@@ -34,9 +34,13 @@ async fn hashing<T: Send + 'static>(
     compute: impl FnOnce() -> bcrypt::BcryptResult<T> + Send + 'static,
 ) -> Result<T, Status> {
     // Never closed.
-    let _permit = HASHING.acquire().await.map_err(|_| Status::internal("no permit"))?;
-    let computed = tokio::task::spawn_blocking(compute).await;
-    let computed = computed.map_err(|_| Status::internal("the hash was not computed"))?;
+    let permit = HASHING.acquire().await.map_err(|_| Status::internal("no permit"))?;
+    let computing = tokio::task::spawn_blocking(move || {
+        // The thread continues if the client cancels its request.
+        let _permit = permit;
+        compute()
+    });
+    let computed = computing.await.map_err(|_| Status::internal("the hash was not computed"))?;
     computed.map_err(|error| Status::unknown(format!("bcrypt: {error}")))
 }
 
@@ -219,5 +223,21 @@ service! {
             let (header, roles) = self.session(&request)?.names(true).await?;
             Ok(Response::new(AuthRoleListResponse { header, roles }))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::{HASHING, hashing};
+
+    #[tokio::test]
+    async fn cancelled_request_keeps_its_turn_until_the_hash_is_computed() {
+        let (finish, finished) = tokio::sync::oneshot::channel::<()>();
+        assert!(hashing(move || Ok(finished.blocking_recv())).now_or_never().is_none());
+        assert_eq!(HASHING.available_permits(), 0);
+        drop(finish);
+        hashing(|| Ok(())).await.unwrap();
     }
 }
