@@ -111,7 +111,13 @@ impl Copy {
                 self.values = values;
                 Ok(events)
             }
-            Change::Cleared => Ok(std::iter::from_fn(|| self.remove(0)).collect()),
+            Change::Cleared => {
+                let values = std::mem::take(&mut self.values);
+                for value in &values {
+                    self.memory.remove(value.len());
+                }
+                Ok(values.into_iter().map(|value| removed(0, value)).collect())
+            }
             _ => Ok(Vec::new()),
         }
     }
