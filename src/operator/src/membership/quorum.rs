@@ -16,6 +16,23 @@ pub fn has_quorum(observation: &Observation) -> bool {
         return observation.running().any(can_lead) || all_voters(observation).is_some();
     }
     observation.newest().is_some_and(|newest| can_elect(observation, newest))
+        && !change_might_block(observation)
+}
+
+/// Whether a membership change that is not applied could prevent an election. Paxos counts a change as soon as it is in the
+/// log, but replicas report only the applied members.
+pub(super) fn change_might_block(observation: &Observation) -> bool {
+    let Some(newest) = observation.newest().filter(|newest| newest.accept_quorum > 0) else { return false };
+    if observation.leader().is_some() || observation.running().all(|(_, it)| it.last <= newest.applied) {
+        return false;
+    }
+    let responds = |member: &Member| observation.running().any(|(_, it)| it.member == member.id);
+    newest.members.iter().any(|changed| {
+        // A learner is promoted, or a voter is removed.
+        let voters = newest.members.iter().filter(|member| member.votes != (member.id == changed.id));
+        let all = voters.clone().count();
+        all > 0 && voters.filter(|voter| responds(voter)).count() < quorums(newest, all).election
+    })
 }
 
 /// Whether enough of the voters that a replica knows respond to elect a leader.

@@ -4,7 +4,7 @@ use synod_types::MemberId;
 
 use super::{Action, Step};
 use crate::membership::observation::{Node, Observation, Replica, Running};
-use crate::membership::quorum::{can_elect, has_quorum};
+use crate::membership::quorum::{can_elect, change_might_block, has_quorum};
 use crate::message::join_names;
 
 /// The running replica with the most up-to-date log: the latest last term decides, then the length of the log.
@@ -45,11 +45,16 @@ pub fn plan_recovery(
                     .to_owned(),
         };
     }
+    // If a change might block the election, no voter is spare. So the others elect no leader without a survivor that votes.
+    let votes = observation
+        .newest()
+        .is_some_and(|newest| newest.members.iter().any(|it| it.id == survivor && it.votes));
+    let might_be_blocked = votes && change_might_block(observation);
     if running.configuration.is_some() {
         if has_quorum(observation) {
             return Step::Wait("no recovery needed: a replica with all writes is available".to_owned());
         }
-    } else if can_elect(observation, running) {
+    } else if can_elect(observation, running) && !might_be_blocked {
         return Step::Wait("no recovery needed: a majority is available and elects a leader".to_owned());
     }
     if let Some((other, most)) = most_up_to_date(observation)
@@ -156,5 +161,37 @@ mod tests {
         assert!(matches!(plan(2), Step::Stuck { next, .. } if next.contains("member 3")));
         assert!(matches!(plan(3), Step::Act { action: Action::Recover { .. }, .. }));
         assert_eq!(most_up_to_date(&five).unwrap().1.member, MemberId(3));
+    }
+
+    #[test]
+    fn paxos_recovers_if_an_unapplied_change_might_block_the_election() {
+        // The number of voters and of members. Member 1 and the learner are lost.
+        for (voters, members, applied, is_blocked) in
+            [(4, 5, 8, true), (4, 5, 9, false), (4, 4, 8, false), (3, 3, 8, true)]
+        {
+            let template = observation(["0", "3/9", "0"]).nodes.remove(1);
+            let mut running = Running {
+                accept_quorum: 2,
+                applied: LogIndex(applied),
+                ..template.running().unwrap().clone()
+            };
+            let first = running.members[0].clone();
+            running.members = (1..=members)
+                .map(|id: u64| Member {
+                    id: MemberId(id),
+                    node: id.to_string(),
+                    votes: id <= voters,
+                    ..first.clone()
+                })
+                .collect();
+            let node = |id: u64| Node {
+                name: id.to_string(),
+                replica: Replica::Running(Running { member: MemberId(id), ..running.clone() }),
+                ..template.clone()
+            };
+            let seen = Observation { nodes: (2..=voters).map(node).collect() };
+            assert_eq!(has_quorum(&seen), !is_blocked);
+            assert_eq!(matches!(plan_recovery(&seen, MemberId(2), |_| false), Step::Act { .. }), is_blocked);
+        }
     }
 }

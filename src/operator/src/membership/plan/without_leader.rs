@@ -5,7 +5,7 @@ use synod_types::{MemberId, Quorums};
 use super::{Action, Step, act, all_failed, all_stalled, names, wait, waiting};
 use crate::membership::bootstrap_configuration::BootstrapConfiguration;
 use crate::membership::observation::{Node, Observation, Replica};
-use crate::membership::quorum::has_quorum;
+use crate::membership::quorum::{change_might_block, has_quorum};
 use crate::message::join_names;
 
 /// What to do when a majority has lost its data.
@@ -179,7 +179,7 @@ impl WithoutLeader<'_> {
         let needed = self.needed(voters.len());
         let quorum = if needed > Quorums::of(voters.len(), 0).election { "quorum" } else { "majority" };
         if alive >= needed {
-            return Step::Wait("electing a leader".to_owned());
+            return self.election();
         }
         let problem = format!("{alive} of {} voters are available, but {needed} are required", voters.len());
         if alive + missing.len() >= needed {
@@ -191,5 +191,21 @@ impl WithoutLeader<'_> {
             Some(failures) => format!("{lost}: {problem}; {failures}"),
         };
         Step::Stuck { problem, next: RECOVER.to_owned() }
+    }
+
+    /// Enough of the applied voters are available.
+    fn election(&self) -> Step {
+        if !change_might_block(self.observation) {
+            return Step::Wait("electing a leader".to_owned());
+        }
+        let problem = "no leader yet: an unfinished membership change might require more voters";
+        let missing = self.nodes(can_return);
+        if !missing.is_empty() {
+            return Step::Wait(format!("{problem}; {}", self.waiting_for(&missing)));
+        }
+        Step::Stuck {
+            problem: problem.to_owned(),
+            next: format!("if there is no leader within a minute, {RECOVER}"),
+        }
     }
 }
