@@ -14,6 +14,9 @@ use crate::{Message, MessageKind};
 /// The context of the requests of a candidate that the leader has chosen as its successor.
 const SUCCESSOR: &[u8] = b"successor";
 
+/// How often the election timeout doubles while terms end without a leader. A needed voter might have a slow disk.
+const DOUBLINGS_MAX: u32 = 3;
+
 /// The part of this member in the election of the current term.
 #[derive(Debug, Default)]
 pub(super) struct Election {
@@ -77,7 +80,8 @@ impl Paxos {
         }
         let is_candidate = self.is_requesting(MessageKind::VoteRequest);
         let waits = is_candidate || self.election.campaign_at.is_none();
-        if waits && self.core.backup.silent_ticks >= self.core.options.election_ticks {
+        let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
+        if waits && (self.core.backup.silent_ticks >> doublings) >= self.core.options.election_ticks {
             self.lose_leader();
         }
         if self.election.campaign_at.is_none_or(|at| self.core.now < at) {
@@ -132,6 +136,7 @@ impl Paxos {
             self.start_term(campaign.is_successor);
         } else {
             self.election = Election::default();
+            self.leaderless_terms = 0;
             self.core.lead(self.write_quorums());
         }
     }

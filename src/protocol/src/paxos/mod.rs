@@ -37,6 +37,8 @@ pub struct Paxos {
     /// The sets of voters whose quorums count: one, or two during a membership change.
     voters: Vec<Vec<MemberId>>,
     election: Election,
+    /// The number of terms that this member has entered since it last knew a leader.
+    leaderless_terms: u32,
     transfer: Option<Transfer>,
 }
 
@@ -49,7 +51,13 @@ impl Paxos {
         let proven = proven_commit(&start.entries);
         let mut core = Replication::new(ProtocolKind::Paxos, now, id, options, start)?;
         core.commit = core.commit.max(proven);
-        let mut paxos = Self { core, voters: Vec::new(), election: Election::default(), transfer: None };
+        let mut paxos = Self {
+            core,
+            voters: Vec::new(),
+            election: Election::default(),
+            leaderless_terms: 0,
+            transfer: None,
+        };
         paxos.update_voters();
         paxos.lose_leader();
         Ok(paxos)
@@ -57,6 +65,7 @@ impl Paxos {
 
     fn enter_term(&mut self, term: Term) {
         self.core.enter_term(term);
+        self.leaderless_terms = self.leaderless_terms.saturating_add(1);
         self.election = Election::default();
         self.lose_leader();
     }
@@ -83,6 +92,7 @@ impl Protocol for Paxos {
         }
         if kind.is_from_leader() {
             self.election.leader_is_alive();
+            self.leaderless_terms = 0;
         }
         match kind {
             MessageKind::Poll | MessageKind::VoteRequest => self.answer_candidate(kind, &message),

@@ -286,3 +286,15 @@ fn candidate_learns_from_the_voters_that_a_removal_is_committed() {
     group.partition(&[]);
     group.run_until(|group| group.leader() == Some(2));
 }
+
+#[test]
+fn election_succeeds_if_a_needed_vote_takes_longer_than_the_timeout() {
+    let mut group = started(5, 2);
+    group.crash(1);
+    group.route = Box::new(|message| {
+        let is_slow = message.has_kind(MessageKind::VoteResponse) && message.from.get() >= 4;
+        Some(if is_slow { 1_500 * MS } else { MS })
+    });
+    group.run(10_000 * MS);
+    assert!(group.leader().is_some());
+}

@@ -13,6 +13,9 @@ use crate::lease::Lease;
 /// Maximum number of rounds that are not confirmed. Reads wait longer if there are more.
 const OPEN_MAX: usize = 64;
 
+/// Ticks start rounds beyond [`OPEN_MAX`]. At this number, all open rounds are abandoned.
+const KEPT_MAX: usize = 1_024;
+
 /// The rounds that are not confirmed yet, the lease, and the reads.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
@@ -36,6 +39,9 @@ struct Round {
 impl Rounds {
     /// Starts a round and returns its number. `commit` is `None` if the round can confirm no reads yet.
     pub(super) fn begin(&mut self, now: Monotonic, lease: Duration, commit: Option<LogIndex>) -> u64 {
+        if self.open.len() >= KEPT_MAX {
+            self.revoke();
+        }
         let number = self.lease.begin_round(now, lease);
         let context = commit.and_then(|_| self.waiting.take());
         let commit = commit.unwrap_or_default();
@@ -94,5 +100,21 @@ impl Rounds {
     /// The confirmed reads.
     pub(super) fn take_ready(&mut self) -> Vec<ReadReady> {
         std::mem::take(&mut self.ready)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unconfirmed_rounds_are_bounded_and_keep_their_reads() {
+        let mut rounds = Rounds { waiting: Some(7), ..Rounds::default() };
+        for _ in 0..3 * KEPT_MAX {
+            rounds.begin(Monotonic::default(), Duration::ZERO, Some(LogIndex(1)));
+        }
+        assert!(rounds.open.len() <= KEPT_MAX && rounds.take_ready().is_empty());
+        rounds.confirm(MemberId(1), &[]);
+        assert_eq!(rounds.take_ready()[0].context, 7);
     }
 }
