@@ -5,10 +5,13 @@ use std::io;
 use prost::Message as _;
 
 use crate::message::{Request, Response, State, Vote, decode};
-use crate::{Log, VALUE_BYTES_MAX};
+use crate::{Id, Log, VALUE_BYTES_MAX};
 
 /// No log grows that long. Prevents overflows.
 const SLOT_MAX: u64 = 1 << 62;
+
+/// One request raises the promise by at most this, so that it cannot use up all rounds. Over 500 years in milliseconds.
+const ROUND_STEP_MAX: u64 = 1 << 44;
 
 /// Stores promises and votes. An acceptor that has lost its log must never take part again.
 pub struct Acceptor {
@@ -46,12 +49,17 @@ impl Acceptor {
             && slot >= self.state.first
             && self.state.sizes.is_none_or(|own| own == sizes)
         {
-            let state = State { promised: ballot, sizes: Some(sizes), ..self.state };
+            let round = ballot.round.min(self.state.promised.round.saturating_add(ROUND_STEP_MAX));
+            let value = value.filter(|_| round == ballot.round);
+            let state = State { promised: Id { round, ..ballot }, sizes: Some(sizes), ..self.state };
             if self.state.sizes.is_none() || (value.is_none() && state != self.state) {
                 self.log.record(0, &state.encode_to_vec())?;
             }
             if let Some(value) = value {
-                self.log.record(slot + 1, &Vote { ballot, value }.encode_to_vec())?;
+                let vote = Vote { ballot, value }.encode_to_vec();
+                if self.log.get(slot + 1)?.as_ref() != Some(&vote) {
+                    self.log.record(slot + 1, &vote)?;
+                }
             }
             self.state = state;
         }

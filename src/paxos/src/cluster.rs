@@ -13,6 +13,9 @@ use crate::{Error, Transport};
 /// How long to wait for a response before a request is sent again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The interval doubles up to this.
+const RETRY_INTERVAL_MAX: Duration = Duration::from_millis(320);
+
 /// A monotonic clock for timeouts.
 pub trait Timer: Send {
     /// The time since any fixed moment.
@@ -101,10 +104,12 @@ impl Cluster {
         let sizes = Sizes { acceptors: silent.len() as u64, accept_quorum: self.quorums.write as u64 };
         let (slot, request) = (request.slot, Request { tag: self.tag, sizes, ..request }.encode_to_vec());
         let (mut responses, mut retry_at) = (Vec::new(), Duration::ZERO);
+        let (mut interval, mut usable) = (RETRY_INTERVAL, silent.len());
         while !silent.is_empty() && !is_enough(&responses) && self.timer.now() < deadline {
             if self.timer.now() >= retry_at {
                 silent.iter().for_each(|acceptor| self.transport.send(*acceptor, &request));
-                retry_at = self.after(RETRY_INTERVAL).min(deadline);
+                retry_at = self.after(interval).min(deadline);
+                interval = RETRY_INTERVAL_MAX.min(2 * interval);
             }
             let Some((from, response)) = self.transport.receive(retry_at.saturating_sub(self.timer.now()))
             else {
@@ -113,7 +118,12 @@ impl Cluster {
             };
             match Response::decode(response.as_slice()) {
                 Ok(response) if response.tag == self.tag && silent.remove(&from) => {
-                    if response.state.sizes.is_some_and(|other| other != sizes) {
+                    if let Some(other) = response.state.sizes.filter(|other| *other != sizes) {
+                        usable -= 1;
+                        // Phase 1 needs a majority, so only one accept quorum can succeed among the same acceptors.
+                        if other.acceptors == sizes.acceptors && usable >= self.quorums.election {
+                            continue;
+                        }
                         return Err(Error::OtherQuorums);
                     }
                     if response.state.first > slot {

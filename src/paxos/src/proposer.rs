@@ -67,9 +67,9 @@ impl Proposer {
     ///
     /// # Errors
     /// [`Error::Timeout`] if the outcome is unknown. See [`Error`] for the others.
-    pub fn decide(&mut self, proposal: &Proposal, timeout: Duration) -> Result<Chosen, Error> {
+    pub fn decide(&mut self, proposal: &mut Proposal, timeout: Duration) -> Result<Chosen, Error> {
         let deadline = self.cluster.after(timeout);
-        let value = self.settle(0, &mut Proposal { value: proposal.value.clone(), slot: None }, deadline)?;
+        let value = self.settle(0, proposal, deadline)?;
         Ok(Chosen { is_own: value == proposal.value, value: value.data })
     }
 

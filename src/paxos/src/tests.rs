@@ -91,9 +91,9 @@ fn decision_is_final_even_for_an_empty_value_and_another_majority() {
     for (server, running, data) in [(1, [0, 1], ""), (2, [1, 2], "other"), (3, [0, 2], "")] {
         setup.run_only(&running);
         let mut proposer = setup.proposer(server);
-        let proposal = proposer.proposal(data).unwrap();
+        let mut proposal = proposer.proposal(data).unwrap();
         assert_eq!(
-            proposer.decide(&proposal, LONG).unwrap(),
+            proposer.decide(&mut proposal, LONG).unwrap(),
             Chosen { value: Vec::new(), is_own: server == 1 }
         );
     }
@@ -231,4 +231,73 @@ fn largest_value_is_chosen_over_udp_while_one_acceptor_is_silent() {
     assert!(matches!(append(&mut proposer, &format!("{value}x")), Err(Error::TooLarge(_))));
     append(&mut proposer, &value).unwrap();
     assert_eq!(Observer::new(cluster()).receive(LONG).unwrap(), (0, value.into_bytes()));
+}
+
+#[test]
+fn decided_proposal_is_not_appended_again() {
+    let mut proposer = Setup::new(3, 0, 0).proposer(1);
+    let mut proposal = proposer.proposal("a").unwrap();
+    proposer.decide(&mut proposal, LONG).unwrap();
+    assert_eq!(proposer.append(&mut proposal, LONG).unwrap(), 0);
+}
+
+#[test]
+fn stray_prepare_disables_the_cluster_only_with_another_number_of_acceptors() {
+    for (round, acceptors, accept_quorum) in [(u64::MAX, 3, 2), (1, 3, 1), (1, 5, 2)] {
+        let mut setup = Setup::new(3, 0, 0);
+        let sizes = message::Sizes { acceptors, accept_quorum };
+        let request = Request { ballot: Some(Id { round, server: 9 }), sizes, ..Request::default() };
+        setup.network.send(0, &request.encode_to_vec());
+        assert_eq!(append(&mut setup.proposer(1), "a").is_ok(), acceptors == 3, "{request:?}");
+    }
+}
+
+#[test]
+fn repeated_accept_is_written_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut acceptor = Acceptor::open(FileLog::open(&directory).unwrap()).unwrap();
+    let request =
+        Request { ballot: Some(Id::default()), value: Some(Value::default()), ..Request::default() };
+    let [first, second] = [(); 2].map(|()| {
+        acceptor.handle(&request.encode_to_vec()).unwrap();
+        fs::read(directory.path().join("records")).unwrap()
+    });
+    assert_eq!(first, second);
+}
+
+#[test]
+fn retransmissions_slow_down() {
+    struct Silent(usize);
+    impl Transport for Silent {
+        fn acceptors(&self) -> usize {
+            1
+        }
+
+        fn send(&mut self, _: usize, _: &[u8]) {
+            self.0 += 1;
+            assert!(self.0 < 200);
+        }
+
+        fn receive(&mut self, _: Duration) -> Option<(usize, Vec<u8>)> {
+            None
+        }
+    }
+    let mut cluster = Cluster::new(Silent(0)).with_timer(SimulatedTimer::default());
+    assert!(cluster.ask(Request::default(), LONG, &|_| false).unwrap().is_empty());
+}
+
+#[test]
+fn file_log_drops_only_a_last_record_with_a_new_hole() {
+    for (byte, records, is_dropped) in [(1_u8, 1, true), (1, 2, false), (0, 1, false)] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("records");
+        for number in 0..records {
+            FileLog::open(&directory).unwrap().record(number, &[byte; 2_000]).unwrap();
+        }
+        let mut content = fs::read(&path).unwrap();
+        content[512..1_024].fill(0);
+        content[100] = 1;
+        fs::write(&path, content).unwrap();
+        assert_eq!(FileLog::open(&directory).and_then(|log| log.last()).ok(), is_dropped.then_some(None));
+    }
 }
