@@ -23,6 +23,9 @@ use super::session::{Gateway, Session};
 /// The cost of a hash, as in etcd: about 50 ms of processor time.
 const COST: u32 = 10;
 
+/// Maximum cost of a hash from a client. Each step doubles the time for which a login delays all others.
+const COST_MAX: u32 = 14;
+
 /// Size of the key that signs tokens.
 const KEY_BYTES: usize = 32;
 
@@ -50,7 +53,14 @@ async fn hash(password: String, hashed: String) -> Result<String, Status> {
         return hashing(move || bcrypt::non_truncating_hash(password, COST)).await;
     }
     let hashed = STANDARD.decode(hashed).ok().and_then(|hashed| String::from_utf8(hashed).ok());
-    hashed.filter(|hashed| hashed.parse::<bcrypt::HashParts>().is_ok()).ok_or_else(no_password_user)
+    let hashed = hashed.ok_or_else(no_password_user)?;
+    let cost = hashed.parse::<bcrypt::HashParts>().map_err(|_| no_password_user())?.get_cost();
+    if cost > COST_MAX {
+        return Err(Status::invalid_argument(format!(
+            "the password hash has bcrypt cost {cost}: use at most {COST_MAX}"
+        )));
+    }
+    Ok(hashed)
 }
 
 fn no_password_user() -> Status {
@@ -230,7 +240,7 @@ service! {
 mod tests {
     use futures::FutureExt as _;
 
-    use super::{HASHING, hashing};
+    use super::{HASHING, STANDARD, hash, hashing};
 
     #[tokio::test]
     async fn cancelled_request_keeps_its_turn_until_the_hash_is_computed() {
@@ -239,5 +249,13 @@ mod tests {
         assert_eq!(HASHING.available_permits(), 0);
         drop(finish);
         hashing(|| Ok(())).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn expensive_hash_is_rejected() {
+        for cost in [14, 15, 31] {
+            let hashed = base64::Engine::encode(&STANDARD, format!("$2b${cost}${}", ".".repeat(53)));
+            assert_eq!(hash(String::new(), hashed).await.is_ok(), cost == 14);
+        }
     }
 }
