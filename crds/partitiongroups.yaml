@@ -64,7 +64,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A PartitionGroup is a replicated store for coordination primitives, such as maps, queues, locks and leader elections, and optionally for etcd clients. It distributes keys over partitions. Each partition has several replicas and acknowledges a write after a majority of them has stored it.
+        description: A PartitionGroup is a replicated store for coordination primitives, such as maps, queues, locks and leader elections, and optionally for etcd clients. It distributes keys over partitions. Each partition has several replicas and acknowledges a write after a quorum of them has stored it.
         properties:
           spec:
             description: Desired state of the group.
@@ -74,7 +74,7 @@ spec:
                 type: object
               durability:
                 default: Quorum
-                description: 'Where a write is stored before it is acknowledged. Must be `Quorum`: on the disks of a majority of the replicas. `UnsafeMemory` is not available yet. Defaults to Quorum.'
+                description: 'Where a write is stored before it is acknowledged. Must be `Quorum`: on the disks of as many replicas as the protocol requires, with Raft a majority. `UnsafeMemory` is not available yet. Defaults to Quorum.'
                 enum:
                 - Quorum
                 - UnsafeMemory
@@ -162,7 +162,7 @@ spec:
                   messageExpression: '''%d bytes are too few for the longest key and value: increase requestBytes to at least %d, or reduce valueBytes''.format([(has(self.requestBytes) ? self.requestBytes : 1572864), (has(self.keyBytes) ? self.keyBytes : 4096) + (has(self.valueBytes) ? self.valueBytes : 1048576) + 1024])'
                   rule: '(has(self.requestBytes) ? self.requestBytes : 1572864) >= (has(self.keyBytes) ? self.keyBytes : 4096) + (has(self.valueBytes) ? self.valueBytes : 1048576) + 1024'
               partitions:
-                description: Number of partitions. 1 to 1024; `partitions` times `replicas` must not exceed 4096. Immutable, because it determines the partition of each key. Each partition has its own leader, so more partitions allow more writes in parallel.
+                description: Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it determines the partition of each key. Each partition has its own leader, so more partitions allow more writes in parallel.
                 maximum: 1024
                 minimum: 1
                 type: integer
@@ -171,7 +171,7 @@ spec:
                   rule: self == oldSelf
               paused:
                 default: false
-                description: Whether the operator stops making changes to the group. It still reports the status. Defaults to false.
+                description: Whether the operator stops making changes to the group. It still reports the status, and serves the failovers of protocol `Log`. Defaults to false.
                 type: boolean
               pod:
                 description: Settings of the replicas' pods. `synod dev` ignores them.
@@ -1107,6 +1107,75 @@ spec:
                   type: Raft
                 description: Replication protocol of the partitions.
                 properties:
+                  acceptQuorum:
+                    description: Number of replicas that store a write before it is acknowledged. 2 to 4, and at most a majority of `replicas`. A partition tolerates the loss of one replica less than this number. Only allowed with type `Paxos`. Defaults to a majority. Immutable.
+                    maximum: 4
+                    minimum: 2
+                    type: integer
+                  log:
+                    description: Options of Log. A backup that delays writes for `electionTimeoutMs` is excluded. Only allowed with type `Log`.
+                    properties:
+                      electionTimeoutMs:
+                        default: 1000
+                        description: Time without a heartbeat after which a follower starts an election, in milliseconds. 50 to 60000, and at least five times `heartbeatMs`. Defaults to 1000. Followers detect a crashed leader earlier, by its closed connections.
+                        maximum: 60000
+                        minimum: 50
+                        type: integer
+                      heartbeatMs:
+                        default: 50
+                        description: Interval between heartbeats of the leader, in milliseconds. 10 to 5000. Defaults to 50. Can change on a running group.
+                        maximum: 5000
+                        minimum: 10
+                        type: integer
+                      logTailBytes:
+                        default: 4194304
+                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB).
+                        maximum: 1073741824
+                        minimum: 0
+                        type: integer
+                      snapshotLogBytes:
+                        default: 33554432
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 33554432 (32 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most a quarter of this size in memory.
+                        maximum: 17179869184
+                        minimum: 1048576
+                        type: integer
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .electionTimeoutMs
+                      messageExpression: '''%d is too short: use at least 5 times heartbeatMs, which is %d, so that a late heartbeat does not start an election''.format([self.electionTimeoutMs, 5 * self.heartbeatMs])'
+                      rule: self.electionTimeoutMs >= 5 * self.heartbeatMs
+                  paxos:
+                    description: Options of Paxos. Only allowed with type `Paxos`.
+                    properties:
+                      electionTimeoutMs:
+                        default: 1000
+                        description: Time without a heartbeat after which a follower starts an election, in milliseconds. 50 to 60000, and at least five times `heartbeatMs`. Defaults to 1000. Followers detect a crashed leader earlier, by its closed connections.
+                        maximum: 60000
+                        minimum: 50
+                        type: integer
+                      heartbeatMs:
+                        default: 50
+                        description: Interval between heartbeats of the leader, in milliseconds. 10 to 5000. Defaults to 50. Can change on a running group.
+                        maximum: 5000
+                        minimum: 10
+                        type: integer
+                      logTailBytes:
+                        default: 4194304
+                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB).
+                        maximum: 1073741824
+                        minimum: 0
+                        type: integer
+                      snapshotLogBytes:
+                        default: 33554432
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 33554432 (32 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most a quarter of this size in memory.
+                        maximum: 17179869184
+                        minimum: 1048576
+                        type: integer
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .electionTimeoutMs
+                      messageExpression: '''%d is too short: use at least 5 times heartbeatMs, which is %d, so that a late heartbeat does not start an election''.format([self.electionTimeoutMs, 5 * self.heartbeatMs])'
+                      rule: self.electionTimeoutMs >= 5 * self.heartbeatMs
                   raft:
                     description: Options of Raft. Only allowed with type `Raft`.
                     properties:
@@ -1141,7 +1210,7 @@ spec:
                       rule: self.electionTimeoutMs >= 5 * self.heartbeatMs
                   type:
                     default: Raft
-                    description: 'Replication protocol. Must be `Raft`: `Log` and `Paxos` are not available yet. Defaults to Raft. Immutable.'
+                    description: 'Replication protocol. `Raft`: a write needs a majority of the replicas. `Log`: a primary with backups, so two replicas tolerate the loss of one; a failover needs the operator and the API server. `Paxos`: a write needs `acceptQuorum` replicas. Defaults to Raft. Immutable.'
                     enum:
                     - Raft
                     - Log
@@ -1152,12 +1221,21 @@ spec:
                       rule: self == oldSelf
                 type: object
                 x-kubernetes-validations:
-                - fieldPath: .type
-                  messageExpression: '''protocol %s is not available yet: use Raft''.format([self.type])'
-                  rule: self.type == 'Raft'
                 - fieldPath: .raft
                   messageExpression: '''options of Raft are not allowed with protocol %s: remove them, or use type Raft''.format([self.type])'
                   rule: '!has(self.raft) || self.type == ''Raft'''
+                - fieldPath: .log
+                  messageExpression: '''options of Log are not allowed with protocol %s: remove them, or use type Log''.format([self.type])'
+                  rule: '!has(self.log) || self.type == ''Log'''
+                - fieldPath: .paxos
+                  messageExpression: '''options of Paxos are not allowed with protocol %s: remove them, or use type Paxos''.format([self.type])'
+                  rule: '!has(self.paxos) || self.type == ''Paxos'''
+                - fieldPath: .acceptQuorum
+                  messageExpression: '''options of Paxos are not allowed with protocol %s: remove them, or use type Paxos''.format([self.type])'
+                  rule: '!has(self.acceptQuorum) || self.type == ''Paxos'''
+                - fieldPath: .acceptQuorum
+                  message: 'acceptQuorum cannot be changed: leave it as it was, or create another group'
+                  rule: has(self.acceptQuorum) == has(oldSelf.acceptQuorum) && (!has(self.acceptQuorum) || self.acceptQuorum == oldSelf.acceptQuorum)
               recovery:
                 description: Partitions to recover after they have permanently lost their majority. Each continues with one surviving member. The operator waits while the partition has a leader, or while a member that might have data is unreachable.
                 items:
@@ -1192,7 +1270,7 @@ spec:
                 x-kubernetes-list-type: map
               replicas:
                 default: 3
-                description: Number of replicas per partition. 1, 3, 5 or 7. Defaults to 3. A partition with 3 replicas tolerates the loss of one, with 5 of two, with 7 of three, and with 1 of none. Can be changed at any time, for example with `kubectl scale`.
+                description: 'Number of replicas per partition. 1, 3, 5 or 7. Defaults to 3. A partition with 3 replicas tolerates the loss of one, with 5 of two, with 7 of three, and with 1 of none. With protocol `Log`: 1 to 7, and a partition tolerates the loss of all but one. Can be changed at any time, for example with `kubectl scale`.'
                 maximum: 7
                 minimum: 1
                 type: integer
@@ -1416,7 +1494,13 @@ spec:
             x-kubernetes-validations:
             - fieldPath: .replicas
               messageExpression: '''an even number of replicas adds no fault tolerance: use %d or %d instead of %d''.format([self.replicas - 1, self.replicas + 1, self.replicas])'
-              rule: self.protocol.type != 'Raft' || self.replicas % 2 == 1 || self.replicas < 1 || self.replicas > 7
+              rule: self.protocol.type == 'Log' || self.replicas % 2 == 1 || self.replicas < 1 || self.replicas > 7
+            - fieldPath: .replicas
+              messageExpression: '''too few replicas for acceptQuorum %d: use at least %d''.format([self.protocol.acceptQuorum, 2 * self.protocol.acceptQuorum - 1])'
+              rule: '!has(self.protocol.acceptQuorum) || self.replicas >= 2 * self.protocol.acceptQuorum - 1'
+            - fieldPath: .partitions
+              message: 'protocol Log allows at most 128 partitions: use fewer, or use several groups'
+              rule: self.protocol.type != 'Log' || self.partitions <= 128
             - fieldPath: .partitions
               messageExpression: '''%d partitions with %d replicas are %d members, and a group can have at most 4096: reduce one of the two, or use several groups''.format([self.partitions, self.replicas, self.partitions * self.replicas])'
               rule: self.partitions * self.replicas <= 4096
@@ -1463,6 +1547,47 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              configurations:
+                description: 'With protocol `Log`: the replicas that have all acknowledged writes. Never edit this list or restore it from a backup. If it is missing, the operator rebuilds it when all replicas respond.'
+                items:
+                  description: The primary of a partition and its backups.
+                  properties:
+                    epoch:
+                      description: Version of the configuration. Grows with every change.
+                      minimum: 0
+                      type: integer
+                    members:
+                      description: Member IDs of the primary and its backups. Each of them has all acknowledged writes.
+                      items:
+                        minimum: 0
+                        type: integer
+                      maxItems: 14
+                      type: array
+                    partition:
+                      description: Number of the partition.
+                      minimum: 0
+                      type: integer
+                    primary:
+                      description: Member ID of the primary.
+                      minimum: 0
+                      type: integer
+                    term:
+                      description: Term of the primary. Grows whenever a member becomes the primary.
+                      minimum: 0
+                      type: integer
+                  required:
+                  - epoch
+                  - members
+                  - partition
+                  - primary
+                  - term
+                  type: object
+                maxItems: 128
+                type: array
+                x-kubernetes-list-type: atomic
+              faultTolerance:
+                description: Which further failures the group tolerates at the moment, as a message for users.
+                type: string
               members:
                 default: 0
                 description: Number of members in all partitions.
@@ -1514,7 +1639,7 @@ spec:
                             description: Whether the member responds and has caught up.
                             type: boolean
                           role:
-                            description: Raft role of the member.
+                            description: Role of the member.
                             enum:
                             - Unknown
                             - Leader
@@ -1548,7 +1673,7 @@ spec:
                       type: string
                     term:
                       default: 0
-                      description: Raft term. Grows with every election.
+                      description: Term of the leader. Grows with every election.
                       minimum: 0
                       type: integer
                   required:

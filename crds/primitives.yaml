@@ -161,6 +161,12 @@ spec:
                     maximum: 64
                     minimum: 1
                     type: integer
+                  maxAgeMs:
+                    default: 0
+                    description: 'Time in milliseconds from the replacement of a revision until it is compacted. At least 1000. Defaults to 0: no limit.'
+                    maximum: 315360000000
+                    minimum: 0
+                    type: integer
                 type: object
               kind:
                 description: 'Type of the primitive: `Counter`, `Value`, `Map`, `MultiMap`, `Hash`, `Set`, `List`, `IndexedMap`, `Queue`, `Keyspace`, `Stream`, `Bloom`, `HyperLogLog`, `CountMin`, `TopK`, `TDigest`, `Objects`, `Lock`, `Semaphore` or `Election`. Immutable.'
@@ -189,6 +195,22 @@ spec:
                 x-kubernetes-validations:
                 - messageExpression: '''the kind cannot be changed: leave it at %s, or create another Primitive''.format([oldSelf])'
                   rule: self == oldSelf
+              list:
+                description: Options of a `List`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
+                    minimum: 0
+                    type: integer
+                  maxLen:
+                    default: 0
+                    description: 'Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.'
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
+                type: object
               map:
                 description: Options of a `Map`. Without this field, an existing map keeps its options.
                 properties:
@@ -220,6 +242,22 @@ spec:
                         type: string
                     type: object
                 type: object
+              multiMap:
+                description: Options of a `MultiMap`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
+                    minimum: 0
+                    type: integer
+                  maxLen:
+                    default: 0
+                    description: 'Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.'
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
+                type: object
               name:
                 description: Name of the primitive for clients. 1 to 255 bytes without control characters. Defaults to `metadata.name`. Immutable.
                 maxLength: 255
@@ -230,6 +268,54 @@ spec:
                   rule: size(bytes(self)) <= 255
                 - message: 'control characters are not allowed: remove them'
                   rule: self.matches(r'^\P{Cc}*$')
+              objects:
+                description: Options of `Objects`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
+                    minimum: 0
+                    type: integer
+                  maxLen:
+                    default: 0
+                    description: 'Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.'
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
+                type: object
+              queue:
+                description: Options of a `Queue`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of messages that have none of their own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
+                    minimum: 0
+                    type: integer
+                  maxDeliveries:
+                    default: 0
+                    description: 'Messages that were delivered this often become dead letters, unless the client sets a limit. Defaults to 0: no limit.'
+                    maximum: 1000000
+                    minimum: 0
+                    type: integer
+                  maxLen:
+                    default: 0
+                    description: 'Maximum number of messages, with delayed and received ones and dead letters. Defaults to 0: no limit.'
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
+                type: object
+              semaphore:
+                description: Options of a `Semaphore`. Without this field, an existing primitive keeps its options.
+                properties:
+                  limit:
+                    default: 0
+                    description: 'Number of permits that can be in use at once. Replaces the limits of clients. Defaults to 0: clients set the limit.'
+                    maximum: 4294967296
+                    minimum: 0
+                    type: integer
+                type: object
               stream:
                 description: Options of a `Stream`. Without this field, an existing stream keeps its options.
                 properties:
@@ -422,6 +508,21 @@ spec:
         - fieldPath: .spec.tDigest
           messageExpression: '''a %s has no tDigest options: remove them''.format([self.spec.kind])'
           rule: '!has(self.spec.tDigest) || self.spec.kind == ''TDigest'''
+        - fieldPath: .spec.multiMap
+          messageExpression: '''a %s has no multiMap options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.multiMap) || self.spec.kind == ''MultiMap'''
+        - fieldPath: .spec.list
+          messageExpression: '''a %s has no list options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.list) || self.spec.kind == ''List'''
+        - fieldPath: .spec.queue
+          messageExpression: '''a %s has no queue options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.queue) || self.spec.kind == ''Queue'''
+        - fieldPath: .spec.semaphore
+          messageExpression: '''a %s has no semaphore options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.semaphore) || self.spec.kind == ''Semaphore'''
+        - fieldPath: .spec.objects
+          messageExpression: '''a %s has no objects options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.objects) || self.spec.kind == ''Objects'''
     served: true
     storage: true
     subresources:
