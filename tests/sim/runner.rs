@@ -19,6 +19,8 @@ const FAILURES_MAX: u64 = 10;
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) injected: BTreeMap<Fault, u64>,
+    /// The value of `SYNOD_SIM_PROTOCOL`.
+    protocol: String,
     runs: u64,
     simulated: Duration,
     /// Total CPU time of all threads.
@@ -55,7 +57,12 @@ impl Summary {
         let failures: Vec<_> = self
             .failures
             .iter()
-            .map(|(seed, why)| format!("seed {seed} (replay it with `make sim SEED={seed}`): {why}"))
+            .map(|(seed, why)| {
+                format!(
+                    "seed {seed} (replay it with `make sim SEED={seed} SYNOD_SIM_PROTOCOL={}`): {why}",
+                    self.protocol
+                )
+            })
             .collect();
         assert!(failures.is_empty(), "{} seeds failed:\n{}", failures.len(), failures.join("\n"));
     }
@@ -88,7 +95,8 @@ pub(crate) fn run_all(
     protocol: ProtocolKind,
     seeds: impl IntoIterator<Item = u64, IntoIter: Send>,
 ) -> Summary {
-    let (seeds, summary) = (Mutex::new(seeds.into_iter()), Mutex::new(Summary::default()));
+    let summary = Summary { protocol: format!("{protocol:?}").to_lowercase(), ..Summary::default() };
+    let (seeds, summary) = (Mutex::new(seeds.into_iter()), Mutex::new(summary));
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {

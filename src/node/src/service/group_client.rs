@@ -131,7 +131,7 @@ impl GroupClient {
         self.caller.check(&self.group, partition)?;
         let running = self.host.running(&self.group, partition).map_err(WireError::from)?;
         let mut summary = running.summary();
-        let mut hint = None;
+        let (mut hint, mut is_uncertain) = (None, false);
         loop {
             summary.mark_unchanged();
             let error = match self.try_once(&running, partition, body.clone(), hint.take()).await {
@@ -139,10 +139,13 @@ impl GroupClient {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error.into(),
             };
+            is_uncertain |= error.may_have_happened && matches!(body, request::Body::Propose(_));
             // A stopped replica does not learn about new leaders: the caller must use another node.
             let is_over = running.is_gone() || Instant::now() + RETRY_DELAY >= self.deadline;
             if is_over || !can_retry(&error, retry) {
-                return Err(error);
+                // Only a result from the log counts for all attempts.
+                let may_have_happened = error.may_have_happened || (is_uncertain && !error.is_final);
+                return Err(WireError { may_have_happened, ..error });
             }
             hint = error.leader.map(|leader| leader.client_address).filter(|address| !address.is_empty());
             // Retry after a new leader is known or after the delay.

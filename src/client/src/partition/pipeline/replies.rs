@@ -98,8 +98,8 @@ impl Pipeline {
             }
             // The server treats the write as abandoned. Only this client can have reported that.
             ErrorCode::StaleSequence => self.finish(id, Err(error.into_ambiguous())),
-            // An earlier attempt might have had the permission.
-            ErrorCode::Forbidden if pending.uncertain => self.finish(id, Err(error.into_ambiguous())),
+            // Only a result from the log counts for all attempts. Another one can meet other permissions, limits or features.
+            _ if is_write && pending.uncertain && !is_final => self.finish(id, Err(error.into_ambiguous())),
             _ => self.finish(id, Err(error)),
         }
     }

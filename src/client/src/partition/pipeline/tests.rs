@@ -242,6 +242,22 @@ fn limit_that_is_the_result_of_a_write_is_returned() {
     assert_eq!(write.try_recv().unwrap().unwrap_err().code(), ErrorCode::ResourceExhausted);
 }
 
+#[test]
+fn rejection_of_a_repeated_write_is_ambiguous_unless_it_is_from_the_log() {
+    for code in [ErrorCode::NotSupported, ErrorCode::Invalid, ErrorCode::Forbidden] {
+        for is_final in [false, true] {
+            let mut client = Client::in_session();
+            let mut write = client.write("a");
+            client.send_writes();
+            client.reconnect();
+            let again = client.send_writes();
+            let error = synod_types::Error::new(code, "rejected");
+            client.answer(again[0].0, reply::Body::Error(WireError { is_final, ..error.into() }));
+            assert_eq!(write.try_recv().unwrap().unwrap_err().may_have_happened(), !is_final, "{code}");
+        }
+    }
+}
+
 /// What it took to complete the writes of [`write_at_session_limit`].
 #[derive(Debug)]
 struct Cost {
