@@ -8,8 +8,9 @@ async fn every_operation_succeeds() {
     let synod = Synod::start(1, 1).await;
     let rejected = synod.run(&["bench", "--mix=unknown"]).await.err;
     let names = rejected.lines().next().unwrap().split_once(": use ").unwrap().1.replace(' ', "");
-    let report =
-        synod.json(&["bench", "--mix", &names, "--clients=128", "--warmup-s=0", "--duration-s=3"]).await;
+    let report = synod
+        .json(&["bench", "-q", "--mix", &names, "--clients=128", "--warmup-s=0", "--duration-s=3"])
+        .await;
     let operations = report["operations"].as_array().unwrap();
     assert_eq!(operations.len(), names.split(',').count());
     for operation in operations {
