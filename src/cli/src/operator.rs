@@ -114,6 +114,6 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 () = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
             }
         };
-        Ok(kubernetes::run(settings, stop).await?)
+        Ok(kubernetes::run(settings, Box::pin(stop)).await?)
     })
 }

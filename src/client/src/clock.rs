@@ -26,6 +26,14 @@ pub(crate) fn random() -> u64 {
     getrandom::u64().unwrap_or_else(|_| now().as_nanos())
 }
 
+/// 128 random bits as text, with one system call.
+pub(crate) fn unique_id() -> String {
+    let mut bits = [0; 16];
+    let id =
+        getrandom::fill(&mut bits).map_or_else(|_| now().as_nanos().into(), |()| u128::from_le_bytes(bits));
+    format!("{id:032x}")
+}
+
 /// Converts to whole milliseconds for the wire, rounded up.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)

@@ -13,6 +13,7 @@ use synod_types::{
 
 use crate::cache::Cache;
 use crate::keys::{self, Record, Timer};
+use crate::purge::Purge;
 use crate::{Change, contents, deadlines, ownership, quota, registry, timers};
 
 const FORMAT: u8 = 1;
@@ -202,6 +203,13 @@ impl<'a> View<'a> {
     }
 }
 
+fn encode(message: &impl Message) -> Vec<u8> {
+    let mut value = Vec::with_capacity(1 + message.encoded_len());
+    value.push(FORMAT);
+    message.encode_raw(&mut value);
+    value
+}
+
 /// Decodes a structured record. `name` describes it in the fault that is returned if it cannot be decoded.
 pub(crate) fn decode<M: Message + Default>(stored: Blob, name: &str) -> Outcome<M> {
     let mut message = Bytes::from_owner(stored);
@@ -322,10 +330,16 @@ impl<'a> Context<'a> {
         subkey: &[u8],
         message: &impl Message,
     ) -> Result<(), Fault> {
-        let mut value = Vec::with_capacity(1 + message.encoded_len());
-        value.push(FORMAT);
-        message.encode_raw(&mut value);
-        self.put(record, subkey, &value)
+        self.put(record, subkey, &encode(message))
+    }
+
+    /// Stores or removes the progress of a clear.
+    pub(crate) fn set_purge(&mut self, progress: Option<&Purge>) -> Result<(), Fault> {
+        let key = keys::registry_purge(self.records);
+        match progress {
+            Some(progress) => self.store.put(Table::Registry, &key, &encode(progress)).map(drop),
+            None => self.store.delete(Table::Registry, &key).map(drop),
+        }
     }
 
     /// Removes a record.

@@ -11,6 +11,7 @@
 //! | `Registry` | `n` application `\0` name | 1, primitive(8) | create, delete |
 //! | `Registry` | `c` primitive(8) | {limits, entries, bytes, evictions, expirations, first uncounted key?, timer?, next key} | caches |
 //! | `Registry` | `e` primitive(8) | 1 | caches that exceed a limit |
+//! | `Registry` | `p` primitive(8) | {cleared before version, next subkey, primitive type} | maps and sets, during a clear |
 //! | `Ownership` | session(8) primitive(8) subkey | 1 | locks and elections, for requests and candidates of a session |
 //! | `Ownership` | session(8) 0(8) sequence(8) primitive(8) request ID | 1 | lock commands that a session has not acknowledged |
 //! | `Timers` | deadline ms(8) index(8) primitive(8) subkey | 1 | TTLs, leases, waits |
@@ -31,7 +32,6 @@
 //! | map | `Decision` | index(8) | {participants, timer} |
 //! | set | `Header` | none | 1, elements (u64, little-endian) |
 //! | set | `Item` | element | item, without bytes |
-//! | map, set | `Purge` | none | {cleared before version, next subkey, primitive type} |
 //! | lock, semaphore | `Header` | none, while in use | {last fence, holders, whether they are readers, waiters, timer of the lock delay?, permits} |
 //! | lock, semaphore | `Holder` | fence(8) | {requests, session, user}; a request is {request ID, reads, lease?, metadata, delay ms, permits, whether it outlives its session} |
 //! | lock, semaphore | `Queue` | index(8) | {request ID, session, reads, lease ms?, timer of the wait?, metadata, delay ms, permits, limit, user, whether it outlives its session} |
@@ -135,8 +135,6 @@ pub enum Record {
     Request = 3,
     /// The grants of a lock, by fencing token.
     Holder = 4,
-    /// The progress of a clear.
-    Purge = 5,
     /// The nodes of a tree that does not fit into one record.
     Node = 6,
     /// Deadlines of other records, in their order.
@@ -195,6 +193,11 @@ pub(crate) fn registry_crowded(primitive: PrimitiveId) -> [u8; 9] {
 /// The keys of all caches that exceed a limit, by ID.
 pub(crate) fn registry_all_crowded() -> KeyRange {
     KeyRange::prefix(*b"e")
+}
+
+/// A key of `Registry` for the progress of a clear.
+pub(crate) fn registry_purge(primitive: PrimitiveId) -> [u8; 9] {
+    tagged(b'p', primitive.get())
 }
 
 /// A key of `Registry` by name. The application and the name contain no NUL byte.

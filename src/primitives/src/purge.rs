@@ -7,15 +7,16 @@
 //!
 //! The removal continues after the primitive was deleted, also if it was created again.
 //!
-//! Record `Purge`: the progress. Missing if all items exist.
+//! The progress is missing if all items exist. Every read looks for it, so it is in the small table `Registry`.
 
 use bytes::Bytes;
+use synod_storage::state::Table;
 use synod_types::PrimitiveKind;
 
-use crate::context::{Context, Failure, Outcome, View};
+use crate::context::{Context, Failure, Outcome, View, decode};
 use crate::count;
 use crate::item::Item;
-use crate::keys::Record;
+use crate::keys;
 use crate::state_machine::state_machine;
 
 /// How many items a clear examines itself. All replicas must use the same number.
@@ -23,7 +24,7 @@ const AT_ONCE: u64 = 100;
 
 /// The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Purge {
+pub(crate) struct Purge {
     /// Items with an earlier version no longer exist.
     #[prost(uint64, tag = "1")]
     before: u64,
@@ -37,7 +38,8 @@ struct Purge {
 
 impl Purge {
     fn read(view: &View<'_>) -> Outcome<Option<Self>> {
-        view.read(Record::Purge, b"", "progress of a clear")
+        let stored = view.store.get(Table::Registry, &keys::registry_purge(view.primitive))?;
+        stored.map(|stored| decode(stored, "progress of a clear")).transpose()
     }
 
     /// Examines the next item, and removes it if it no longer exists. Returns whether there was one.
@@ -60,7 +62,7 @@ impl Purge {
 
     /// Saves the progress, and sets the timer that continues.
     fn pause(&self, context: &mut Context<'_>) -> Outcome<()> {
-        context.write(Record::Purge, b"", self)?;
+        context.set_purge(Some(self))?;
         context.set_timer(context.now(), b"")?;
         Ok(())
     }
@@ -101,13 +103,13 @@ pub(crate) fn clear(context: &mut Context<'_>, kind: PrimitiveKind) -> Outcome<u
     let mut purge = Purge { before: context.version().get(), next: Vec::new(), kind: kind.number() };
     for _ in 0..AT_ONCE {
         if !purge.step(context)? {
-            context.delete(Record::Purge, b"")?;
+            context.set_purge(None)?;
             return Ok(removed);
         }
     }
     if is_paused {
         // The timer of the earlier clear continues.
-        context.write(Record::Purge, b"", &purge)?;
+        context.set_purge(Some(&purge))?;
     } else {
         purge.pause(context)?;
     }
@@ -120,7 +122,7 @@ pub(crate) fn timer_fired(context: &mut Context<'_>) -> Outcome<()> {
     if purge.step(context)? {
         return purge.pause(context);
     }
-    Ok(context.delete(Record::Purge, b"")?)
+    Ok(context.set_purge(None)?)
 }
 
 #[cfg(test)]

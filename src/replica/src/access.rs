@@ -121,16 +121,17 @@ impl Replica {
             return self.machine.check_session_user(*session, caller.id);
         }
         let level = match read {
-            Read::Query(primitive::Query { operation: Some(query), .. }) => required_level_of_query(query),
+            Read::Query(query) => query.operation.as_ref().map_or(AccessLevel::Read, required_level_of_query),
             _ => AccessLevel::Read,
         };
         let Some(restriction) = caller.restriction(level) else { return Ok(Ok(())) };
         let group = &self.machine.configuration().group;
         let primitive = match read {
             Read::KeepAlive(_) => return Ok(Ok(())),
-            Read::Query(primitive::Query {
-                primitive, operation: Some(Query::Describe(describe)), ..
-            }) => {
+            Read::Query(query)
+                if let primitive::Query { primitive, operation: Some(Query::Describe(describe)), .. } =
+                    &**query =>
+            {
                 let application = Some(&*describe.application).filter(|application| !application.is_empty());
                 let checked = check(&restriction, group, application);
                 // The query can name a primitive and, in addition, a name in any application.

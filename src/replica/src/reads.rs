@@ -17,9 +17,9 @@ use crate::watches::Filter;
 #[derive(Debug)]
 pub(crate) enum Read {
     /// A query with a single result.
-    Query(Query),
+    Query(Box<Query>),
     /// A scan, answered in chunks.
-    Scan(Scan),
+    Scan(Box<Scan>),
     /// A keep-alive: reads nothing, but restarts the timeout of the session.
     KeepAlive(SessionId),
     /// The start of a watch, and the application of its primitive if the client has proven it.

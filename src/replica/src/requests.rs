@@ -45,11 +45,11 @@ impl Replica {
                 self.queue_read(Consistency::Linearizable as i32, 0, Waiting { client, tag, read })
             }
             Some(request::Body::Query(query)) => self.decode(query.query, "query").and_then(|decoded| {
-                let waiting = Waiting { client, tag, read: Read::Query(decoded) };
+                let waiting = Waiting { client, tag, read: Read::Query(Box::new(decoded)) };
                 self.queue_read(query.consistency, query.seen_index, waiting)
             }),
             Some(request::Body::Scan(scan)) => self.decode(scan.scan, "scan").and_then(|decoded| {
-                let waiting = Waiting { client, tag, read: Read::Scan(decoded) };
+                let waiting = Waiting { client, tag, read: Read::Scan(Box::new(decoded)) };
                 self.queue_read(scan.consistency, scan.seen_index, waiting)
             }),
             Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),

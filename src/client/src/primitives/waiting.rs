@@ -58,7 +58,7 @@ pub(super) async fn receive<W: Waits>(
 ) -> Result<Vec<W::Message>> {
     let until = clock::now() + wait;
     loop {
-        let request_id = format!("{:016x}{:016x}", clock::random(), clock::random());
+        let request_id = clock::unique_id();
         let command = request.command(request_id.clone(), millis(until.since(clock::now())));
         let response: W::Response = handle.write(handle.name_partition(), command).await?;
         let position = match W::answer(response) {

@@ -43,6 +43,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::future::LocalBoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use kube::client::{Body, ClientBuilder};
 use kube::runtime::controller::{self, Action as Next, ReconcileReason, ReconcileRequest};
@@ -101,7 +102,16 @@ pub enum OperatorError {
 ///
 /// # Errors
 /// [`OperatorError`]. The process must then exit: after [`OperatorError::LeaseLost`], another operator might be active.
-pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), OperatorError> {
+// Boxed, so that the operator is compiled in this crate, which is optimized for size.
+#[inline(never)]
+pub fn run(
+    settings: Settings,
+    stop: LocalBoxFuture<'_, ()>,
+) -> LocalBoxFuture<'_, Result<(), OperatorError>> {
+    Box::pin(run_until(settings, stop))
+}
+
+async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), OperatorError> {
     let metrics = Arc::new(Metrics::new());
     let client = connect(metrics.clone()).await.map_err(OperatorError::Client)?;
     let controller = listen(settings.controller_listen).await?;

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use imbl::OrdMap;
 
-use super::pair::Pair;
+use super::pair::{Key, Pair};
 use super::range::Bounds;
 use super::{Blob, Fault, Table, hash, is_large};
 use crate::disk::{self, Disk, DiskError, remove_if_exists};
@@ -135,7 +135,7 @@ impl Chunks {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Blob>, Fault> {
-        self.chunks.get(key).map(|chunk| chunk.value(key)).transpose()
+        self.chunks.get(&Key(key)).map(|chunk| chunk.value(key)).transpose()
     }
 
     /// Returns the new chunk and the previous one.
@@ -163,11 +163,11 @@ impl Chunks {
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Arc<Chunk>> {
-        self.chunks.remove(key)
+        self.chunks.remove(&Key(key))
     }
 
     pub(super) fn keys<'a>(&'a self, bounds: Bounds<'_>) -> impl Iterator<Item = Blob> + use<'a> {
-        self.chunks.range::<_, [u8]>(bounds).map(|(key, _)| key.key())
+        self.chunks.range::<_, Key<'_>>((bounds.0.map(Key), bounds.1.map(Key))).map(|(key, _)| key.key())
     }
 
     /// Reads the pairs in a range. Each file is read when the iterator reaches it.
@@ -175,7 +175,7 @@ impl Chunks {
         &'a self,
         bounds: Bounds<'_>,
     ) -> impl DoubleEndedIterator<Item = Result<(Blob, Blob), Fault>> + use<'a> {
-        self.chunks.range::<_, [u8]>(bounds).map(|(key, chunk)| {
+        self.chunks.range::<_, Key<'_>>((bounds.0.map(Key), bounds.1.map(Key))).map(|(key, chunk)| {
             let key = key.key();
             let value = chunk.value(&key)?;
             Ok((key, value))

@@ -1,13 +1,13 @@
 //! In-memory engine on a persistent B-tree.
 
-use std::borrow::Borrow as _;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdSet;
 
 use super::chunks::{Chunk, Chunks};
-use super::pair::Pair;
+use super::pair::{Key, Pair};
+use super::range::Bounds;
 use super::{
     Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
     disk_bytes, memory_bytes, pair_bytes,
@@ -98,10 +98,17 @@ impl MemoryStore {
     }
 }
 
+fn pairs_in<'a>(
+    tree: &'a OrdSet<Pair>,
+    (start, end): Bounds<'_>,
+) -> impl DoubleEndedIterator<Item = &'a Pair> + use<'a> {
+    tree.range::<_, Key<'_>>((start.map(Key), end.map(Key)))
+}
+
 impl StateRead for MemoryStore {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Blob>, Fault> {
         match self.tables.get(table) {
-            Some(tree) => Ok(tree.get(key).map(Pair::value)),
+            Some(tree) => Ok(tree.get(&Key(key)).map(Pair::value)),
             None => self.chunks.get(key),
         }
     }
@@ -110,8 +117,8 @@ impl StateRead for MemoryStore {
         match (range.bounds(), self.tables.get(table)) {
             (Some((start, _)), Some(tree)) => {
                 // Most scans end after a few pairs. To compare these costs less than to search for the end.
-                let pairs = tree.range::<_, [u8]>((start, Bound::Unbounded));
-                let pairs = pairs.take_while(move |pair| range.ends_after((*pair).borrow()));
+                let pairs = pairs_in(tree, (start, Bound::Unbounded));
+                let pairs = pairs.take_while(move |pair| range.ends_after(pair.key_slice()));
                 Box::new(pairs.map(|pair| Ok((pair.key(), pair.value()))))
             }
             (Some(bounds), None) => Box::new(self.chunks.range(bounds)),
@@ -122,7 +129,7 @@ impl StateRead for MemoryStore {
     fn scan_back<'a>(&'a self, table: Table, range: KeyRange) -> Scan<'a> {
         match (range.bounds(), self.tables.get(table)) {
             (Some(bounds), Some(tree)) => {
-                let pairs = tree.range::<_, [u8]>(bounds);
+                let pairs = pairs_in(tree, bounds);
                 Box::new(pairs.rev().map(|pair| Ok((pair.key(), pair.value()))))
             }
             (Some(bounds), None) => Box::new(self.chunks.range(bounds).rev()),
@@ -132,7 +139,7 @@ impl StateRead for MemoryStore {
 
     fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a> {
         match (range.bounds(), self.tables.get(table)) {
-            (Some(bounds), Some(tree)) => Box::new(tree.range::<_, [u8]>(bounds).map(Pair::key)),
+            (Some(bounds), Some(tree)) => Box::new(pairs_in(tree, bounds).map(Pair::key)),
             (Some(bounds), None) => Box::new(self.chunks.keys(bounds)),
             (None, _) => Box::new(std::iter::empty()),
         }
@@ -170,7 +177,7 @@ impl StateStore for MemoryStore {
             let old = self.chunks.remove(key);
             return Ok(self.chunk_removed(key, old.as_deref()));
         };
-        let old = tree.remove(key);
+        let old = tree.remove(&Key(key));
         Ok(self.removed(table, key, old.as_ref()))
     }
 

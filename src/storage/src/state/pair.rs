@@ -1,10 +1,10 @@
 //! A key and its value in one allocation. These pairs use most of a replica's memory.
 
-use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Deref, Range};
 
+use equivalent::{Comparable, Equivalent};
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
@@ -42,6 +42,10 @@ impl Pair {
         self.part(0..self.end_of_key())
     }
 
+    pub(super) fn key_slice(&self) -> &[u8] {
+        self.0.slice.get(..self.end_of_key()).unwrap_or_default()
+    }
+
     pub(super) fn value_slice(&self) -> &[u8] {
         self.0.slice.get(self.end_of_key()..).unwrap_or_default()
     }
@@ -51,16 +55,38 @@ impl Pair {
     }
 }
 
-impl Borrow<[u8]> for Pair {
-    fn borrow(&self) -> &[u8] {
-        self.0.slice.get(..self.end_of_key()).unwrap_or_default()
+/// A key to search for.
+pub(super) struct Key<'a>(pub(super) &'a [u8]);
+
+impl Comparable<Pair> for Key<'_> {
+    /// Keys start with one or two numbers, which often decide without a call of `memcmp`.
+    #[inline]
+    fn compare(&self, pair: &Pair) -> Ordering {
+        let (mut own, mut other) = (self.0, pair.key_slice());
+        for _ in 0..2 {
+            let Some(((first, rest), (other_first, other_rest))) =
+                own.split_first_chunk::<8>().zip(other.split_first_chunk::<8>())
+            else {
+                break;
+            };
+            if first != other_first {
+                return u64::from_be_bytes(*first).cmp(&u64::from_be_bytes(*other_first));
+            }
+            (own, other) = (rest, other_rest);
+        }
+        own.cmp(other)
+    }
+}
+
+impl Equivalent<Pair> for Key<'_> {
+    fn equivalent(&self, pair: &Pair) -> bool {
+        self.0 == pair.key_slice()
     }
 }
 
 impl Ord for Pair {
     fn cmp(&self, other: &Self) -> Ordering {
-        let (own, other): (&[u8], &[u8]) = (self.borrow(), other.borrow());
-        own.cmp(other)
+        Key(self.key_slice()).compare(other)
     }
 }
 

@@ -168,8 +168,7 @@ impl Acquire {
         // The guard of an earlier acquisition does not release the lock any more, so this one does, even if it fails.
         let mut has_replaced = turn.as_ref().is_some_and(|latest| latest.strong_count() > 0);
         loop {
-            let new_id = || format!("{:016x}{:016x}", clock::random(), clock::random());
-            let request_id = self.recovery_id.clone().unwrap_or_else(new_id);
+            let request_id = self.recovery_id.clone().unwrap_or_else(clock::unique_id);
             let mut withdrawal = Withdrawal::new(self.handle.unguarded(), partition, request_id);
             withdrawal.is_needed = std::mem::take(&mut has_replaced);
             let attempt = Attempt { acquire: &self, partition, begun, withdrawal };

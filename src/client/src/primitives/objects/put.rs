@@ -111,7 +111,7 @@ impl<R: AsyncRead + Send + Unpin + 'static> Put<R> {
         let Self { handle, name, content, upload_id, chunk_bytes, metadata, expected_version, ttl_ms } = self;
         let mut content = Content { reader: content, digest: Sha256::new(), chunks: 0, size: 0 };
         let is_resumable = upload_id.is_some();
-        let id = upload_id.unwrap_or_else(|| format!("{:016x}{:016x}", clock::random(), clock::random()));
+        let id = upload_id.unwrap_or_else(clock::unique_id);
         let mut abort = AbortOnDrop((!is_resumable).then(|| (handle.clone(), id.clone())));
         if is_resumable {
             content.skip(uploaded(&handle, id.clone()).await?).await?;

@@ -80,7 +80,9 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 fn writes() -> impl Strategy<Value = Vec<Write>> {
     // Half of the writes are for chunks.
     let table = prop_oneof![any::<u8>(), Just(7)];
-    let key = prop::collection::vec(0u8..4, 0..3);
+    // Some keys differ around the words that are compared as numbers.
+    let key = (prop::sample::select(vec![0, 0, 6, 7, 14, 15]), prop::collection::vec(0u8..4, 0..3));
+    let key = key.prop_map(|(common, end)| [vec![1; common], end].concat());
     prop::collection::vec((table, key, prop::option::of(value())), 0..200)
 }
 
