@@ -61,6 +61,7 @@ impl Controller {
     /// Changes the release, and waits until the previous pods of the operator are gone. Returns whether it succeeded.
     fn upgrade(is_enabled: bool) -> bool {
         const NAMESPACE: &str = "--namespace=synod-system";
+        let _paused = crate::datastore::without_kills();
         let pods = kubectl(&[NAMESPACE, "get", "pods", "--output=name"]);
         let previous = pods.lines().filter(|pod| pod.starts_with("pod/synod-operator-"));
         let (mut helm, mut wait) = (Command::new("helm"), Command::new("kubectl"));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,12 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of kills in all tests so far.
 static KILLS: AtomicUsize = AtomicUsize::new(0);
+
+/// Postpones kills until the result is dropped. For Helm, which cannot repeat an interrupted upgrade.
+pub(crate) fn without_kills() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The directory of the group, if the cluster runs on Synod.
 fn directory() -> Option<PathBuf> {
@@ -70,6 +77,7 @@ impl Drop for Kills {
 fn run(directory: &Path, stopped: &Receiver<()>) {
     let mut pause = FIRST_PAUSE;
     while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+        let _turn = without_kills();
         let leader = wait_until_ready();
         let number = KILLS.fetch_add(1, Ordering::Relaxed);
         let node = (leader + number % 2) % PORTS.len();
