@@ -60,7 +60,7 @@ impl Session {
         requests: Vec<Result<LeaseKeepAliveRequest, Status>>,
     ) -> Vec<Result<LeaseKeepAliveResponse, Status>> {
         let ids = requests.into_iter().map(|request| request.map(|it| it.id)).collect::<Result<Vec<_>, _>>();
-        let ids = match self.check_leader().and(ids) {
+        let ids = match self.wait_for_leader().await.and(ids) {
             Ok(ids) => ids,
             Err(status) => return vec![Err(status)],
         };
@@ -108,7 +108,7 @@ impl Lease for Gateway {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let session = Arc::new(self.session(&request)?);
+        let session = Arc::new(self.session_without_leader(&request)?);
         let batches = request.into_inner().ready_chunks(RENEWALS_AT_ONCE);
         let responses = batches.then(move |requests| {
             let session = session.clone();

@@ -126,6 +126,17 @@ impl Session {
         self.keyspace.replica().is_ok_and(|replica| replica.leader.is_some())
     }
 
+    /// As [`Session::check_leader`], but an election can take 3 seconds. On this error, clients give up their leases.
+    pub(super) async fn wait_for_leader(&self) -> Result<(), Status> {
+        for _ in 0..30 {
+            if self.check_leader().is_ok() {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        self.check_leader()
+    }
+
     /// Fails if the caller requires a leader and there is none.
     pub(super) fn check_leader(&self) -> Result<(), Status> {
         if self.requires_leader && !self.has_leader() {

@@ -63,7 +63,8 @@ pub(super) async fn serve(
 
 impl Gateway {
     fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Responses>, Status> {
-        let session = self.session(&request)?;
+        // Clients reconnect during the election after a crash. On "no leader", Kubernetes would rebuild all its caches.
+        let session = self.session_without_leader(&request)?;
         let feed = self.feed()?;
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let (progress, memory) = (feed.progress(), self.watch_memory.clone());
