@@ -43,7 +43,7 @@ fn dispatch(view: &View<'_>, Query { must_exist, operation, .. }: &Query) -> Out
         query => {
             let kind = query.kind().ok_or_else(not_supported)?;
             registry::check(view.store, view.primitive, kind, *must_exist)?;
-            state_machine(kind).query(view, query)
+            state_machine(kind).query(&view.within(registry::records_of(view.primitive).get()), query)
         }
     }
 }
@@ -51,9 +51,14 @@ fn dispatch(view: &View<'_>, Query { must_exist, operation, .. }: &Query) -> Out
 #[cfg(test)]
 mod tests {
     use synod_proto::counter::v1::{GetRequest, GetResponse};
+    use synod_proto::map::v1 as map;
+    use synod_proto::primitive::v1::Scan;
+    use synod_proto::primitive::v1::scan::Operation as Listing;
+    use synod_storage::state::{StateStore as _, Table};
     use synod_types::{ErrorCode, PrimitiveKind};
 
     use super::*;
+    use crate::keys::{self, Record};
     use crate::testing::Machine;
 
     #[test]
@@ -65,6 +70,22 @@ mod tests {
         let rejected = query(&machine.store, machine.environment(), &strict).unwrap();
         assert_eq!(rejected.map_err(|error| error.code()), Err(ErrorCode::UnknownPrimitive));
         assert!(machine.is_empty(), "reads create nothing");
+    }
+
+    #[test]
+    fn reads_do_not_reach_the_contents_of_another_primitive() {
+        let (mut machine, contents) = (Machine::new(), PrimitiveId(7));
+        let list = Listing::MapList(map::ListRequest::default());
+        let list = Scan { primitive: contents.get(), must_exist: false, operation: Some(list) };
+        let chunk = |machine: &Machine| {
+            crate::scan(machine.store.snapshot(), machine.environment(), &list).unwrap().unwrap().next_chunk()
+        };
+        let empty = chunk(&machine);
+        let key = keys::data(contents, Record::Item, b"key");
+        machine.store.put(Table::Data, &key, b"a record of another type").unwrap();
+        let get = Operation::MapGet(map::GetRequest { key: "key".into(), ..Default::default() });
+        assert_eq!(machine.query::<map::GetResponse>(contents, get), Err(ErrorCode::NotFound));
+        assert_eq!(chunk(&machine), empty);
     }
 
     #[test]

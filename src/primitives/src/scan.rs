@@ -70,7 +70,7 @@ fn start(
     environment: &Environment<'_>,
     Scan { primitive, must_exist, operation }: &Scan,
 ) -> Outcome<ScanChunks> {
-    let primitive = PrimitiveId(*primitive);
+    let primitive = registry::records_of(PrimitiveId(*primitive));
     let operation = operation.as_ref().ok_or_else(not_supported)?;
     let kind = operation.kind().ok_or_else(not_supported)?;
     registry::check(&*snapshot, primitive, kind, *must_exist)?;
