@@ -67,6 +67,8 @@ pub struct Raft {
     reads_in_round: Vec<(u64, u64)>,
     reads_ready: Vec<ReadReady>,
     was_leader_in: Term,
+    /// The members that were active before the last tick. A quorum check makes the crate forget them until they respond again.
+    active_before_tick: Vec<u64>,
 }
 
 impl Raft {
@@ -121,6 +123,7 @@ impl Raft {
             reads_in_round: Vec::new(),
             reads_ready: Vec::new(),
             was_leader_in: Term(0),
+            active_before_tick: Vec::new(),
         };
         raft.after_call();
         // No member is suspected here. A group that starts as a whole has no leader to wait for.
@@ -264,6 +267,8 @@ impl Protocol for Raft {
             return;
         }
         self.next_tick = self.now + self.options.tick;
+        let active = self.node.raft.prs().iter().filter(|(_, it)| self.is_leader() && it.recent_active);
+        self.active_before_tick = active.map(|(member, _)| *member).collect();
         if self.pending.is_installing() {
             return;
         }
@@ -404,7 +409,9 @@ impl Protocol for Raft {
             .map(|(member, progress)| Progress {
                 member: MemberId(*member),
                 matched: LogIndex(progress.matched),
-                active: progress.recent_active || MemberId(*member) == self.id(),
+                active: progress.recent_active
+                    || self.active_before_tick.contains(member)
+                    || MemberId(*member) == self.id(),
             })
             .collect();
         progress.sort_unstable_by_key(|progress| progress.member);

@@ -677,3 +677,20 @@ fn single_member_becomes_the_leader() {
     group.run_until("committed", |group| group.has(7, "a"));
     assert!(group.reads_at_once(7, 1));
 }
+
+#[test]
+fn followers_stay_active_across_quorum_checks_until_they_are_silent() {
+    let mut group = Group::new(&[1, 2, 3]);
+    let leader = group.elect();
+    let active =
+        |group: &mut Group| group.get(leader).raft.status().progress.iter().filter(|it| it.active).count();
+    group.run(ms(500));
+    for elapsed_ms in 0..3_000 {
+        group.run(ms(1));
+        assert_eq!(active(&mut group), 3, "after {elapsed_ms} ms");
+    }
+    group.isolate(leader % 3 + 1);
+    let Options { tick, election_ticks, .. } = Options::default();
+    group.run(tick * (u32::try_from(election_ticks).unwrap() + 2));
+    assert_eq!(active(&mut group), 2);
+}
