@@ -59,13 +59,15 @@ pub(crate) fn disarm(context: &mut Context<'_>) -> Outcome<()> {
     Ok(())
 }
 
-fn arm(context: &mut Context<'_>, deadline: LogTime) -> Outcome<()> {
+/// Sets or replaces the alarm.
+pub(crate) fn arm(context: &mut Context<'_>, deadline: LogTime) -> Outcome<()> {
     disarm(context)?;
     let timer = context.set_timer(deadline, b"")?;
     Ok(context.write(Record::Alarm, b"", &StoredTimer::from(timer))?)
 }
 
-fn alarm(view: &View<'_>) -> Outcome<Option<Timer>> {
+/// The timer of the alarm, if it is set.
+pub(crate) fn alarm(view: &View<'_>) -> Outcome<Option<Timer>> {
     Ok(view.read::<StoredTimer>(Record::Alarm, b"", "alarm")?.map(StoredTimer::timer))
 }
 

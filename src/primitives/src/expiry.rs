@@ -6,13 +6,10 @@ use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse};
 
 use crate::bounds;
 use crate::context::{Context, Outcome, View};
-use crate::keys::{Record, Timer};
+pub(crate) use crate::deadlines::disarm;
+use crate::deadlines::{self, alarm};
+use crate::keys::Timer;
 use crate::state_machine::StateMachine;
-use crate::timers::StoredTimer;
-
-fn alarm(view: &View<'_>) -> Outcome<Option<StoredTimer>> {
-    view.read(Record::Alarm, b"", "timer of a TTL")
-}
 
 /// Whether the data of a primitive expires.
 pub(crate) fn expires(view: &View<'_>) -> Outcome<bool> {
@@ -48,7 +45,7 @@ pub(crate) fn timer_fired(
     of_type: &dyn StateMachine,
     fired: Timer,
 ) -> Outcome<()> {
-    if alarm(&context.view())?.map(StoredTimer::timer) == Some(fired) {
+    if alarm(&context.view())? == Some(fired) {
         reset(context, of_type)?;
     }
     Ok(())
@@ -63,19 +60,9 @@ fn reset(context: &mut Context<'_>, of_type: &dyn StateMachine) -> Outcome<()> {
     }
 }
 
-/// The data does not expire any more.
-pub(crate) fn disarm(context: &mut Context<'_>) -> Outcome<()> {
-    if let Some(stored) = alarm(&context.view())? {
-        context.cancel_timer(stored.timer(), b"")?;
-        context.delete(Record::Alarm, b"")?;
-    }
-    Ok(())
-}
-
 /// Sets the TTL of data that has none.
 pub(crate) fn arm(context: &mut Context<'_>, ttl_ms: u64) -> Outcome<()> {
-    let timer = context.set_timer(context.now().plus_ms(ttl_ms), b"")?;
-    Ok(context.write(Record::Alarm, b"", &StoredTimer::from(timer))?)
+    deadlines::arm(context, context.now().plus_ms(ttl_ms))
 }
 
 #[cfg(test)]

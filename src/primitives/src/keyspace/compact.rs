@@ -100,7 +100,7 @@ pub(super) fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()>
 /// remains. These versions have no changes any more, so there are at most `HISTORY_MAX`.
 fn forget(contents: &mut Context<'_>, key: &[u8], revision: i64, kept: usize) -> Outcome<()> {
     let view = contents.view();
-    let at = |revision| keys::data(view.primitive, Record::Version, &version(key, revision)).to_vec();
+    let at = |revision| keys::data(view.primitive, Record::Version, &version(key, revision));
     let range = KeyRange::between(at(0), at(revision + 1));
     let versions: Vec<_> = view.store.scan(Table::Data, range).collect::<Result<_, _>>()?;
     let kept = match versions.last().filter(|(last, _)| last.ends_with(&revision.to_be_bytes())) {

@@ -71,7 +71,7 @@ impl Page<'_> {
         }
         let (interval, start) =
             (Interval::new(key, range_end), keys::data(view.primitive, Record::Item, key));
-        let items = keys::data_range(view.primitive, Record::Item, b"").starting_at(start.to_vec());
+        let items = keys::data_range(view.primitive, Record::Item, b"").starting_at(start);
         for item in view.store.scan(Table::Data, items) {
             let (key, stored) = item?;
             let key = keys::subkey(&key);
