@@ -78,20 +78,14 @@ impl Namespace {
     /// Waits until a condition holds for an object, and returns how long that took. After the timeout, this panics with
     /// the status of the object.
     pub(crate) fn wait(&self, what: &str, seconds: u64, condition: impl Fn(&Value) -> bool) -> Duration {
-        let started = Instant::now();
-        loop {
+        wait_until(what, seconds, || {
             let (found, text) = self.try_kubectl(&["get", what, "--output=json"], None);
-            let object = serde_json::from_str(&text).unwrap_or(Value::Null);
-            if found && condition(&object) {
-                return started.elapsed();
+            if !found {
+                return Err(text);
             }
-            assert!(
-                started.elapsed() < Duration::from_secs(seconds),
-                "timeout after {seconds} s for {what}: {}",
-                if found { object["status"].to_string() } else { text }
-            );
-            sleep(Duration::from_millis(100));
-        }
+            let object = serde_json::from_str(&text).unwrap_or(Value::Null);
+            if condition(&object) { Ok(()) } else { Err(object["status"].to_string()) }
+        })
     }
 
     /// Waits until a group is ready with its current spec.
@@ -205,6 +199,19 @@ fn run(arguments: &[&str], input: Option<&str>) -> String {
     let text = text(&output);
     assert!(output.status.success(), "kubectl {}: {text}", arguments.join(" "));
     text
+}
+
+/// Waits until a check succeeds, and returns how long that took. After the timeout, this panics with its last error.
+pub(crate) fn wait_until(what: &str, seconds: u64, check: impl Fn() -> Result<(), String>) -> Duration {
+    let started = Instant::now();
+    while let Err(found) = check() {
+        assert!(
+            started.elapsed() < Duration::from_secs(seconds),
+            "timeout after {seconds} s for {what}: {found}"
+        );
+        sleep(Duration::from_millis(100));
+    }
+    started.elapsed()
 }
 
 fn text(output: &Output) -> String {

@@ -1,12 +1,12 @@
 //! Groups with the protocols `Log` and `Paxos`.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, condition, is_ready, kubectl, leader};
+use crate::kubectl::{Namespace, condition, is_ready, kubectl, leader, wait_until};
 use crate::node_failures::set_disconnected;
 use crate::workload::under_load;
 
@@ -102,11 +102,9 @@ impl Machines {
                 pods()[0]["metadata"]["name"].as_str().unwrap(),
             ]);
         }
-        let started = Instant::now();
-        while !pods().iter().any(is_elsewhere) {
-            assert!(started.elapsed() < Duration::from_secs(60), "no pod with {selector} on another machine");
-            sleep(Duration::from_millis(200));
-        }
+        wait_until(selector, 60, || {
+            if pods().iter().any(is_elsewhere) { Ok(()) } else { Err("no pod on another machine".to_owned()) }
+        });
     }
 }
 
@@ -133,14 +131,15 @@ fn log_group_of_two_replicas_loses_each_machine_in_turn() {
     machines.keep_one_elsewhere("synod-system", "app.kubernetes.io/component=operator");
     under_load(&namespace, "losing each machine", 80, || {
         // The workload needs the controller only to start, and the first machine might have one.
-        let started = Instant::now();
-        while !namespace.synod(&["primitive", "list", "--application", "load"]).contains("-count") {
-            assert!(started.elapsed() < Duration::from_secs(20), "the workload does not write");
-        }
+        wait_until("a write of the workload", 20, || {
+            let listed = namespace.synod(&["primitive", "list", "--application", "load"]);
+            if listed.contains("-count") { Ok(()) } else { Err(listed) }
+        });
         for node in &machines.0 {
             assert!(set_disconnected(node, true));
             let took = namespace.wait(GROUP, 10, |group| configured(group) == 1);
             println!("continued without {node} after {:.1} s", took.as_secs_f64());
+            // The length of the outage is what this tests.
             sleep(OUTAGE.saturating_sub(took));
             assert!(set_disconnected(node, false));
             namespace.wait(GROUP, 40, |group| configured(group) == 2);

@@ -1,7 +1,7 @@
 //! Writes and watches of etcd clients while nodes are killed.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use rustix::process::{Signal, kill_process};
@@ -104,10 +104,18 @@ async fn streams_that_require_a_leader_start_during_an_election() {
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let watch = clients.watch.watch(with_leader(futures::stream::iter([create]))).await;
+    let asked = Instant::now();
     let renewals = futures::stream::iter([LeaseKeepAliveRequest { id }]);
     let renewals = clients.lease.lease_keep_alive(with_leader(renewals)).await;
     signal_others(Signal::CONT);
     lost.unwrap();
     assert!(watch.unwrap().into_inner().message().await.unwrap().unwrap().created);
-    renewals.unwrap();
+    match renewals.unwrap().into_inner().message().await {
+        Ok(renewed) => assert_eq!(renewed.unwrap().ttl, 600),
+        // The election can be slow, or the leader can change again.
+        Err(status) => assert!(
+            !status.message().contains("no leader") || asked.elapsed() >= Duration::from_secs(3),
+            "{status}"
+        ),
+    }
 }

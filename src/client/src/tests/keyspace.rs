@@ -7,9 +7,11 @@ mod example;
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use futures::TryStreamExt as _;
+use futures::{FutureExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 
+use super::cluster::{Cluster, Shape, soon};
+use super::proxy::Proxy;
 use crate::Client;
 use crate::keyspace::{Condition, Keys};
 
@@ -123,4 +125,16 @@ async fn lock_is_lost_and_not_granted_after_the_keys_were_deleted() {
     let (waited, (), ()) = tokio::join!(keyspace.lock("deploy", ttl), delete, held.lost());
     assert_eq!(waited.unwrap_err().code(), ErrorCode::Expired);
     assert!(!keyspace.transaction().when(held.condition()).await.unwrap().succeeded);
+}
+
+#[tokio::test]
+async fn lock_outlives_its_ttl_and_is_lost_before_another_client_gets_it() {
+    let (cluster, group) = Cluster::with_group(Shape { nodes: 1, ..Shape::default() }).await;
+    let (other, ttl) = (cluster.direct_group().await.keyspace("config"), Duration::from_secs(5));
+    let held = group.keyspace("config").lock("deploy", ttl).await.unwrap();
+    tokio::time::timeout(ttl + ttl / 5, held.lost()).await.expect_err("the lease is renewed");
+    cluster.proxies().for_each(Proxy::pause);
+    let next = soon("the next holder", other.lock("deploy", ttl)).await.unwrap();
+    assert!(held.lost().now_or_never().is_some(), "two holders at the same time");
+    assert!(next.fence() > held.fence());
 }

@@ -11,7 +11,7 @@ use crate::sim::random::SeededRandom;
 use crate::sim::workload::primitive;
 
 /// If `hides_commands`, the model does not get every command that the state machine executes.
-fn run(kind: PrimitiveKind, hides_commands: bool) -> Verdict {
+fn run(kind: PrimitiveKind, has_options: bool, hides_commands: bool) -> Verdict {
     let (limits, samples, mut random) = (Limits::default(), Samples::default(), SeededRandom::new(1));
     let placement = Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() };
     let at = |index: u64| Environment {
@@ -35,7 +35,8 @@ fn run(kind: PrimitiveKind, hides_commands: bool) -> Verdict {
         ..Default::default()
     };
     let (mut store, mut contents) = (MemoryStore::default(), Contents::default());
-    let mut next = Some(command(create(kind, name)));
+    let mut next =
+        Some(command(if has_options { create(kind, name) } else { Write::Create(creation(kind, name)) }));
     for index in 1..5_000 {
         let (now, mut changes) = (at(index).now, Vec::new());
         if !fire_timer(&mut store, at(index), now, &mut changes, &mut Vec::new()).unwrap() {
@@ -61,7 +62,8 @@ fn run(kind: PrimitiveKind, hides_commands: bool) -> Verdict {
 #[test]
 fn models_match_the_state_machines_and_detect_unknown_writes() {
     for kind in PrimitiveKind::ALL.into_iter().filter(|kind| model_of(*kind).is_some()) {
-        assert_eq!(run(kind, false), Ok(()), "{kind}");
-        assert!(run(kind, true).is_err(), "{kind}");
+        assert_eq!(run(kind, true, false), Ok(()), "{kind}");
+        assert_eq!(run(kind, false, false), Ok(()), "{kind} without options");
+        assert!(run(kind, true, true).is_err(), "{kind}");
     }
 }
