@@ -1439,7 +1439,7 @@ spec:
                       rule: self.matches('^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$')
                   size:
                     default: 10Gi
-                    description: 'Size of each replica''s volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They never shrink: a smaller size only withdraws an expansion that is not possible.'
+                    description: 'Size of each replica''s volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink: a smaller size only withdraws an expansion that is not possible.'
                     maxLength: 32
                     minLength: 1
                     type: string

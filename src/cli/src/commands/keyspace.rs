@@ -86,7 +86,7 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
-    /// Create a keyspace with options, or change them.
+    /// Create a keyspace with options, or replace all its options.
     Configure {
         /// Name of the keyspace.
         name: String,

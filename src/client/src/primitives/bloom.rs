@@ -128,7 +128,7 @@ impl Bloom {
     /// # Errors
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the filters have different options.
     /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted) if the result would exceed the error rate:
-    /// create both filters with the capacity for all items. See also [`Error`](crate::Error).
+    /// create both filters with more capacity than all items need. See also [`Error`](crate::Error).
     pub async fn merge(&self, other: &Self) -> Result<()> {
         let (mut handle, mut first_block) = (self.handle.clone(), 0);
         loop {

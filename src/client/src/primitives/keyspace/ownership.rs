@@ -17,7 +17,8 @@ use super::{Condition, Entry, Keys, Keyspace, Lease, Step, Transacted};
 use crate::clock;
 use crate::error::{Error, Result};
 
-/// The lock of [`Keyspace::lock`], or the leadership of [`Keyspace::campaign`]. Its lease renews itself.
+/// The lock of [`Keyspace::lock`], or the leadership of [`Keyspace::campaign`]. Its lease is renewed on the
+/// runtime of the caller: unlike a [`Lock`](crate::Lock), it is lost if the program blocks that runtime.
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock or leadership"]
 pub struct Ownership {
