@@ -14,7 +14,8 @@ pub struct Configuration {
     pub term: Term,
     /// The member that accepts writes.
     pub primary: MemberId,
-    /// The primary and its backups, sorted. Each of them has every committed entry.
+    /// The primary and its backups, sorted. Each of them has every committed entry. A configuration without members
+    /// is a fence: it ends all earlier terms, and no member leads in its own.
     pub members: Vec<MemberId>,
 }
 

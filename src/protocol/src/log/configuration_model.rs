@@ -12,6 +12,7 @@
 //! | `Event::TakeOver` | `Log::next_primary` |
 //! | `State::receive` | `Replication::append` |
 //! | `State::restart` | `Log::new` |
+//! | `State::lose_register`, `State::rebuild` | the caller: `membership::register` of the operator |
 //!
 //! **Messages and proposals** are never deleted. Each can arrive late, repeatedly, never, and in any order. A log is a list
 //! of the terms of its entries. An append contains the whole log of the primary.
@@ -45,6 +46,8 @@ enum Design {
     AdditionCountsLate,
     /// A restarted primary continues in its term.
     RestartKeepsTerm,
+    /// A lost register is rebuilt before all members have the fence.
+    RebuildIgnoresFence,
 }
 
 struct Group {
@@ -52,11 +55,15 @@ struct Group {
     members: u64,
     epoch_max: u64,
     entries_max: usize,
+    /// Whether the register can be lost, once. It accepts no proposals after that.
+    loses_register: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     register: Configuration,
+    /// The content that the register has lost. Members can still receive it.
+    lost: Option<Configuration>,
     /// All proposals that can still take effect.
     proposals: Vec<Configuration>,
     members: Vec<Member>,
@@ -94,6 +101,9 @@ enum Event {
     Write(usize),
     Learn(usize),
     Restart(usize),
+    LoseRegister,
+    LearnLost(usize),
+    Rebuild,
 }
 
 fn id(member: usize) -> MemberId {
@@ -111,6 +121,7 @@ impl Model for Group {
         let (proposals, appends, committed) = (Vec::new(), Vec::new(), Vec::new());
         vec![State {
             register,
+            lost: None,
             proposals,
             members,
             appends,
@@ -136,7 +147,12 @@ impl Model for Group {
                 events.push(Event::TakeOver(number));
             }
         }
-        events.extend((0..state.proposals.len()).map(Event::Write));
+        if state.lost.is_some() {
+            events.extend(all.map(Event::LearnLost).chain([Event::Rebuild]));
+        } else {
+            events.extend((0..state.proposals.len()).map(Event::Write));
+            events.extend(self.loses_register.then_some(Event::LoseRegister));
+        }
     }
 
     fn next_state(&self, before: &State, event: Event) -> Option<State> {
@@ -149,7 +165,10 @@ impl Model for Group {
             Event::Add { primary, member } => state.add(primary, member)?,
             Event::TakeOver(member) => state.take_over(member)?,
             Event::Write(proposal) => state.write(proposal),
-            Event::Learn(member) => state.learn(member, self.design)?,
+            Event::Learn(member) => state.learn(member, before.register.clone(), self.design)?,
+            Event::LearnLost(member) => state.learn(member, before.lost.clone()?, self.design)?,
+            Event::LoseRegister => state.lose_register(),
+            Event::Rebuild => state.rebuild(self.design)?,
             Event::Restart(member) => state.restart(member, self.design),
         }
         for member in 0..state.members.len() {
@@ -160,7 +179,7 @@ impl Model for Group {
     }
 
     fn within_boundary(&self, state: &State) -> bool {
-        state.register.epoch <= self.epoch_max
+        state.register.epoch <= self.epoch_max || state.lost.is_some()
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

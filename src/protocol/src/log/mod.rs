@@ -15,6 +15,8 @@
 //! - **Lease**: every backup promises on each heartbeat not to lead for a while. The primary serves reads while the promises
 //!   of all members last. A backup that becomes the primary waits until its own promise has expired.
 //! - **Restart**: a member leads in each term at most once. After a restart, a primary proposes itself again in a new term.
+//! - **Lost register**: the caller sends a fence, a configuration without members in a later term. When all voters report it,
+//!   their logs are on disk and no longer change. The most up-to-date one has all committed entries.
 //!
 //! The membership in the log says which replicas exist. Only its voters can be in the configuration.
 
@@ -155,8 +157,10 @@ impl Protocol for Log {
             let is_learner = !status.membership.voters.contains(&progress.member);
             progress.active &= is_learner || self.configuration.members.contains(&progress.member);
         }
+        // A fence counts only when it survives a restart.
+        let is_binding = !self.configuration.members.is_empty() || self.core.is_term_durable();
         Status {
-            configuration: Some(self.configuration.clone()).filter(|configuration| configuration.epoch > 0),
+            configuration: Some(self.configuration.clone()).filter(|known| known.epoch > 0 && is_binding),
             proposal: self.proposal().cloned(),
             ..status
         }

@@ -61,12 +61,15 @@ impl Log {
 
     /// Processes the content of the register.
     pub(super) fn adopt(&mut self, configuration: &Configuration) {
-        if configuration.epoch <= self.configuration.epoch {
+        // The epochs of a rebuilt register can start again, because members do not persist them.
+        if (configuration.term, configuration.epoch) <= (self.configuration.term, self.configuration.epoch) {
             return;
         }
         self.configuration = configuration.clone();
-        let is_open = |proposal: &Configuration| proposal.epoch > configuration.epoch;
-        self.reconfiguration.proposal = self.reconfiguration.proposal.take().filter(is_open);
+        self.reconfiguration.proposal = None;
+        if configuration.primary != self.core.id {
+            self.stop_leading();
+        }
         self.enter_term(configuration.term);
         if self.core.leader.is_none() {
             // Gives the new primary time to start.
@@ -186,6 +189,8 @@ impl Log {
             || self.core.promise.blocks(self.core.id, self.core.now).is_some()
             || self.core.leader.is_some() && !is_silent
             || !is_own && !is_silent
+            // A fence relies on this: no proposal is more than one term ahead of all disks.
+            || !self.core.is_term_durable()
         {
             return None;
         }
@@ -201,6 +206,13 @@ impl Log {
         self.reconfiguration
             .leaving
             .is_some_and(|(leaving, until)| leaving == member && until > self.core.now)
+    }
+
+    /// Whether a member is no longer a voter. Only a rebuilt configuration can contain one, if its removal was in the log.
+    fn is_removed(&self, member: MemberId) -> bool {
+        self.is_settled_leader()
+            && !self.core.is_changing_members()
+            && !self.core.membership.voters.contains(&member)
     }
 
     /// A member outside the configuration that has kept pace for a while.
@@ -225,13 +237,14 @@ impl Log {
         let timeout = self.core.options.election_ticks;
         let is_lost = |member: &&MemberId| {
             self.is_leaving(**member)
+                || **member != self.core.id && self.is_removed(**member)
                 || primary.peers.get(member).is_some_and(|peer| peer.pace.is_lost(timeout))
         };
         let kept: Vec<_> = current.members.iter().filter(|member| !is_lost(member)).copied().collect();
-        if primary.pace.is_lost(timeout)
+        if (primary.pace.is_lost(timeout) || self.is_removed(self.core.id))
             && let Some(successor) = kept.iter().find(|member| **member != self.core.id)
         {
-            // The own disk delays all writes. The successor removes this member if necessary.
+            // The successor excludes this member if necessary.
             return Some(current.with_primary(*successor, self.next_term()));
         }
         if kept.len() < current.members.len() {

@@ -1,6 +1,7 @@
 //! Tests with complete groups in one thread, and with the register that contains their configuration.
 
 mod failures;
+mod fences;
 mod group;
 mod random;
 

@@ -3,6 +3,7 @@
 use synod_types::{MemberId, Term};
 
 use super::{Design, Member, State, Terms, id, unknown};
+use crate::Configuration;
 
 impl State {
     /// A primary appends an entry and sends its log.
@@ -45,7 +46,7 @@ impl State {
         Some(())
     }
 
-    fn propose(&mut self, member: usize, proposal: crate::Configuration) -> Option<()> {
+    fn propose(&mut self, member: usize, proposal: Configuration) -> Option<()> {
         let member = &mut self.members[member];
         if member.proposal.is_some() {
             return None;
@@ -94,9 +95,31 @@ impl State {
         }
     }
 
+    /// The register loses its content, and receives a fence.
+    pub(super) fn lose_register(&mut self) {
+        let term = Term(self.members.iter().map(|member| member.term).max().unwrap() + 2);
+        let fence = Configuration { epoch: self.register.epoch + 1, term, ..unknown() };
+        self.lost = Some(std::mem::replace(&mut self.register, fence));
+    }
+
+    /// The members with the most up-to-date logs replace the fence.
+    pub(super) fn rebuild(&mut self, design: Design) -> Option<()> {
+        let fence = &self.register;
+        let is_fenced = |member: &Member| member.known == *fence || design == Design::RebuildIgnoresFence;
+        let is_ready = |member: &Member| is_fenced(member) && member.durable == member.log.len();
+        if !fence.members.is_empty() || !self.members.iter().all(is_ready) {
+            return None;
+        }
+        let end = |member: &Member| (member.log.last().copied(), member.log.len());
+        let latest = self.members.iter().map(end).max()?;
+        let complete = (0..self.members.len()).filter(|number| end(&self.members[*number]) == latest);
+        let (epoch, term) = (fence.epoch + 1, Term(fence.term.get() + 1));
+        self.register = Configuration { epoch, term, ..Configuration::initial(complete.map(id)) };
+        Some(())
+    }
+
     /// A member reads the register, and starts to lead if it is the primary.
-    pub(super) fn learn(&mut self, number: usize, design: Design) -> Option<()> {
-        let register = self.register.clone();
+    pub(super) fn learn(&mut self, number: usize, register: Configuration, design: Design) -> Option<()> {
         let member = &mut self.members[number];
         if member.known.epoch >= register.epoch {
             return None;
