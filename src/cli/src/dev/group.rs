@@ -155,7 +155,7 @@ impl Group {
         if next != self.state.configurations {
             self.update(|state| state.configurations.clone_from(&next))?;
         }
-        let (group, nodes) = (self.label.clone(), vec![self.admin.clone(); observations.len()]);
+        let (group, nodes) = (self.label.clone(), [self.admin.clone()]);
         tokio::spawn(async move { register::report(&group, &next, &observations, &nodes).await });
         Ok(())
     }

@@ -144,6 +144,7 @@ async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result
         cache: &cache,
         directory: &directory,
         metrics: &metrics,
+        verified: Arc::default(),
     };
     let reconcile = async {
         cache.ready().await;
@@ -256,6 +257,7 @@ struct Reconcilers<'a> {
     cache: &'a Arc<Cache>,
     directory: &'a Arc<ClusterDirectory>,
     metrics: &'a Metrics,
+    verified: Arc<group::registers::VerifiedGroups>,
 }
 
 impl Reconcilers<'_> {
@@ -286,6 +288,7 @@ impl Reconcilers<'_> {
             cache: self.cache.clone(),
             connections: group::Connections::default(),
             events: group::EventCache::default(),
+            verified: self.verified.clone(),
             recorder: self.recorder(),
             image: self.settings.image.clone(),
             operator_namespace: self.settings.lease_namespace.clone(),

@@ -93,7 +93,9 @@ pub(super) fn has_caught_up(observation: &Observation, leader: &Running, member:
 /// Whether a member with data was removed from the partition. `term` is the latest term that the member knew when it
 /// was observed, which must be before the leader was asked.
 pub(super) fn was_removed(leader: &Running, member: MemberId, term: Term) -> bool {
-    term <= leader.term && leader.members.iter().all(|known| known.id != member)
+    // A rebuilt configuration can still rely on a removed member.
+    let is_needed = leader.configuration.is_some() && !leader.excludes(member);
+    !is_needed && term <= leader.term && leader.members.iter().all(|known| known.id != member)
 }
 
 /// Whether the leader and enough voters for an election know that no such member exists.

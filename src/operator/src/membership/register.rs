@@ -8,10 +8,16 @@
 //! a stored configuration can be reported.
 //!
 //! Normally, only a proposal of a replica replaces a configuration. The exception is a configuration that is missing or
-//! older than the replicas: after a bootstrap, a recovery or the loss of the register. It is rebuilt from the logs.
-//! Until then, an outdated configuration is stored without members, because the replica that contradicts it can fail.
+//! older than the replicas: after a bootstrap, a recovery or the loss of the register. It is rebuilt in steps:
+//!
+//! 1. **Revoked**: until all voters respond, an outdated configuration is stored without members, and is not reported.
+//! 2. **Fence**: a configuration without members and primary, in a later term. A replica reports it when the term is on its
+//!    disk. From then on, it ignores every lost configuration that is still on its way.
+//! 3. **Rebuilt**: when all voters report the fence, those with the most up-to-date log become the members.
+//!
+//! If the register can be restored from a backup, use [`Verified`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -22,7 +28,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::nodes::{Nodes, within};
-use super::observation::{Node, Observation, Replica, Running};
+use super::observation::{Node, Observation, Replica, Role, Running};
 use super::quorum::all_voters;
 
 /// Interval of status requests. A failover waits for up to two of them.
@@ -33,34 +39,96 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The next content of the register. `observations` has one item for each partition, in the order of their IDs. Pure.
 pub fn next(stored: &[Configuration], observations: &[Observation]) -> Vec<Configuration> {
-    let of_partition = |(partition, observation)| {
-        let stored = stored.iter().find(|stored| stored.partition == partition);
-        let next = match stored {
-            Some(stored) if is_current(stored, observation) => proposed(stored, observation),
-            _ => rebuilt(partition, stored, observation).or_else(|| stored.map(revoked)),
-        };
-        next.or_else(|| stored.cloned())
-    };
+    let of_partition = |(partition, observation)| successor(partition, find(stored, partition), observation);
     (0..).zip(observations).filter_map(of_partition).collect()
+}
+
+fn find(stored: &[Configuration], partition: u32) -> Option<&Configuration> {
+    stored.iter().find(|stored| stored.partition == partition)
+}
+
+fn successor(
+    partition: u32,
+    stored: Option<&Configuration>,
+    observation: &Observation,
+) -> Option<Configuration> {
+    let next = match stored.filter(|stored| is_current(stored, observation)) {
+        Some(stored) if is_fence(stored) => rebuilt(stored, observation),
+        Some(stored) => proposed(stored, observation),
+        None => fence(partition, stored, observation).or_else(|| stored.map(revoked)),
+    };
+    next.or_else(|| stored.cloned())
+}
+
+/// The partitions for which this process has verified that the register has not gone back.
+///
+/// An old configuration can name a backup that lacks writes, and only a replica that is down might know that. So a process
+/// accepts no proposal until the replicas have confirmed the configuration. After that, [`without_rollbacks`] applies.
+#[derive(Clone, Debug, Default)]
+pub struct Verified(BTreeSet<u32>);
+
+impl Verified {
+    /// Whether this process accepts proposals for a partition.
+    pub fn contains(&self, partition: u32) -> bool {
+        self.0.contains(&partition)
+    }
+
+    /// Like [`next`], but a configuration that cannot be verified stays until it can be rebuilt.
+    pub fn next(&mut self, stored: &[Configuration], observations: &[Observation]) -> Vec<Configuration> {
+        let mut next = Vec::new();
+        for (partition, observation) in (0..).zip(observations) {
+            let stored = find(stored, partition);
+            if stored.is_none_or(|stored| stored.members.is_empty()) {
+                self.0.remove(&partition);
+            }
+            let current = stored.filter(|stored| is_current(stored, observation));
+            if current.is_some_and(|current| is_confirmed(current, observation)) {
+                self.0.insert(partition);
+            }
+            next.extend(if self.contains(partition) || current.is_none_or(is_fence) {
+                successor(partition, stored, observation)
+            } else {
+                fence(partition, stored, observation).or_else(|| stored.cloned())
+            });
+        }
+        next
+    }
+}
+
+/// Whether the replicas show that no write was acknowledged under a later configuration than the current one.
+fn is_confirmed(current: &Configuration, observation: &Observation) -> bool {
+    let replica = |member: u64| observation.running().map(|(_, it)| it).find(|it| it.member.get() == member);
+    let all_respond = all_voters(observation).is_some();
+    let Some(primary) = replica(current.primary) else { return all_respond && is_fence(current) };
+    let leads = primary.role == Role::Leader;
+    if all_respond {
+        // A primary that has restarted has forgotten which backups it excluded in its term.
+        return leads || primary.last_term.get() < current.term;
+    }
+    // Only a backup, or a replica that the primary proposes as one, can have taken over.
+    leads
+        && primary.configuration.as_deref() == Some(current)
+        && primary.proposal.is_none()
+        && current.members.iter().all(|member| replica(*member).is_some())
 }
 
 /// The content of the register, in which every configuration that is older than in an `earlier` read is revoked. Pure.
 pub fn without_rollbacks(stored: &[Configuration], earlier: &[Configuration]) -> Vec<Configuration> {
     let checked = |stored: &Configuration| {
-        let earlier = earlier.iter().find(|earlier| earlier.partition == stored.partition);
-        let newer = earlier.filter(|earlier| (earlier.term, earlier.epoch) > (stored.term, stored.epoch));
+        let earlier = find(earlier, stored.partition);
+        let newer = earlier.filter(|earlier| version(earlier) > version(stored));
         newer.map_or_else(|| stored.clone(), revoked)
     };
     stored.iter().map(checked).collect()
 }
 
-/// A configuration that is never reported, and must be rebuilt.
+/// A configuration that must be rebuilt.
 fn revoked(outdated: &Configuration) -> Configuration {
     Configuration { members: Vec::new(), ..outdated.clone() }
 }
 
-/// Makes the planner ignore the configurations that replicas remember. Use it if the register has none for the
-/// partition: then no backup can take over.
+/// Makes the planner ignore the configurations that replicas remember. Use it if the register has no verified one
+/// for the partition: then no backup can take over.
 pub fn forget(observation: &mut Observation) {
     for node in &mut observation.nodes {
         if let Replica::Running(Running { configuration: Some(known), .. }) = &mut node.replica {
@@ -71,14 +139,23 @@ pub fn forget(observation: &mut Observation) {
 
 /// Whether a configuration is not revoked, and no replica has seen anything newer.
 fn is_current(stored: &Configuration, observation: &Observation) -> bool {
-    !stored.members.is_empty()
-        && observation
-            .running()
-            .all(|(_, replica)| replica.term.get() <= stored.term && epoch(replica) <= stored.epoch)
+    let is_not_ahead =
+        |replica: &Running| replica.term.get() <= stored.term && known(replica) <= version(stored);
+    (is_fence(stored) || !stored.members.is_empty()) && observation.running().all(|(_, it)| is_not_ahead(it))
 }
 
-fn epoch(replica: &Running) -> u64 {
-    replica.configuration.as_ref().map_or(0, |known| known.epoch)
+const fn is_fence(configuration: &Configuration) -> bool {
+    configuration.primary == 0
+}
+
+/// The order of configurations. Epochs can start again after the loss of the register.
+const fn version(configuration: &Configuration) -> (u64, u64) {
+    (configuration.term, configuration.epoch)
+}
+
+/// The version of the configuration that a replica knows.
+fn known(replica: &Running) -> (u64, u64) {
+    replica.configuration.as_deref().map_or((0, 0), version)
 }
 
 /// A successor that a member has proposed for exactly this configuration. The primary has precedence.
@@ -98,49 +175,46 @@ fn proposed(stored: &Configuration, observation: &Observation) -> Option<Configu
     proposals.max_by_key(|(is_of_primary, _)| *is_of_primary).map(|(_, proposal)| proposal.clone())
 }
 
-/// A configuration whose members have all acknowledged writes. `None` unless every voter responds, because any of them might
-/// have acknowledged writes alone.
-fn rebuilt(
-    partition: u32,
-    stored: Option<&Configuration>,
-    observation: &Observation,
-) -> Option<Configuration> {
+/// A fence after everything that the register has ever contained. `None` unless every voter responds, because any of them
+/// might have acknowledged writes alone.
+fn fence(partition: u32, stored: Option<&Configuration>, observation: &Observation) -> Option<Configuration> {
+    all_voters(observation)?;
+    let (term, epoch) = stored.map_or((0, 0), version);
+    let epoch = epoch.max(observation.configuration()?.epoch).checked_add(1)?;
+    let term = observation.running().map(|(_, replica)| replica.term.get()).fold(term, u64::max);
+    // The next term might belong to a lost configuration that no replica has received yet.
+    Some(Configuration { partition, epoch, term: term.checked_add(2)?, ..Configuration::default() })
+}
+
+/// A configuration whose members have all acknowledged writes. `None` unless every voter reports the fence.
+fn rebuilt(fence: &Configuration, observation: &Observation) -> Option<Configuration> {
     let voters = all_voters(observation)?;
-    let replicas = || observation.running().map(|(_, replica)| replica);
-    let term = replicas().map(|replica| replica.term.get()).max()?;
-    let known = observation.configuration()?;
-    let mut members: Vec<_> = if known.term >= term {
-        // This primary can commit at any moment, so logs cannot be compared.
-        voters.iter().map(|voter| voter.member.get()).filter(|voter| *voter == known.primary).collect()
-    } else if voters.iter().all(|voter| voter.applied >= voter.commit) {
-        let end = voters.iter().map(|voter| (voter.last_term, voter.last)).max()?;
-        let complete = voters.iter().filter(|voter| (voter.last_term, voter.last) == end);
-        complete.map(|voter| voter.member.get()).collect()
-    } else {
-        // An entry that is not applied yet can add a voter.
+    // An entry that is not applied yet can add a voter.
+    if !voters.iter().all(|it| it.configuration.as_deref() == Some(fence) && it.applied >= it.commit) {
         return None;
-    };
+    }
+    let end = voters.iter().map(|voter| (voter.last_term, voter.last)).max()?;
+    let complete = voters.iter().filter(|voter| (voter.last_term, voter.last) == end);
+    let mut members: Vec<_> = complete.map(|voter| voter.member.get()).collect();
     members.sort_unstable();
-    let (stored_epoch, stored_term) = stored.map_or((0, 0), |stored| (stored.epoch, stored.term));
-    // The next numbers might belong to a lost configuration that no replica has received.
     Some(Configuration {
-        partition,
-        epoch: replicas().map(epoch).fold(stored_epoch, u64::max).checked_add(2)?,
-        term: term.max(stored_term).checked_add(2)?,
+        partition: fence.partition,
+        epoch: fence.epoch.checked_add(1)?,
+        term: fence.term.checked_add(1)?,
         primary: *members.first()?,
         members,
     })
 }
 
-/// Sends stored configurations to the replicas of a group ("namespace/name") that know an earlier one. `observations` and
-/// `nodes` have one item for each partition. After a failure, the next observation shows that the replica needs another
-/// report.
+/// Sends stored configurations to the replicas of a group ("namespace/name") that know an earlier one. `observations` has
+/// one item for each partition, and `nodes` one for each partition or one for all. After a failure, the next observation
+/// shows that the replica needs another report.
 pub async fn report(group: &str, stored: &[Configuration], observations: &[Observation], nodes: &[Nodes]) {
     let mut calls = Vec::new();
-    for ((partition, observation), nodes) in (0..).zip(observations).zip(nodes) {
-        let stored = stored.iter().find(|stored| stored.partition == partition);
+    for ((partition, observation), nodes) in (0..).zip(observations).zip(nodes.iter().cycle()) {
+        let stored = find(stored, partition);
         let Some(stored) = stored.filter(|stored| is_current(stored, observation)) else { continue };
-        for (node, _) in observation.running().filter(|(_, replica)| epoch(replica) < stored.epoch) {
+        for (node, _) in observation.running().filter(|(_, replica)| known(replica) < version(stored)) {
             let Ok(mut client) = nodes.client(&node.name) else { continue };
             let Configuration { epoch, term, primary, members, .. } = stored.clone();
             let configuration = Some(wire::Configuration { epoch, term, primary, members });

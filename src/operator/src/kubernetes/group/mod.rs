@@ -85,6 +85,7 @@ pub(super) struct Context {
     pub(super) cache: Arc<Cache>,
     pub(super) connections: Connections,
     pub(super) events: EventCache,
+    pub(super) verified: Arc<registers::VerifiedGroups>,
     pub(super) recorder: Recorder,
     /// Image of replicas. `spec.pod.image` of a group overrides it.
     pub(super) image: String,
@@ -164,7 +165,7 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     let mut certificates =
         certificates::reconcile(&context, &scope, &group, is_read_only, now.as_second()).await;
     let mut observed = observe(&scope, &context.connections, &objects, &certificates).await;
-    forget_lost_configurations(&group, &mut observed);
+    forget_lost_configurations(&context, &group, &mut observed);
     let mut plans = plan_all(&scope, &group, &objects, &observed);
     let bootstrapped = if is_read_only {
         Ok(())
@@ -217,13 +218,14 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     Ok(Next::requeue(if is_written { delay(acted, &plans) } else { jittered(UNSETTLED) }))
 }
 
-/// A partition without a primary cannot rely on a configuration that the status has lost.
-fn forget_lost_configurations(group: &PartitionGroup, observed: &mut [ObservedPartition]) {
+/// A partition without a primary cannot rely on a configuration that the status has lost, or that is not verified.
+fn forget_lost_configurations(context: &Context, group: &PartitionGroup, observed: &mut [ObservedPartition]) {
+    let verified = context.verified.of(group);
     for (partition, ObservedPartition { observation, .. }) in (0..).zip(observed) {
         let is_stored = registers::configurations(group)
             .iter()
             .any(|stored| stored.partition == partition && !stored.members.is_empty());
-        if !is_stored && observation.leader().is_none() {
+        if !(is_stored && verified.contains(partition)) && observation.leader().is_none() {
             register::forget(observation);
         }
     }

@@ -5,9 +5,9 @@
 //! - Every operator does this, with or without the lease. So a failover does not wait for a reconciliation, nor for the
 //!   lease of an operator that has failed together with the primary.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -25,7 +25,7 @@ use super::lookup::find_objects;
 use super::observe::{Connections, connect};
 use super::{Context, Scope, certificates};
 use crate::membership::Nodes;
-use crate::membership::register::{self, Poller};
+use crate::membership::register::{self, Poller, Verified};
 
 /// Owner of the field. It must differ from that of the other fields.
 const FIELD_MANAGER: &str = "synod-configurations";
@@ -38,6 +38,20 @@ const POLLS_PER_LOOKUP: usize = 5;
 
 /// Timeout of a compare-and-swap.
 const SWAP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The verified partitions of each group, by UID. The reconciliation reports the others if they have no primary.
+#[derive(Debug, Default)]
+pub(in super::super) struct VerifiedGroups(Mutex<BTreeMap<String, Verified>>);
+
+impl VerifiedGroups {
+    pub(super) fn of(&self, group: &PartitionGroup) -> Verified {
+        self.lock().get(&group.uid().unwrap_or_default()).cloned().unwrap_or_default()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Verified>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// Serves the registers of all groups. A group whose register has changed is added to `queue`.
 pub(in super::super) async fn serve(context: &Context, queue: &GroupQueue) -> Infallible {
@@ -103,6 +117,7 @@ impl<'a> Register<'a> {
                 self.poll(&nodes).await;
             }
         }
+        self.context.verified.lock().remove(&self.scope.uid);
         self.scope.uid
     }
 
@@ -110,7 +125,8 @@ impl<'a> Register<'a> {
     async fn poll(&mut self, nodes: &[Nodes]) {
         let group = self.scope.label();
         let observations = self.poller.poll(&group, nodes).await;
-        let next = register::next(&self.stored, &observations);
+        let uid = self.scope.uid.clone();
+        let next = self.context.verified.lock().entry(uid).or_default().next(&self.stored, &observations);
         let Some(cached) = self.cached() else { return };
         let mut has_changed = false;
         if next != self.stored || configurations(&cached) != self.stored {

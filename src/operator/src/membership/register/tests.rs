@@ -29,25 +29,72 @@ fn proposal_replaces_only_the_configuration_that_it_is_based_on() {
     }
 }
 
+fn fence_at(epoch: u64, term: u64) -> [Configuration; 1] {
+    [Configuration { epoch, term, ..Configuration::default() }]
+}
+
+/// The observation after all running replicas have stored the fence with epoch 1 and term 4.
+fn fenced([mut seen]: [Observation; 1]) -> [Observation; 1] {
+    for node in &mut seen.nodes {
+        if let Replica::Running(running) = &mut node.replica {
+            let [fence] = fence_at(1, 4);
+            (running.term, running.configuration) = (Term(4), Some(Box::new(fence)));
+        }
+    }
+    [seen]
+}
+
 #[test]
 fn missing_configuration_is_rebuilt_from_the_most_up_to_date_logs() {
-    let both = "a=restarted:1 b=restarted:2";
-    assert_eq!(next(&[], &pair(both, |_| {})), [configuration(2, 4, &[1, 2])]);
-    assert_eq!(next(&[], &pair(both, |b| b.last = LogIndex(9))), [configuration(2, 4, &[2])]);
-    assert_eq!(next(&[], &pair(both, |b| b.last_term = Term(2))), [configuration(2, 4, &[2])]);
-    assert_eq!(next(&[], &pair(both, |b| b.applied = LogIndex(1))), []);
-    assert_eq!(next(&[], &pair("a=waiting:1 b=restarted:2", |_| {})), [configuration(2, 4, &[2])]);
+    let (both, fence) = ("a=restarted:1 b=restarted:2", fence_at(1, 4));
+    assert_eq!(next(&[], &pair(both, |_| {})), fence);
+    let after = |seen| next(&fence, &fenced(seen));
+    assert_eq!(after(pair(both, |_| {})), [configuration(2, 5, &[1, 2])]);
+    assert_eq!(after(pair(both, |b| b.last = LogIndex(9))), [configuration(2, 5, &[2])]);
+    assert_eq!(after(pair(both, |b| b.last_term = Term(2))), [configuration(2, 5, &[2])]);
+    assert_eq!(after(pair(both, |b| b.applied = LogIndex(1))), fence);
+    assert_eq!(after(pair("a=waiting:1 b=restarted:2", |_| {})), [configuration(2, 5, &[2])]);
     for lost in ["down", "uninitialized", "waiting:9", "failed:1"] {
-        assert_eq!(next(&[], &pair(&format!("a={lost} b=restarted:2"), |_| {})), [], "{lost}");
+        let seen = pair(&format!("a={lost} b=restarted:2"), |_| {});
+        assert_eq!(next(&[], &seen), [], "{lost}");
+        assert_eq!(after(seen), fence, "{lost}");
     }
 }
 
 #[test]
-fn running_primary_stays_when_the_register_is_lost() {
-    // The second node has responded later.
-    let seen = pair("a=primary:1 b=excluded:2", |b| b.last = LogIndex(9));
-    assert_eq!(next(&[], &seen), [configuration(7, 4, &[1])]);
-    assert_eq!(next(&[configuration(4, 2, &[1, 2])], &seen), [configuration(7, 4, &[1])]);
+fn no_primary_is_selected_while_a_voter_can_receive_a_lost_configuration() {
+    let (nodes, fence) = ("a=head:1 b=backup:2", fence_at(6, 4));
+    assert_eq!(next(&[], &pair(nodes, |_| {})), fence);
+    assert_eq!(next(&[configuration(4, 2, &[1, 2])], &pair(nodes, |_| {})), fence);
+    let half = pair(nodes, |b| (b.term, b.configuration) = (Term(4), Some(Box::new(fence[0].clone()))));
+    assert_eq!(next(&fence, &half), fence);
+}
+
+#[test]
+fn failover_needs_a_configuration_that_this_process_has_verified() {
+    let (stored, takeover) = ([configuration(5, 2, &[1, 2])], configuration(6, 3, &[2]));
+    let failed = pair("a=down b=backup:2", |b| b.proposal = Some(Box::new(takeover.clone())));
+    let mut verified = Verified::default();
+    assert_eq!(verified.next(&stored, &pair("a=head:1 b=down", |_| {})), stored);
+    assert_eq!(verified.next(&stored, &failed), stored, "the primary might have continued alone");
+    assert_eq!(verified.next(&stored, &pair("a=head:1 b=backup:2", |_| {})), stored);
+    assert_eq!(verified.next(&stored, &failed), [takeover]);
+    assert_eq!(verified.next(&[], &failed), []);
+    assert_eq!(verified.next(&stored, &failed), stored, "the register was removed and restored");
+}
+
+#[test]
+fn only_a_primary_that_remembers_its_backups_confirms_a_configuration() {
+    let stored = [Configuration { primary: 2, ..configuration(5, 2, &[1, 2]) }];
+    let both = "a=restarted:1 b=restarted:2";
+    let has_led = pair(both, |b| b.last_term = Term(2));
+    assert_eq!(Verified::default().next(&stored, &has_led), fence_at(6, 4));
+    assert_eq!(Verified::default().next(&stored, &pair(both, |_| {})), stored);
+
+    let (alone, nodes) = (configuration(5, 2, &[2]), "a=down b=primary:2");
+    assert!(is_confirmed(&alone, &pair(nodes, |_| {})[0]));
+    let [adds] = pair(nodes, |b| b.proposal = Some(Box::new(configuration(6, 2, &[2, 1]))));
+    assert!(!is_confirmed(&alone, &adds), "the new backup might have taken over");
 }
 
 #[test]
@@ -58,7 +105,13 @@ fn recovered_replica_becomes_the_primary() {
         b.members.remove(0);
         b.term = Term(1_000);
     });
-    assert_eq!(next(&stored, &recovered), [configuration(7, 1_002, &[2])]);
+    let fence = fence_at(6, 1_002);
+    assert_eq!(next(&stored, &recovered), fence);
+    let stopped = pair("a=uninitialized b=restarted:2", |b| {
+        b.members.remove(0);
+        (b.term, b.configuration) = (Term(1_002), Some(Box::new(fence[0].clone())));
+    });
+    assert_eq!(next(&fence, &stopped), [configuration(7, 1_003, &[2])]);
 }
 
 #[test]
@@ -79,7 +132,7 @@ fn outdated_configuration_stays_revoked_until_all_voters_respond() {
     assert_eq!(next(&expected, &without_evidence), expected);
     assert!(!is_current(&expected[0], &without_evidence[0]));
     let all = pair("a=restarted:1 b=restarted:2", |b| b.last = LogIndex(9));
-    assert_eq!(next(&expected, &all), [configuration(5, 4, &[2])]);
+    assert_eq!(next(&expected, &all), fence_at(4, 4));
 }
 
 #[test]
