@@ -13,10 +13,12 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
+use kube::api::{ApiResource, DynamicObject, ObjectMeta, Patch, PatchParams};
+use kube::runtime::events::{Event, EventType};
 use kube::runtime::reflector::ObjectRef;
-use kube::{Api, ResourceExt as _};
+use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
+use synod_api::conditions::reasons;
 use synod_api::{Configuration, PartitionGroup, ProtocolType};
 use tokio::time::{interval, sleep, timeout};
 
@@ -29,6 +31,10 @@ use crate::membership::register::{self, Poller, Verified};
 
 /// Owner of the field. It must differ from that of the other fields.
 const FIELD_MANAGER: &str = "synod-configurations";
+
+/// The problem if the API server accepts a write, but drops the field.
+const OUTDATED_CRD: &str =
+    "the API server does not store status.configurations: apply the CRDs of this version of Synod";
 
 /// Interval of the search for new groups, and delay after an error.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -77,6 +83,12 @@ pub(super) fn configurations(group: &PartitionGroup) -> &[Configuration] {
     group.status.as_ref().map_or(&[], |status| &status.configurations)
 }
 
+/// The content of the register, even if this version cannot decode the rest of the group.
+fn decode(group: &DynamicObject) -> Result<Vec<Configuration>, kube::Error> {
+    let content = group.data.pointer("/status/configurations").cloned().unwrap_or_else(|| json!([]));
+    serde_json::from_value(content).map_err(kube::Error::SerdeError)
+}
+
 /// The register of one group.
 struct Register<'a> {
     context: &'a Context,
@@ -95,11 +107,11 @@ impl<'a> Register<'a> {
     }
 
     fn cached(&self) -> Option<Arc<PartitionGroup>> {
-        self.context.cache.groups.get(&self.object).filter(|group| self.is_of(group))
+        self.context.cache.groups.get(&self.object).filter(|group| self.is_of(&group.metadata))
     }
 
-    fn is_of(&self, group: &PartitionGroup) -> bool {
-        group.metadata.uid.as_ref() == Some(&self.scope.uid)
+    fn is_of(&self, metadata: &ObjectMeta) -> bool {
+        metadata.uid.as_ref() == Some(&self.scope.uid)
     }
 
     /// Serves the register until its group is deleted. Returns the UID of the group.
@@ -151,27 +163,54 @@ impl<'a> Register<'a> {
     /// Writes `next` if the register still has the content on which it is based, and revokes content that was
     /// restored from a backup. Returns the content afterwards.
     async fn swap(&self, next: Vec<Configuration>) -> Result<Vec<Configuration>, kube::Error> {
-        let api: Api<PartitionGroup> = Api::namespaced(self.context.client.clone(), &self.scope.namespace);
-        let mut group = api.get(&self.scope.name).await?;
-        if !self.is_of(&group) {
+        let (client, kind) = (self.context.client.clone(), ApiResource::erase::<PartitionGroup>(&()));
+        let api: Api<DynamicObject> = Api::namespaced_with(client, &self.scope.namespace, &kind);
+        let group = api.get(&self.scope.name).await?;
+        if !self.is_of(&group.metadata) {
             return Ok(Vec::new());
         }
-        let current = configurations(&group);
+        let current = decode(&group)?;
         let next =
-            if current == self.stored { next } else { register::without_rollbacks(current, &self.stored) };
-        if current != next {
-            let patch = json!({
-                "metadata": {"resourceVersion": group.resource_version()},
-                "status": {"configurations": next},
-            });
-            let parameters =
-                PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-            // Only the response counts: with an older CRD, the API server drops the field.
-            group = api.patch_status(&self.scope.name, &parameters, &Patch::Merge(&patch)).await?;
-            for configuration in configurations(&group).iter().filter(|it| !self.stored.contains(it)) {
-                tracing::info!(group = self.scope.label(), ?configuration, "changed primary or backups");
-            }
+            if current == self.stored { next } else { register::without_rollbacks(&current, &self.stored) };
+        if current == next {
+            return Ok(next);
         }
-        Ok(configurations(&group).to_vec())
+        let patch = json!({
+            "metadata": {"resourceVersion": group.resource_version()},
+            "status": {"configurations": next},
+        });
+        let parameters =
+            PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        let written = api.patch_status(&self.scope.name, &parameters, &Patch::Merge(&patch)).await?;
+        if decode(&written)? != next {
+            let event = Event {
+                type_: EventType::Warning,
+                reason: reasons::CANNOT_WRITE.to_owned(),
+                note: Some(OUTDATED_CRD.to_owned()),
+                action: "Configure".to_owned(),
+                secondary: None,
+            };
+            // Events are best effort.
+            drop(self.context.recorder.publish(&event, &written.object_ref(&kind)).await);
+            return Err(kube::Error::Service(OUTDATED_CRD.into()));
+        }
+        for configuration in next.iter().filter(|it| !self.stored.contains(it)) {
+            tracing::info!(group = self.scope.label(), ?configuration, "changed primary or backups");
+        }
+        Ok(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn register_is_read_from_a_group_that_cannot_be_decoded() {
+        let content = [Configuration { epoch: 3, ..Configuration::default() }];
+        let group = DynamicObject::new("a", &ApiResource::erase::<PartitionGroup>(&()));
+        assert!(decode(&group).unwrap().is_empty());
+        let group = group.data(json!({"spec": {"durability": 7}, "status": {"configurations": content}}));
+        assert_eq!(decode(&group).unwrap(), content);
     }
 }
