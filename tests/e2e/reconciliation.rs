@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use synod_tests::running::protocol;
 
 use crate::SMALL;
 use crate::kubectl::{Namespace, condition, is_ready};
@@ -41,13 +42,17 @@ fn invalid_edit_is_rejected_and_the_group_stays_available() {
     namespace.wait_ready("small", 60);
     let generation = || namespace.get("partitiongroup/small")["metadata"]["generation"].clone();
     let before = generation();
+    let other = if protocol() == "Log" { "Raft" } else { "Log" };
+    let is_immutable = format!("the protocol cannot be changed: leave it at {}", protocol());
+    let (replicas, allowed) =
+        if protocol() == "Log" { (8, "less than or equal to 7") } else { (4, "use 3 or 5") };
     under_load(&namespace, "rejected edits", 15, || {
         for (spec, error) in [
-            (json!({"storage": {"size": "5Gi"}}), "volumes cannot shrink: use 10Gi or more"),
+            (json!({"storage": {"size": "10Mi"}}), "use at least 1Gi"),
             (json!({"storage": {"storageClassName": "other"}}), "the storage class cannot be changed"),
-            (json!({"protocol": {"type": "Log"}}), "the protocol cannot be changed: leave it at Raft"),
+            (json!({"protocol": {"type": other}}), is_immutable.as_str()),
             (json!({"partitions": 2}), "the number of partitions cannot be changed: leave it at 1"),
-            (json!({"replicas": 4}), "use 3 or 5"),
+            (json!({"replicas": replicas}), allowed),
             (json!({"security": {"tls": {"type": "PlainText"}}}), "the TLS settings cannot be changed"),
         ] {
             let patch = json!({"spec": spec}).to_string();
@@ -58,6 +63,16 @@ fn invalid_edit_is_rejected_and_the_group_stays_available() {
     });
     assert_eq!(generation(), before, "nothing was changed");
     assert!(is_ready(&namespace.get("partitiongroup/small")));
+
+    // A smaller size is valid, because it withdraws an expansion. The volumes keep their size.
+    namespace.patch("partitiongroup/small", &json!({"spec": {"storage": {"size": "5Gi"}}}));
+    namespace.wait("partitiongroup/small", 30, |group| {
+        group["status"]["observedGeneration"] == group["metadata"]["generation"]
+            && is_ready(group)
+            && condition(group, "Degraded").0 == "False"
+    });
+    let claim = namespace.get("persistentvolumeclaim/data-small-p0-0");
+    assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "10Gi");
 }
 
 #[test]
