@@ -21,6 +21,8 @@
 //! | F16 | one-way links, partial partitions, flapping links | here and `processes/network.rs` |
 //! | F17 | overload | `processes/overload.rs` |
 //! | F20 | a faulty checker | here |
+//!
+//! `SYNOD_TEST_PROTOCOL=log` or `paxos` runs the tests with that protocol instead of Raft.
 
 mod checkers;
 mod clients;
@@ -31,6 +33,7 @@ mod network;
 use std::time::Duration;
 
 use synod_testkit::sim::{Scenario, ScriptedRun, Violation};
+use synod_tests::running::protocol_kind;
 
 /// The number of entries committed before and after each fault.
 const PROGRESS: u64 = 15;
@@ -42,6 +45,7 @@ const fn ms(ms: u64) -> Duration {
 /// Runs a script to the end, and checks that no guarantee was violated and that clients received replies.
 #[track_caller]
 fn run_script(scenario: Scenario, script: impl FnOnce(&mut ScriptedRun) -> Result<(), Violation>) {
+    let scenario = Scenario { protocol: protocol_kind(), ..scenario };
     let outcome = ScriptedRun::start(scenario).and_then(|mut run| {
         run.progress(PROGRESS)?;
         script(&mut run)?;

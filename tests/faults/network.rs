@@ -1,6 +1,7 @@
 //! Networks with one-way links and partial partitions.
 
 use synod_testkit::sim::{Scenario, ScriptedRun};
+use synod_tests::running::protocol;
 
 use crate::{PROGRESS, ms, run_script};
 
@@ -15,9 +16,11 @@ fn f16_flapping_link_does_not_depose_the_leader() {
         let leader = run.leader()?;
         let term = highest_term(run);
         let follower = (leader + 1) % 3;
+        // With `Log`, either side can continue alone after the election timeout.
+        let unit_ms = if protocol() == "Log" { 200 } else { 400 };
         for flap in 0..12 {
             run.isolate(follower);
-            run.run(ms(400 * (1 + flap % 4)))?;
+            run.run(ms(unit_ms * (1 + flap % 4)))?;
             assert_eq!(highest_term(run), term, "an isolated follower must not increase its term");
             run.heal();
             run.progress(PROGRESS)?;
@@ -51,6 +54,10 @@ fn f16_leader_that_cannot_receive_is_replaced() {
     run_script(Scenario { seed: 5, ..Scenario::default() }, |run| {
         let leader = run.leader()?;
         (0..3).filter(|other| *other != leader).for_each(|other| run.cut(other, leader));
+        if protocol() == "Log" {
+            // A primary excludes its backups instead.
+            return run.progress(PROGRESS);
+        }
         run.wait("another node is leader", |run| {
             (0..3).any(|node| node != leader && run.status(node).is_some_and(|status| status.leads))
         })?;

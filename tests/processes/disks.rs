@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
-use synod_tests::running::Link;
+use synod_tests::running::{Link, protocol};
 use synod_types::PartitionId;
 
 use crate::agreement::Agreement;
@@ -146,8 +146,19 @@ fn f02_snapshot_that_does_not_fit_is_reported_and_saved_later() {
 }
 
 /// Isolates a node from the other nodes, but not from clients, until it can catch up only with snapshots.
-async fn fall_behind(cluster: &HostCluster, node: usize) {
+async fn fall_behind(cluster: &mut HostCluster, node: usize) {
     set_links_to_others(cluster, node, Link::CUT);
+    if protocol() == "Log" {
+        // A running node could exclude the others and continue alone.
+        cluster.kill(node).await;
+        let excluded = cluster.view.wait_for("all primaries have excluded the node", |seen| {
+            let leaders = seen.iter().filter(|seen| seen.replica.role() == Role::Leader);
+            let known = leaders.filter_map(|seen| seen.replica.configuration.as_ref());
+            (known.filter(|known| known.members.len() < NODES).count() == PARTITIONS).then_some(())
+        });
+        excluded.await;
+        cluster.start(node);
+    }
     let name = cluster.view.nodes().nth(node).unwrap();
     let behind =
         cluster.view.wait_for("the other logs no longer contain the entries that the node lacks", |seen| {

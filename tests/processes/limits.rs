@@ -18,6 +18,7 @@ use synod_node::{Config, Node};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::value::v1::value_client::ValueClient;
 use synod_proto::value::v1::{GetRequest, GetResponse};
+use synod_tests::running::{Register, protocol, protocol_kind};
 use synod_types::{Limits, REQUEST_BYTES_MAX, slot_count};
 use tempfile::TempDir;
 use tonic::client::Grpc;
@@ -34,6 +35,7 @@ const OVERHEAD_BYTES: u64 = 1_024;
 struct Server {
     node: Node,
     admin: Admin,
+    _register: Option<Register>,
     _dir: TempDir,
 }
 
@@ -46,6 +48,7 @@ impl Server {
             peer_listen: any,
             admin_listen: any,
             metrics_listen: None,
+            protocol: protocol_kind(),
             wal_segment_bytes: 8 << 20,
             ..Config::new("node", dir.path())
         };
@@ -69,7 +72,9 @@ impl Server {
             accept_quorum: 0,
         };
         admin.bootstrap(request).await.unwrap();
-        Self { node, admin, _dir: dir }
+        let admins = vec![("node".to_owned(), node.admin_address().to_string())];
+        let register = (protocol() == "Log").then(|| Register::start(REPLICA.group.to_owned(), 1, admins));
+        Self { node, admin, _register: register, _dir: dir }
     }
 
     async fn set_limits(&self, limits: &Limits) {

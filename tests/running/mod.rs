@@ -10,4 +10,4 @@ pub use binary::{binary, example};
 pub use dev::{Dev, Group, Node, Output, Ports, State, eventually, is_running};
 pub use host::Host;
 pub use network::{Link, Network, address};
-pub use protocol::{Register, protocol};
+pub use protocol::{Register, protocol, protocol_kind};

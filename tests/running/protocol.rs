@@ -5,12 +5,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use synod_operator::membership::register::{self, Poller};
 use synod_operator::membership::{AdminChannel, Nodes};
+use synod_protocol::ProtocolKind;
 
 /// The protocol that `SYNOD_TEST_PROTOCOL` selects, as in manifests. Defaults to Raft.
 pub fn protocol() -> &'static str {
     let Ok(name) = std::env::var("SYNOD_TEST_PROTOCOL") else { return "Raft" };
     let found = ["Raft", "Log", "Paxos"].into_iter().find(|protocol| protocol.eq_ignore_ascii_case(&name));
     found.expect("SYNOD_TEST_PROTOCOL must be raft, log or paxos")
+}
+
+/// The same protocol as [`protocol`], for nodes and simulations in this process.
+pub fn protocol_kind() -> ProtocolKind {
+    match protocol() {
+        "Log" => ProtocolKind::Log,
+        "Paxos" => ProtocolKind::Paxos,
+        _ => ProtocolKind::Raft,
+    }
 }
 
 /// The register for nodes that run protocol `Log` without `synod dev`. It is in memory, and ends when it is dropped.

@@ -28,6 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Scenario {
     /// The seed for everything that the script does not determine: the requests of the clients, and their times.
     pub seed: u64,
+    /// The replication protocol.
+    pub protocol: ProtocolKind,
     /// Number of replicas.
     pub replicas: usize,
     /// Number of additional nodes without a replica.
@@ -38,7 +40,7 @@ pub struct Scenario {
 
 impl Default for Scenario {
     fn default() -> Self {
-        Self { seed: 1, replicas: 3, spares: 0, snapshot_log_bytes: 1 << 30 }
+        Self { seed: 1, protocol: ProtocolKind::Raft, replicas: 3, spares: 0, snapshot_log_bytes: 1 << 30 }
     }
 }
 
@@ -289,7 +291,7 @@ impl ScriptedRun {
 
 fn plan(scenario: Scenario) -> Plan {
     Plan {
-        protocol: ProtocolKind::Raft,
+        protocol: scenario.protocol,
         accept_quorum: 0,
         replicas: scenario.replicas,
         spares: scenario.spares,
