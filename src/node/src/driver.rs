@@ -218,9 +218,9 @@ impl Worker {
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
         self.context.metrics.step_started(mail.len());
-        for item in mail.drain(..) {
-            self.process(item);
-        }
+        mail.drain(..).for_each(|item| self.process(item));
+        let writes = self.replica.flush_writes(SystemClock.now());
+        self.carry_out(writes);
         let effects = self.replica.flush(SystemClock.now());
         self.carry_out(effects);
         let has_caught_up = self.replica.has_caught_up();

@@ -2,9 +2,9 @@
 
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
-use synod_protocol::{EntryKind, SnapshotMetadata};
+use synod_protocol::{EntryKind, Role, SnapshotMetadata};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::Error;
+use synod_types::{Error, Monotonic};
 
 use crate::event::Effect;
 use crate::machine::{History, Machine, Outcome};
@@ -19,6 +19,28 @@ pub(crate) struct ReceivedSnapshot {
 }
 
 impl Replica {
+    /// Returns the disk writes and messages of a follower before it applies entries. An append also commits earlier entries:
+    /// this way, the disk works while they are applied. Optional; the next call must be [`Replica::flush`].
+    pub fn flush_writes(&mut self, now: Monotonic) -> Vec<Effect> {
+        if self.failed
+            || self.leadership.role != Role::Follower
+            || self.protocol.leadership() != self.leadership
+        {
+            return Vec::new();
+        }
+        self.advance_time(now);
+        let mut output = self.protocol.output(self.now);
+        self.deferred.append(&mut output.committed);
+        if let Err(error) = self.carry_out(output) {
+            self.fail(error);
+        }
+        std::mem::take(&mut self.effects)
+    }
+
+    pub(crate) fn apply_deferred(&mut self) -> Result<(), Error> {
+        std::mem::take(&mut self.deferred).iter().try_for_each(|entry| self.apply(entry))
+    }
+
     /// Replaces the state with the snapshot that the protocol accepted.
     pub(crate) fn restore(&mut self, metadata: SnapshotMetadata) -> Result<(), Error> {
         let received = self

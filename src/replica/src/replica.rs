@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_proto::types::v1::Member;
-use synod_protocol::{Leadership, Message, Output, Protocol, Rejected, Role, SnapshotMetadata};
+use synod_protocol::{Entry, Leadership, Message, Output, Protocol, Rejected, Role, SnapshotMetadata};
 use synod_storage::state::StateHash;
 use synod_types::{Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic};
 
@@ -50,7 +50,9 @@ pub struct Replica {
     pub(crate) clock: ActiveClock,
     /// Log time of the last entry with a timestamp, and the active clock when the entry was applied.
     pub(crate) last_timestamp: (LogTime, Duration),
-    leadership: Leadership,
+    pub(crate) leadership: Leadership,
+    /// Committed entries that the next flush applies.
+    pub(crate) deferred: Vec<Entry>,
     pub(crate) disk: DiskWork,
     next_progress: Monotonic,
     next_overdue_reads: Monotonic,
@@ -130,6 +132,7 @@ impl Replica {
             last_timestamp: (machine.applied().time, clock.now()),
             clock,
             leadership: Leadership::default(),
+            deferred: Vec::new(),
             disk: DiskWork::none(now),
             next_progress: now + options.progress_interval,
             next_overdue_reads: now + options.read_timeout,
@@ -192,7 +195,7 @@ impl Replica {
     pub fn flush(&mut self, now: Monotonic) -> Vec<Effect> {
         self.advance_time(now);
         if !self.failed
-            && let Err(error) = self.run()
+            && let Err(error) = self.apply_deferred().and_then(|()| self.run())
         {
             self.fail(error);
         }
@@ -276,7 +279,7 @@ impl Replica {
         !self.disk.is_busy() || !self.proposals.has_proposed()
     }
 
-    fn advance_time(&mut self, now: Monotonic) {
+    pub(crate) fn advance_time(&mut self, now: Monotonic) {
         self.now = self.now.max(now);
         self.clock.advance(self.now);
     }
@@ -371,7 +374,7 @@ impl Replica {
         }
     }
 
-    fn carry_out(&mut self, output: Output) -> Result<(), Error> {
+    pub(crate) fn carry_out(&mut self, output: Output) -> Result<(), Error> {
         let Output { send, send_snapshot, snapshot_needed, persist, restored, committed, reads } = output;
         for (to, mut message) in send {
             self.add_state_check(&mut message);
@@ -411,7 +414,7 @@ impl Replica {
         }
     }
 
-    fn fail(&mut self, error: Error) {
+    pub(crate) fn fail(&mut self, error: Error) {
         if self.failed {
             return;
         }

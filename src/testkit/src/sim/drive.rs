@@ -103,7 +103,8 @@ impl World {
             }
             process.handle_mail(local, mail);
         }
-        let effects = process.replica.flush(local);
+        let mut effects = process.replica.flush_writes(local);
+        effects.extend(process.replica.flush(local));
         let configured = self.register.as_ref().map(|register| register.configuration.members.as_slice());
         // Without leases, no replica serves reads without confirmation. If clocks jump, the end of a lease is
         // meaningless.
