@@ -43,7 +43,8 @@ impl Register {
                 let observations = poller.poll(&group, &nodes).await;
                 stored = register::next(&stored, &observations);
                 register::report(&group, &stored, &observations, &nodes).await;
-                let is_incomplete = stored.iter().any(|stored| stored.members.len() < admins.len());
+                let is_incomplete =
+                    stored.iter().any(|stored| (1..admins.len()).contains(&stored.members.len()));
                 incomplete_polls.fetch_add(is_incomplete.into(), Ordering::Relaxed);
             }
         };
