@@ -1,7 +1,8 @@
 //! Elections, leadership transfers and the log time of a new leader.
 
 use synod_proto::peer::v1 as peer;
-use synod_protocol::{Message, Role};
+use synod_protocol::{Entry, EntryKind, Message, Role};
+use synod_types::{LogIndex, Term};
 
 use super::*;
 use crate::wire::{message_from_wire, message_to_wire};
@@ -223,4 +224,33 @@ fn bug_repeated_timestamp_counts_from_its_last_entry() {
         (since - ms(200)..=since).contains(&ms(log_time_after_election)),
         "{log_time_after_election} ms of {since:?}"
     );
+}
+
+#[test]
+fn follower_starts_its_disk_write_before_it_applies_earlier_entries() {
+    let append = |index: u64, log_term: u64| {
+        let (term, before) = (Term(2), LogIndex(index - 1));
+        let entry = Entry { term, index: LogIndex(index), kind: EntryKind::Normal, data: Bytes::new() };
+        let Input::Message(empty) = message(2, APPEND, 2) else { panic!("not a message") };
+        Input::Message(Message {
+            index: before,
+            commit: before,
+            log_term: Term(log_term),
+            entries: vec![entry],
+            ..empty
+        })
+    };
+    let mut replica = one_of_three();
+    let now = replica.now;
+    replica.handle(now, append(2, 1));
+    for effect in replica.flush(now) {
+        if let Effect::Persist(persist) = effect {
+            replica.handle(now, Input::Persisted(persist.token));
+        }
+    }
+    replica.handle(now, append(3, 2));
+    assert!(replica.flush_writes(now).iter().any(|effect| matches!(effect, Effect::Persist(_))));
+    assert_eq!(replica.machine().applied().log_index, LogIndex(1));
+    replica.flush(now);
+    assert_eq!(replica.machine().applied().log_index, LogIndex(2));
 }
