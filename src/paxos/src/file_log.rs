@@ -1,11 +1,15 @@
 //! A log in a file.
 //!
 //! PERSISTED: a record is its number (8 bytes), the length of its data (4), the CRC-32C of the data (4), the CRC-32C of these
-//! 16 bytes (4), and the data. Numbers are big-endian. The highest bit of the length is `WITHOUT_HOLE`.
+//! 16 bytes (4), and the data. Numbers are big-endian.
+//!
+//! The file starts with a record without data. Its number is the size of the acknowledged records that follow, and is updated
+//! in place when another record is durable. Without it, damage at the end would look like an interrupted write.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use crc32c::crc32c;
@@ -14,16 +18,10 @@ use crate::{Log, MemoryLog};
 
 const HEADER_BYTES: usize = 20;
 
-/// This many zeros in a row can be a part of the file that a crash has left unwritten.
-const HOLE_BYTES: usize = 32;
-
-/// Marks data that had no hole when it was written. In other data, a hole is no evidence of a crash.
-const WITHOUT_HOLE: u32 = 1 << 31;
-
 /// Smaller files are not rewritten to drop replaced records.
 const REWRITE_BYTES_MIN: u64 = 1 << 20;
 
-/// A log in a directory of its own. All records are also in memory.
+/// A log in a directory of its own. All records are also in memory. Each record takes two syncs.
 #[derive(Debug)]
 pub struct FileLog {
     path: PathBuf,
@@ -31,16 +29,18 @@ pub struct FileLog {
     directory: File,
     /// `None` after a failed change, because the content of the file is then unknown.
     file: Option<File>,
+    /// The size of the records in the file, without the first one.
+    bytes: u64,
     rewrite_at_bytes: u64,
     memory: MemoryLog,
 }
 
 impl FileLog {
-    /// Opens or creates a log. The parent directory must exist. A last record that a crash has left incomplete is dropped.
-    /// It counts as damaged if only its header is lost, or if unwritten parts cannot be told from zeros in its data.
+    /// Opens or creates a log. The parent directory must exist. A record whose write was interrupted is dropped.
     ///
     /// # Errors
-    /// If the log is already open, cannot be read or written, or has a record with a wrong checksum.
+    /// If the log is already open, or cannot be read or written. [`io::ErrorKind::InvalidData`] if an acknowledged record is
+    /// damaged or missing.
     pub fn open(directory: impl AsRef<Path>) -> io::Result<Self> {
         let path = directory.as_ref();
         if !path.try_exists()? {
@@ -49,13 +49,13 @@ impl FileLog {
         File::open(path.join(".."))?.sync_all()?;
         let directory = File::open(path)?;
         directory.try_lock()?;
-        let (path, mut memory) = (path.join("records"), MemoryLog::default());
-        let content = if path.try_exists()? { fs::read(&path)? } else { Vec::new() };
-        let mut rest = content.as_slice();
-        while let Some((number, data)) = take_record(&mut rest)? {
-            memory.record(number, data)?;
-        }
-        let mut log = Self { path, directory, file: None, rewrite_at_bytes: 0, memory };
+        let path = path.join("records");
+        let memory = if path.try_exists()? {
+            decode(&fs::read(&path)?).ok_or_else(damaged)?
+        } else {
+            MemoryLog::default()
+        };
+        let mut log = Self { path, directory, file: None, bytes: 0, rewrite_at_bytes: 0, memory };
         // The last process might have written records without syncing them.
         log.rewrite()?;
         Ok(log)
@@ -65,13 +65,15 @@ impl FileLog {
     fn rewrite(&mut self) -> io::Result<()> {
         let next = self.path.with_extension("next");
         let mut file = File::create(&next)?;
+        self.bytes = self.memory.records().values().map(|data| (HEADER_BYTES + data.len()) as u64).sum();
+        file.write_all(&encode(self.bytes, &[])?)?;
         for (number, data) in self.memory.records().iter() {
             file.write_all(&encode(*number, data)?)?;
         }
         file.sync_all()?;
         fs::rename(&next, &self.path)?;
         self.directory.sync_all()?;
-        self.rewrite_at_bytes = REWRITE_BYTES_MIN.max(2 * file.metadata()?.len());
+        self.rewrite_at_bytes = REWRITE_BYTES_MIN.max(2 * self.bytes);
         self.file = Some(file);
         Ok(())
     }
@@ -81,10 +83,13 @@ impl Log for FileLog {
     fn record(&mut self, number: u64, data: &[u8]) -> io::Result<()> {
         let mut file = self.file.take().ok_or_else(failed)?;
         self.memory.record(number, data)?;
-        if file.metadata()?.len() >= self.rewrite_at_bytes {
+        if self.bytes >= self.rewrite_at_bytes {
             return self.rewrite();
         }
         file.write_all(&encode(number, data)?)?;
+        file.sync_data()?;
+        self.bytes += (HEADER_BYTES + data.len()) as u64;
+        file.write_all_at(&encode(self.bytes, &[])?, 0)?;
         file.sync_data()?;
         self.file = Some(file);
         Ok(())
@@ -111,33 +116,41 @@ fn failed() -> io::Error {
     io::Error::other("an earlier write to the log has failed: open it again")
 }
 
-fn has_hole(data: &[u8]) -> bool {
-    data.split(|byte| *byte != 0).any(|zeros| zeros.len() >= HOLE_BYTES)
+fn damaged() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the log has lost acknowledged records: continue without this server",
+    )
 }
 
 fn encode(number: u64, data: &[u8]) -> io::Result<Vec<u8>> {
-    let length = i32::try_from(data.len()).map_err(io::Error::other)?.unsigned_abs();
-    let length = if has_hole(data) { length } else { length | WITHOUT_HOLE };
+    let length = u32::try_from(data.len()).map_err(io::Error::other)?;
     let fields = [&number.to_be_bytes()[..], &length.to_be_bytes(), &crc32c(data).to_be_bytes()].concat();
     Ok([&fields[..], &crc32c(&fields).to_be_bytes(), data].concat())
 }
 
-/// Takes the next record. `None` if the file ends within it, has only zeros left, or ends with a record that has a new hole.
-fn take_record<'a>(rest: &mut &'a [u8]) -> io::Result<Option<(u64, &'a [u8])>> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the log is damaged: a checksum is wrong");
-    let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>() else { return Ok(None) };
+/// The acknowledged records of a file. `None` if any is damaged or missing.
+fn decode(mut rest: &[u8]) -> Option<MemoryLog> {
+    let (bytes, []) = take_record(&mut rest)? else { return None };
+    rest = rest.get(..usize::try_from(bytes).ok()?)?;
+    let memory = MemoryLog::default();
+    while !rest.is_empty() {
+        let (number, data) = take_record(&mut rest)?;
+        memory.records().insert(number, data.to_vec());
+    }
+    Some(memory)
+}
+
+/// Takes the next record. `None` if it is incomplete or has a wrong checksum.
+fn take_record<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
+    let (header, after) = rest.split_first_chunk::<HEADER_BYTES>()?;
     let [fields @ .., a, b, c, d] = *header;
     if crc32c(&fields).to_be_bytes() != [a, b, c, d] {
-        return if rest.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(damaged()) };
+        return None;
     }
     let fields = u128::from_be_bytes(fields);
     let (number, length, checksum) = ((fields >> 64) as u64, (fields >> 32) as u32, fields as u32);
-    let Some((data, after)) = after.split_at_checked((length & !WITHOUT_HOLE) as usize) else {
-        return Ok(None);
-    };
-    if after.is_empty() && length & WITHOUT_HOLE != 0 && has_hole(data) {
-        return Ok(None);
-    }
+    let (data, after) = after.split_at_checked(length as usize)?;
     *rest = after;
-    if crc32c(data) == checksum { Ok(Some((number, data))) } else { Err(damaged()) }
+    (crc32c(data) == checksum).then_some((number, data))
 }

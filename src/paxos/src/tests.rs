@@ -187,24 +187,32 @@ fn logs_replace_list_and_remove_records() {
 }
 
 #[test]
-fn file_log_drops_a_torn_record_and_rejects_a_damaged_one() {
+fn file_log_drops_a_damaged_record_only_if_it_was_not_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("records");
-    for number in [1, 2] {
-        FileLog::open(&directory).unwrap().record(number, b"abc").unwrap();
-    }
-    let whole = fs::read(&path).unwrap();
+    let mut log = FileLog::open(&directory).unwrap();
+    let [before, whole] = [1, 2].map(|number| {
+        log.record(number, &[7; 40]).unwrap();
+        fs::read(&path).unwrap()
+    });
+    drop(log);
     let last_of = |content: &[u8]| {
         fs::write(&path, content).unwrap();
-        FileLog::open(&directory)?.last()
+        FileLog::open(&directory).and_then(|log| log.last()).map_err(|error| error.kind())
     };
     for at in 0..whole.len() {
-        assert_eq!(last_of(&whole[..at]).unwrap(), (at >= whole.len() / 2).then_some(1));
-        let mut damaged = whole.clone();
-        damaged[at] ^= 1;
-        assert!(last_of(&damaged).is_err(), "byte {at}");
+        let (mut flipped, mut zeroed) = (whole.clone(), whole.clone());
+        flipped[at] ^= 1;
+        zeroed[at..].fill(0);
+        for damaged in [&flipped, &zeroed, &whole[..at]] {
+            assert_eq!(last_of(damaged), Err(std::io::ErrorKind::InvalidData), "byte {at}");
+            if at >= before.len() && at % 5 == 0 {
+                let interrupted = [&before, &damaged[before.len()..]].concat();
+                assert_eq!(last_of(&interrupted), Ok(Some(1)), "byte {at}");
+            }
+        }
     }
-    assert_eq!(last_of(&[&whole[..], &[0; 64]].concat()).unwrap(), Some(2));
+    assert_eq!(last_of(&[&whole[..], &[0; 64]].concat()), Ok(Some(2)));
 }
 
 #[test]
@@ -284,20 +292,4 @@ fn retransmissions_slow_down() {
     }
     let mut cluster = Cluster::new(Silent(0)).with_timer(SimulatedTimer::default());
     assert!(cluster.ask(Request::default(), LONG, &|_| false).unwrap().is_empty());
-}
-
-#[test]
-fn file_log_drops_only_a_last_record_with_a_new_hole() {
-    for (byte, records, is_dropped) in [(1_u8, 1, true), (1, 2, false), (0, 1, false)] {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("records");
-        for number in 0..records {
-            FileLog::open(&directory).unwrap().record(number, &[byte; 2_000]).unwrap();
-        }
-        let mut content = fs::read(&path).unwrap();
-        content[512..1_024].fill(0);
-        content[100] = 1;
-        fs::write(&path, content).unwrap();
-        assert_eq!(FileLog::open(&directory).and_then(|log| log.last()).ok(), is_dropped.then_some(None));
-    }
 }
