@@ -36,6 +36,8 @@ mod file_log;
 mod ids;
 mod log;
 mod message;
+#[cfg(test)]
+mod model;
 mod observer;
 mod proposer;
 #[cfg(test)]
