@@ -21,6 +21,8 @@ pub const DATA_OF: &str = "synod.dev/data-of";
 pub const PARTITIONS: &str = "synod.dev/partitions";
 /// Annotation of a volume claim: the replication protocol of that group. Missing for Raft.
 pub const PROTOCOL: &str = "synod.dev/protocol";
+/// Annotation of a volume claim: `protocol.acceptQuorum` of that group, if it is set.
+pub const ACCEPT_QUORUM: &str = "synod.dev/accept-quorum";
 
 /// The labels of objects that belong to the operator itself.
 pub fn of_operator() -> BTreeMap<String, String> {

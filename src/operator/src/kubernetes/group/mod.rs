@@ -176,7 +176,7 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         plans = plan_all(&scope, &group, &objects, &observed);
     }
     let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
-        .or_else(|| restore::other_protocol(&objects, group.spec.protocol.protocol));
+        .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
     let outcome = match bootstrapped {
         Ok(()) if is_read_only => Ok(false),
         Ok(()) => {

@@ -6,7 +6,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::{ProtocolType, labels};
+use synod_api::{ProtocolSpec, labels};
 
 use super::Scope;
 use super::lookup::PartitionObjects;
@@ -21,20 +21,32 @@ pub(super) fn kept_volumes(scope: &Scope, objects: &[PartitionObjects], partitio
 }
 
 /// As [`kept_volumes`], for volumes that were written with another protocol. Its quorums differ, so acknowledged writes
-/// could be lost.
-pub(super) fn other_protocol(objects: &[PartitionObjects], protocol: ProtocolType) -> Option<String> {
+/// could be lost. With another accept quorum, replicas would keep that of their data and ignore the spec.
+pub(super) fn other_protocol(objects: &[PartitionObjects], spec: &ProtocolSpec) -> Option<String> {
     let new = objects.iter().filter(|partition| partition.set.is_none());
-    new.flat_map(|partition| &partition.replicas).find_map(|replica| {
-        let claim = replica.claim.as_deref().filter(|claim| claim.annotations().contains_key(labels::DATA_OF))?;
-        let written = claim.annotations().get(labels::PROTOCOL).map_or("Raft", String::as_str);
-        (!written.eq_ignore_ascii_case(protocol.as_str())).then(|| {
-            format!(
-                "{} has the data of another protocol: delete this group and create it again with spec.protocol.type: \
-                 {written}",
-                claim.name_any()
-            )
-        })
-    })
+    new.flat_map(|partition| &partition.replicas)
+        .find_map(|replica| protocol_problem(replica.claim.as_deref()?, spec))
+}
+
+fn protocol_problem(claim: &PersistentVolumeClaim, spec: &ProtocolSpec) -> Option<String> {
+    let annotations = claim.annotations();
+    let protocol = annotations.get(labels::PROTOCOL).map_or("Raft", String::as_str);
+    let quorum = annotations.get(labels::ACCEPT_QUORUM);
+    let is_same = protocol.eq_ignore_ascii_case(spec.protocol.as_str())
+        && quorum.and_then(|quorum| quorum.parse::<u32>().ok()) == spec.accept_quorum;
+    if is_same || !annotations.contains_key(labels::DATA_OF) {
+        return None;
+    }
+    let quorum = match (quorum, spec.accept_quorum) {
+        (Some(quorum), _) => format!(" and spec.protocol.acceptQuorum: {quorum}"),
+        (None, Some(_)) => " and without spec.protocol.acceptQuorum".to_owned(),
+        (None, None) => String::new(),
+    };
+    Some(format!(
+        "{} has the data of another protocol or quorum: delete this group and create it again with \
+         spec.protocol.type: {protocol}{quorum}",
+        claim.name_any()
+    ))
 }
 
 fn problem(scope: &Scope, claim: &PersistentVolumeClaim, partitions: u32) -> Option<String> {
@@ -63,6 +75,7 @@ mod tests {
     use std::sync::Arc;
 
     use serde_json::{Value, json};
+    use synod_api::ProtocolType;
     use synod_types::PartitionId;
 
     use super::super::lookup::ReplicaObjects;
@@ -90,7 +103,7 @@ mod tests {
             bootstrap_configuration: Ok(None),
         };
         let objects = [objects];
-        kept_volumes(&scope, &objects, 3).or_else(|| other_protocol(&objects, ProtocolType::Raft))
+        kept_volumes(&scope, &objects, 3).or_else(|| other_protocol(&objects, &ProtocolSpec::default()))
     }
 
     fn claim(owner: &str, partitions: &str) -> Value {
@@ -120,6 +133,28 @@ mod tests {
         let mut claim = claim("old", "3");
         claim["metadata"]["annotations"][labels::PROTOCOL] = json!("Log");
         assert!(kept("old", claim, false).unwrap().ends_with("spec.protocol.type: Log"));
+    }
+
+    #[test]
+    fn volumes_are_restored_only_with_their_accept_quorum() {
+        for (written, accept_quorum, expected) in [
+            (Some("2"), Some(2), None),
+            (None, None, None),
+            (Some("2"), Some(3), Some("spec.protocol.acceptQuorum: 2")),
+            (Some("2"), None, Some("spec.protocol.acceptQuorum: 2")),
+            (None, Some(2), Some("without spec.protocol.acceptQuorum")),
+        ] {
+            let mut claim = claim("old", "3");
+            claim["metadata"]["annotations"][labels::PROTOCOL] = json!("Paxos");
+            if let Some(written) = written {
+                claim["metadata"]["annotations"][labels::ACCEPT_QUORUM] = json!(written);
+            }
+            let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
+            let spec =
+                ProtocolSpec { protocol: ProtocolType::Paxos, accept_quorum, ..ProtocolSpec::default() };
+            let message = protocol_problem(&claim, &spec);
+            assert_eq!(message.as_deref().and_then(|text| text.rsplit(" and ").next()), expected);
+        }
     }
 
     #[test]

@@ -75,6 +75,9 @@ fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) ->
     if spec.protocol.protocol != ProtocolType::Raft {
         annotations.insert(labels::PROTOCOL.to_owned(), format!("{:?}", spec.protocol.protocol));
     }
+    if let Some(accept_quorum) = spec.protocol.accept_quorum {
+        annotations.insert(labels::ACCEPT_QUORUM.to_owned(), accept_quorum.to_string());
+    }
     // The StatefulSet controller labels the claims.
     PersistentVolumeClaim {
         metadata: ObjectMeta { annotations: Some(annotations), ..metadata(names::VOLUME, BTreeMap::new()) },

@@ -359,3 +359,9 @@ fn protocol_and_its_options_apply_to_replicas() {
         assert_eq!(claim["metadata"]["annotations"][labels::PROTOCOL], protocol);
     }
 }
+
+#[test]
+fn volume_claims_record_the_accept_quorum() {
+    let set = json_of(&built("{partitions: 2, protocol: {type: Paxos, acceptQuorum: 2}}").sets[0]);
+    assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"][labels::ACCEPT_QUORUM], "2");
+}
