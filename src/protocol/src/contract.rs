@@ -219,6 +219,8 @@ pub struct Status {
     pub commit: LogIndex,
     /// The current membership.
     pub membership: Membership,
+    /// Whether the log has a membership change that is not applied, but already counts in elections.
+    pub has_pending_change: bool,
     /// On the leader: the progress of each member. Empty on other members.
     pub progress: Vec<Progress>,
     /// The latest known content of the register outside the group. `None` if the protocol has no register.

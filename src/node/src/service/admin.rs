@@ -348,6 +348,7 @@ pub fn running_replica(base: Replica, status: &CoreStatus) -> Replica {
         configuration: status.protocol.configuration.as_ref().map(configuration_to_wire),
         proposal: status.protocol.proposal.as_ref().map(configuration_to_wire),
         accept_quorum: membership.accept_quorum,
+        has_pending_change: status.protocol.has_pending_change,
         ..base
     }
 }

@@ -98,6 +98,8 @@ pub struct Running {
     pub proposal: Option<Box<Configuration>>,
     /// With protocol `Paxos`: how many voters store a write before it is acknowledged. 0 for a majority.
     pub accept_quorum: u32,
+    /// With protocol `Paxos`: whether the log has a membership change after `applied`. It already counts in elections.
+    pub has_pending_change: bool,
     /// The feature level of the partition, as of `applied`.
     pub feature_level: FeatureLevel,
     /// The highest feature level that the replica supports.
@@ -269,6 +271,7 @@ impl Running {
             configuration: replica.configuration.clone().map(configuration),
             proposal: replica.proposal.clone().map(configuration),
             accept_quorum: replica.accept_quorum,
+            has_pending_change: replica.has_pending_change,
             feature_level: FeatureLevel(replica.feature_level),
             supported_feature_level: FeatureLevel(replica.supported_feature_level),
             problem: replica.problem.clone(),

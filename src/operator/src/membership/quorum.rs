@@ -22,8 +22,9 @@ pub fn has_quorum(observation: &Observation) -> bool {
 /// Whether a membership change that is not applied could prevent an election. Paxos counts a change as soon as it is in the
 /// log, but replicas report only the applied members.
 pub(super) fn change_might_block(observation: &Observation) -> bool {
-    let Some(newest) = observation.newest().filter(|newest| newest.accept_quorum > 0) else { return false };
-    if observation.leader().is_some() || observation.running().all(|(_, it)| it.last <= newest.applied) {
+    let Some(newest) = observation.newest() else { return false };
+    let is_pending = observation.running().any(|(_, it)| it.has_pending_change && it.last > newest.applied);
+    if observation.leader().is_some() || !is_pending {
         return false;
     }
     let responds = |member: &Member| observation.running().any(|(_, it)| it.member == member.id);

@@ -162,7 +162,7 @@ impl Protocol for Paxos {
     }
 
     fn status(&self) -> Status {
-        self.core.status(self.leadership())
+        Status { has_pending_change: self.core.is_changing_members(), ..self.core.status(self.leadership()) }
     }
 
     fn persisted(&mut self, now: Monotonic, token: Token) {

@@ -298,3 +298,16 @@ fn election_succeeds_if_a_needed_vote_takes_longer_than_the_timeout() {
     group.run(10_000 * MS);
     assert!(group.leader().is_some());
 }
+
+#[test]
+fn voters_report_a_promotion_that_blocks_their_majority() {
+    let mut group = started(3, 0);
+    let learner = add_learner(&mut group);
+    assert!(!status(&group, 2).has_pending_change);
+    propose_change(&mut group, &Change::Promote(learner));
+    group.crash(1);
+    group.crash(4);
+    group.run(5_000 * MS);
+    assert_eq!(group.leader(), None);
+    assert!(status(&group, 2).has_pending_change);
+}

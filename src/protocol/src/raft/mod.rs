@@ -423,6 +423,7 @@ impl Protocol for Raft {
             commit: self.commit(),
             membership: self.membership(),
             progress,
+            has_pending_change: false,
             configuration: None,
             proposal: None,
         }

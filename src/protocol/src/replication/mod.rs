@@ -263,6 +263,7 @@ impl Replication {
             commit: self.commit,
             membership: self.membership.clone(),
             progress: self.progress(),
+            has_pending_change: false,
             configuration: None,
             proposal: None,
         }

@@ -166,13 +166,20 @@ mod tests {
     #[test]
     fn paxos_recovers_if_an_unapplied_change_might_block_the_election() {
         // The number of voters and of members. Member 1 and the learner are lost.
-        for (voters, members, applied, is_blocked) in
-            [(4, 5, 8, true), (4, 5, 9, false), (4, 4, 8, false), (3, 3, 8, true)]
-        {
+        for (voters, members, accept_quorum, has_pending_change, is_blocked) in [
+            (4, 5, 2, true, true),
+            (4, 5, 2, false, false),
+            (4, 4, 2, true, false),
+            (3, 3, 2, true, true),
+            (3, 4, 0, true, true),
+            (3, 4, 0, false, false),
+            (4, 5, 0, true, false),
+        ] {
             let template = observation(["0", "3/9", "0"]).nodes.remove(1);
             let mut running = Running {
-                accept_quorum: 2,
-                applied: LogIndex(applied),
+                accept_quorum,
+                has_pending_change,
+                applied: LogIndex(8),
                 ..template.running().unwrap().clone()
             };
             let first = running.members[0].clone();
