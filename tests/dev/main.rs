@@ -7,4 +7,5 @@ mod limits;
 mod malformed_connections;
 mod manifests;
 mod protocols;
+mod quorums;
 mod startup_errors;
