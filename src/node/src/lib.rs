@@ -29,6 +29,7 @@ mod accept;
 mod access;
 mod audit;
 mod clock;
+mod coalesce;
 mod config;
 mod dialer;
 mod drain;

@@ -21,6 +21,7 @@ use tonic::transport::server::Connected;
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
 use crate::accept::{Acceptor, Connection, reject};
+use crate::coalesce::Coalesced;
 use crate::metrics::Counter;
 
 /// Maximum duration of a handshake.
@@ -80,7 +81,11 @@ impl Handshaker {
             reject(connection).await;
             return None;
         }
-        Some(connection)
+        if self.port != Port::Gateway {
+            return Some(connection);
+        }
+        let peer = connection.peer.clone();
+        Some(ServerConnection { transport: Transport::Coalesced(Box::new(Coalesced::new(connection))), peer })
     }
 
     async fn secure(&self, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
@@ -219,6 +224,7 @@ pub(crate) struct ServerConnection {
 enum Transport {
     Plain(Connection),
     Secured(Box<server::TlsStream<Connection>>),
+    Coalesced(Box<Coalesced<ServerConnection>>),
 }
 
 /// Calls a method of the underlying stream.
@@ -227,6 +233,7 @@ macro_rules! carried {
         match &mut $connection.get_mut().transport {
             Transport::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Transport::Secured(stream) => Pin::new(stream).$method($($argument),*),
+            Transport::Coalesced(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }
@@ -258,6 +265,7 @@ impl AsyncWrite for ServerConnection {
         match &self.transport {
             Transport::Plain(stream) => stream.is_write_vectored(),
             Transport::Secured(stream) => stream.is_write_vectored(),
+            Transport::Coalesced(stream) => stream.is_write_vectored(),
         }
     }
 
