@@ -220,15 +220,24 @@ impl Host {
     /// The running replica of a partition on this node. `group` is "namespace/name" or "name". It can be empty if the
     /// node hosts only one group.
     pub(crate) fn running(&self, group: &str, partition: u32) -> Result<Arc<Running>, Error> {
-        let group = self.resolve(group)?;
-        let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(handle) = handles.get(&(group.clone(), partition)) else {
-            let message = format!(
-                "partition {partition} of group \"{group}\" is not hosted on this node: connect to a node that hosts it"
-            );
-            return Err(Error::new(ErrorCode::WrongPartition, message));
+        let status_in = |group: &str| {
+            let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+            handles.get(&(group.to_owned(), partition)).map(|handle| handle.status())
         };
-        match handle.status() {
+        // Most callers have the full name. To resolve a name takes a pass over all replicas.
+        let status = match status_in(group) {
+            Some(status) => status,
+            None => {
+                let group = self.resolve(group)?;
+                status_in(&group).ok_or_else(|| {
+                    let message = format!(
+                        "partition {partition} of group \"{group}\" is not hosted on this node: connect to a node that hosts it"
+                    );
+                    Error::new(ErrorCode::WrongPartition, message)
+                })?
+            }
+        };
+        match status {
             ReplicaStatus::Running(running) => Ok(running),
             ReplicaStatus::Uninitialized | ReplicaStatus::Waiting(_) => Err(Error::new(
                 ErrorCode::Unavailable,

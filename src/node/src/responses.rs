@@ -76,7 +76,12 @@ struct Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.all.send_modify(|unread| *unread -= self.bytes);
+        self.all.send_if_modified(|unread| {
+            // Reads wait only at the limit.
+            let was_full = *unread >= UNREAD_BYTES_MAX;
+            *unread -= self.bytes;
+            was_full
+        });
     }
 }
 

@@ -48,12 +48,15 @@ impl Pages {
     async fn next(&mut self) -> Result<Option<keyspace::RangeResponse>, Error> {
         let Some(range) = self.next.take() else { return Ok(None) };
         let read = query(range.clone());
+        // The rarer reads are boxed, which keeps the future of each call small.
         let mut page: keyspace::RangeResponse = match self.first {
             // The state of the first page is on this node, too, and its revision does not change.
-            Some((_, seen)) => self.session.read_here(read, seen).await?,
-            None if range.serializable => self.session.read_here(read, Index(0)).await?,
+            Some((_, seen)) => Box::pin(self.session.read_here(read, seen)).await?,
+            None if range.serializable => Box::pin(self.session.read_here(read, Index(0))).await?,
             None => {
-                let (page, seen) = match self.read_on_follower(&range).await {
+                let is_short = range.range_end.is_empty() || range.count_only || range.limit == 1;
+                let found = if is_short { None } else { Box::pin(self.read_on_follower(&range)).await };
+                let (page, seen) = match found {
                     Some(found) => found,
                     None => self.session.read(read).await?,
                 };
@@ -79,9 +82,6 @@ impl Pages {
     /// Reads the first page of many keys on this node, at exactly the revision that the leader returns. The result is that of
     /// the leader, but the keys do not cross the network twice. `None` if the leader must read the page.
     async fn read_on_follower(&self, range: &RangeRequest) -> Option<(keyspace::RangeResponse, Index)> {
-        if range.range_end.is_empty() || range.count_only || range.limit == 1 {
-            return None;
-        }
         self.session.keyspace.replica().ok().filter(|own| own.leader != Some(own.member))?;
         let read = async {
             let first = RangeRequest { key: range.key.clone(), count_only: true, ..Default::default() };
@@ -94,7 +94,7 @@ impl Pages {
             let page = self.session.read_here(query(RangeRequest { revision: at, ..range.clone() }), seen);
             Some((keyspace::RangeResponse { revision, ..page.await.ok()? }, seen))
         };
-        Box::pin(tokio::time::timeout(FOLLOWER_TIMEOUT, read)).await.ok()?
+        tokio::time::timeout(FOLLOWER_TIMEOUT, read).await.ok()?
     }
 }
 

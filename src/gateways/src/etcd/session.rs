@@ -159,13 +159,13 @@ impl Session {
     async fn send<R: Message + Default>(&self, operation: Operation) -> Result<(R, Index), Error> {
         let identity = self.credentials.identity();
         let has_token = matches!(self.credentials, Credentials::Token(_));
-        let again = has_token.then(|| operation.clone());
+        let again = has_token.then(|| Box::new(operation.clone()));
         let sent = self.send_as(operation, identity.clone()).await;
         let is_rejected = |error: &Error| error.code() == ErrorCode::Unauthenticated;
         let Some(again) = again.filter(|_| sent.as_ref().err().is_some_and(is_rejected)) else { return sent };
         // This node might have an older key, or none yet.
-        match self.credentials.renewed(&identity).await? {
-            Some(identity) => self.send_as(again, identity).await,
+        match Box::pin(self.credentials.renewed(&identity)).await? {
+            Some(identity) => self.send_as(*again, identity).await,
             None => sent,
         }
     }

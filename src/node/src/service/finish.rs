@@ -124,8 +124,7 @@ impl MapPartitions {
         body: request::Body,
     ) -> Result<Reply, WireError> {
         let late = Error::new(ErrorCode::Timeout, format!("no response from {address}"));
-        let destination =
-            Destination { address, group: self.client.group().to_owned(), partition, grant: None };
+        let destination = Destination { address, group: self.client.group().into(), partition, grant: None };
         let forwarded = timeout(REMOTE_TIMEOUT, self.client.host().forwarder.forward(destination, body));
         match forwarded.await.unwrap_or(Err(late))? {
             Reply { body: Some(reply::Body::Error(error)), .. } => Err(error),

@@ -34,7 +34,7 @@ const ANSWERS_BYTES_MAX: usize = 1 << 30;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Destination {
     pub(crate) address: String,
-    pub(crate) group: String,
+    pub(crate) group: Arc<str>,
     pub(crate) partition: u32,
     pub(crate) grant: Option<Bytes>,
 }
@@ -69,12 +69,20 @@ impl Forwarder {
         destination: Destination,
         body: request::Body,
     ) -> Result<Reply, Error> {
-        let stream = self.stream(&destination).await?;
+        let stream = match self.existing_stream(&destination) {
+            Some(stream) => stream,
+            // Boxed, because the future of every call would have to contain that of a TLS handshake.
+            None => Box::pin(self.stream(&destination)).await?,
+        };
         let (answer, answered) = oneshot::channel();
         stream
             .send(PendingRequest { body, answer })
             .map_err(|_| unreachable(&destination.address, "the stream was closed"))?;
         answered.await.unwrap_or_else(|_| Err(broken("the stream was closed")))
+    }
+
+    fn existing_stream(&self, destination: &Destination) -> Option<mpsc::UnboundedSender<PendingRequest>> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner).get(destination).and_then(if_open)
     }
 
     async fn stream(
@@ -84,7 +92,7 @@ impl Forwarder {
         let shared = {
             let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
             // Forget closed streams that are no longer used.
-            streams.retain(|_, shared| Arc::strong_count(shared) > 1 || is_open(shared));
+            streams.retain(|_, shared| Arc::strong_count(shared) > 1 || if_open(shared).is_some());
             streams.entry(destination.clone()).or_default().clone()
         };
         let mut stream = shared.lock().await;
@@ -97,8 +105,8 @@ impl Forwarder {
     }
 }
 
-fn is_open(shared: &SharedStream) -> bool {
-    shared.try_lock().is_ok_and(|stream| stream.as_ref().is_some_and(|stream| !stream.is_closed()))
+fn if_open(shared: &SharedStream) -> Option<mpsc::UnboundedSender<PendingRequest>> {
+    shared.try_lock().ok()?.as_ref().filter(|stream| !stream.is_closed()).cloned()
 }
 
 fn unreachable(address: &str, why: impl std::fmt::Display) -> Error {
@@ -117,7 +125,7 @@ async fn open(
     let Destination { address, group, partition, grant } = destination;
     let channel = dialer.connect_to_replica(address, group, *partition).await;
     let channel = channel.map_err(|error| unreachable(address, reason(&error)))?;
-    let hello = Hello { group: group.clone(), partition: *partition, client: "another node".to_owned() };
+    let hello = Hello { group: group.to_string(), partition: *partition, client: "another node".to_owned() };
     let (frames, outbound) = mpsc::unbounded_channel();
     // This cannot fail: `outbound` is still open.
     let _ = frames.send(ClientFrame { hello: Some(hello), ..ClientFrame::default() });

@@ -42,7 +42,7 @@ pub(crate) enum Retry {
 #[derive(Clone)]
 pub(crate) struct GroupClient {
     host: Arc<Host>,
-    group: String,
+    group: Arc<str>,
     caller: Caller,
     source: Option<Source>,
     deadline: Instant,
@@ -71,7 +71,7 @@ impl GroupClient {
         let deadline = Instant::now() + timeout_of(metadata).unwrap_or(DEFAULT_TIMEOUT);
         let (group, caller) = (host.resolve(group)?, Caller::of(extensions));
         let source = caller.source(extensions, host.config().audit);
-        Ok(Self { host: host.clone(), group, caller, source, deadline })
+        Ok(Self { host: host.clone(), group: group.into(), caller, source, deadline })
     }
 
     /// A client with the permissions of this node.

@@ -48,8 +48,8 @@ pub(crate) struct Target {
     /// The partition that the name belongs to. It ensures that a name is used for only one primitive type.
     name_partition: u32,
     kind: PrimitiveKind,
-    pub(crate) application: Application,
-    name: PrimitiveName,
+    pub(crate) application: Arc<Application>,
+    name: Arc<PrimitiveName>,
     existing: bool,
     /// The fencing token with which the caller writes.
     guard: Option<FenceGuard>,
@@ -129,8 +129,8 @@ impl Target {
             partition,
             name_partition,
             kind,
-            application,
-            name,
+            application: Arc::new(application),
+            name: Arc::new(name),
             existing,
             guard,
             if_version,
@@ -276,7 +276,7 @@ impl Target {
     pub(crate) async fn read(&self, operation: query::Operation) -> Result<Reply, WireError> {
         match self.query(self.partition, operation.clone(), true).await {
             Err(error) if is_unknown(&error) && !self.existing => {
-                self.check_name().await?;
+                Box::pin(self.check_name()).await?;
                 self.query(self.partition, operation, false).await
             }
             answered => answered,
