@@ -15,9 +15,9 @@ use crate::keys::Record;
 /// of a key are neighbors, and keys are in their own order. The first byte of a revision is never 255.
 pub(super) fn versions(key: &[u8]) -> Vec<u8> {
     let mut subkey = Vec::with_capacity(key.len() + 9);
-    for &byte in key {
-        subkey.push(byte);
-        if byte == 0 {
+    for part in key.split_inclusive(|byte| *byte == 0) {
+        subkey.extend_from_slice(part);
+        if part.ends_with(&[0]) {
             subkey.push(u8::MAX);
         }
     }

@@ -56,7 +56,7 @@ impl Apply for TransactRequest {
         let mut budget = Budget::default();
         let mut branch = choose(&writer.view(), transaction, &mut budget)?;
         let (succeeded, writes) = (branch.succeeded, branch.writes());
-        let (puts, changes) = (BTreeMap::new(), 0);
+        let (puts, changes) = (branch.reads().then(BTreeMap::new), 0);
         Precheck { writer: &writer, writes, budget: &mut budget, puts, changes }.branch(&mut branch)?;
         if writes {
             // The check has counted at least as much. A transaction must not fail after its first write.
@@ -92,6 +92,15 @@ fn choose(
 }
 
 impl Branch {
+    /// Whether the branch has a range.
+    fn reads(&self) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Range(_) => true,
+            Step::Put(..) | Step::Delete(_) => false,
+            Step::Transaction(branch) => branch.reads(),
+        })
+    }
+
     /// Whether the branch can change keys.
     fn writes(&self) -> bool {
         self.steps.iter().any(|step| match step {
@@ -108,8 +117,8 @@ struct Precheck<'w, 'c, 'a> {
     /// Whether the transaction writes. Otherwise, its reads can still fail when they are executed.
     writes: bool,
     budget: &'w mut Budget,
-    /// The keys that the operations so far put, with the sizes of their values.
-    puts: BTreeMap<Bytes, usize>,
+    /// The keys that the operations so far put, with the sizes of their values. `None` if no range needs them.
+    puts: Option<BTreeMap<Bytes, usize>>,
     /// How many keys they put or delete.
     changes: i64,
 }
@@ -134,8 +143,8 @@ impl Precheck<'_, '_, '_> {
         let limit = if range.limit > 0 { range.limit.saturating_add(self.changes) } else { 0 };
         whole(&self.writer.view(), &RangeRequest { limit, ..range.clone() }, past, self.budget)?;
         let interval = Interval::new(&range.key, &range.range_end);
-        let puts = self.puts.range(interval.start.clone()..).take_while(|(key, _)| interval.reaches(key));
-        for (key, value_bytes) in puts {
+        let puts = self.puts.iter().flat_map(|puts| puts.range(interval.start.clone()..));
+        for (key, value_bytes) in puts.take_while(|(key, _)| interval.reaches(key)) {
             self.budget.pass_key()?;
             if !range.count_only {
                 let value_bytes = if range.keys_only { 0 } else { *value_bytes };
@@ -165,7 +174,9 @@ impl Precheck<'_, '_, '_> {
             self.budget.return_bytes(previous.as_ref().map_or(0, KeyValue::encoded_len))?;
         }
         let value = previous.as_ref().filter(|_| put.ignore_value).map_or(&put.value, |kept| &kept.value);
-        self.puts.insert(put.key.clone(), value.len());
+        if let Some(puts) = &mut self.puts {
+            puts.insert(put.key.clone(), value.len());
+        }
         self.changes += 1;
         Ok(previous)
     }

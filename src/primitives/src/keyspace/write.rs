@@ -119,7 +119,7 @@ impl<'c, 'a> Writer<'c, 'a> {
         let mut contents = self.contents();
         change_log::add(&mut contents, revision, number, key)?;
         if let Some(previous) = previous {
-            let kept = KeyValue { key: Bytes::new(), ..previous.clone() };
+            let kept = KeyValue { key: Bytes::new(), value: previous.value.clone(), ..*previous };
             contents.write(Record::Version, &version(key, previous.mod_revision), &kept)?;
         }
         Ok(revision)
