@@ -138,3 +138,16 @@ async fn lock_outlives_its_ttl_and_is_lost_before_another_client_gets_it() {
     assert!(held.lost().now_or_never().is_some(), "two holders at the same time");
     assert!(next.fence() > held.fence());
 }
+
+/// The runtime of the program has one thread, so nothing else runs on it while it is blocked.
+#[tokio::test]
+async fn blocked_program_keeps_its_lock_and_its_temporary_key() {
+    let client = Client::embedded().await.unwrap();
+    let (keyspace, ttl) = (client.default_group().await.unwrap().keyspace("config"), Duration::from_secs(3));
+    let held = keyspace.lock("deploy", ttl).await.unwrap();
+    let _member = keyspace.put_temporary("member", "", ttl).await.unwrap();
+    std::thread::sleep(ttl + ttl / 3);
+    assert!(held.lost().now_or_never().is_none());
+    assert!(keyspace.transaction().when(held.condition()).await.unwrap().succeeded);
+    assert!(keyspace.get("member").await.unwrap().is_some());
+}

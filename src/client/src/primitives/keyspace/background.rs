@@ -77,8 +77,12 @@ impl Keyspace {
         ttl: Duration,
     ) -> Result<TemporaryKey> {
         let lease = self.lease(ttl).await?;
-        let (mut renewal, renewed) = (JoinSet::new(), lease.clone());
-        renewal.spawn(async move { drop(renewed.keep_alive().await) });
+        let (renewed, runtime) = lease.in_background()?;
+        let mut renewal = JoinSet::new();
+        {
+            let _current = runtime.enter();
+            renewal.spawn(async move { drop(renewed.keep_alive().await) });
+        }
         self.put(key, value).lease(&lease).await?;
         Ok(TemporaryKey { lease, renewal })
     }

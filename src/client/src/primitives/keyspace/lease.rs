@@ -8,6 +8,8 @@ use synod_types::ErrorCode;
 
 use crate::error::{Error, Result};
 use crate::handle::Handle;
+use crate::lanes::Lane;
+use crate::runtime::Runtime;
 
 /// Maximum pause after a failed renewal: the lease might end before the next regular one.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -23,6 +25,14 @@ pub struct Lease {
 impl Lease {
     pub(super) const fn new(handle: Handle, id: i64, ttl: Duration) -> Self {
         Self { handle, id, ttl }
+    }
+
+    /// The same lease over the connections for ownership, and their runtime, which the program cannot block.
+    pub(super) fn in_background(&self) -> Result<(Self, Runtime)> {
+        let mut lease = self.clone();
+        lease.handle.group = self.handle.group.with_lane(Lane::Ownership);
+        let runtime = lease.handle.group.runtime()?.clone();
+        Ok((lease, runtime))
     }
 
     /// The ID, with which clients of etcd can also use the lease.

@@ -17,8 +17,8 @@ use super::{Condition, Entry, Keys, Keyspace, Lease, Step, Transacted};
 use crate::clock;
 use crate::error::{Error, Result};
 
-/// The lock of [`Keyspace::lock`], or the leadership of [`Keyspace::campaign`]. Its lease is renewed on the
-/// runtime of the caller: unlike a [`Lock`](crate::Lock), it is lost if the program blocks that runtime.
+/// The lock of [`Keyspace::lock`], or the leadership of [`Keyspace::campaign`]. Its lease is renewed on another
+/// thread, so it is not lost if the program blocks its runtime.
 #[derive(Debug)]
 #[must_use = "dropping it releases the lock or leadership"]
 pub struct Ownership {
@@ -47,7 +47,8 @@ impl Keyspace {
     pub async fn campaign(&self, name: &str, value: impl Into<Bytes>, ttl: Duration) -> Result<Ownership> {
         let (confirmed, valid_until) = watch::channel(end_of(ttl));
         let lease = self.lease(ttl).await?;
-        tokio::spawn(keep(lease.clone(), ttl, confirmed));
+        let (renewed, runtime) = lease.in_background()?;
+        runtime.spawn(keep(renewed, ttl, confirmed));
         let key = Bytes::from(format!("{name}/{:x}", lease.id()));
         let created = self.put(key.clone(), value).lease(&lease).await?;
         let own = Ownership { keyspace: self.clone(), lease, key, created, valid_until };
