@@ -21,6 +21,7 @@ async fn commands_print_only_their_results() {
     bytes(&synod).await;
     applications(&synod).await;
     fencing_tokens(&synod).await;
+    keyspace_options(&synod).await;
 }
 
 async fn counters(synod: &Synod) {
@@ -237,6 +238,20 @@ async fn applications(synod: &Synod) {
     let listed = synod.json(&["primitive", "list", "-a", "shop"]).await;
     assert_eq!(listed.as_array().unwrap().len(), 1);
     assert_eq!(listed[0]["name"], "hits");
+}
+
+async fn keyspace_options(synod: &Synod) {
+    for (option, history, max_age_ms) in [
+        ("--history=5", 5, 0),
+        ("--max-age=10m", 5, 600_000),
+        ("--history=3", 3, 600_000),
+        ("--no-max-age", 3, 0),
+    ] {
+        synod.ok(&["keyspace", "configure", "settings", "-a", "buckets", option]).await;
+        let listed = synod.json(&["primitive", "list", "-a", "buckets"]).await;
+        let expected = json!({ "history": history, "maxAgeMs": max_age_ms });
+        assert_eq!(listed[0]["options"]["keyspace"], expected, "{option}");
+    }
 }
 
 /// Types with keys on all partitions, types on one partition, and types that clients hold.

@@ -86,16 +86,19 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
-    /// Create a keyspace with options, or replace all its options.
+    /// Create a keyspace with options, or change the given options.
     Configure {
         /// Name of the keyspace.
         name: String,
-        /// How many versions of each key remain after a compaction: 1 to 64.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-        history: u32,
-        /// Time from the replacement of a revision until it is compacted, at least 1s [default: no limit].
+        /// How many versions of each key remain after a compaction: 1 to 64 [default: unchanged, initially 1].
+        #[arg(long, value_name = "NUMBER")]
+        history: Option<u32>,
+        /// Time from the replacement of a revision until it is compacted, at least 1s [default: unchanged, initially no limit].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         max_age: Option<Duration>,
+        /// Remove the maximum age.
+        #[arg(long, conflicts_with = "max_age")]
+        no_max_age: bool,
     },
     /// Forget all revisions before the given one.
     Compact {
@@ -249,7 +252,11 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
         Verb::History { key, limit, .. } => {
             records::list(printing, keyspace.history(key), limit, Version::from).await?;
         }
-        Verb::Configure { history, max_age, .. } => keyspace.configure(Options { history, max_age }).await?,
+        Verb::Configure { history, max_age, no_max_age, .. } => {
+            let current = keyspace.options().await?;
+            let max_age = if no_max_age { None } else { max_age.or(current.max_age) };
+            keyspace.configure(Options { history: history.unwrap_or(current.history), max_age }).await?;
+        }
         Verb::Compact { revision, .. } => keyspace.compact(revision).await?,
         Verb::Watch { keys, after, .. } => {
             let (mut stop, mut changes) = (Stop::new()?, keyspace.watch(Keys::prefix(keys.prefix), after));

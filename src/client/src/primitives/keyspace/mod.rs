@@ -19,6 +19,7 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
+use synod_proto::primitive::v1::{Describe, DescribeResponse};
 
 pub use self::background::{Callback, TemporaryKey};
 pub use self::lease::Lease;
@@ -218,7 +219,25 @@ impl Keyspace {
         })
     }
 
-    /// Creates the keyspace with these options, or changes those of an existing one.
+    /// Returns the current options. A keyspace that was never configured has the defaults.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn options(&self) -> Result<Options> {
+        let handle = self.clone().consistency(crate::Consistency::Linearizable).handle;
+        let (application, name) = (handle.group.application().to_owned(), handle.name().to_owned());
+        let found: Option<DescribeResponse> =
+            handle.read(handle.name_partition(), Read::Describe(Describe { application, name })).await?;
+        let DescribeResponse { primitives } = found.unwrap_or_default();
+        let Some(OfType::Keyspace(options)) = primitives.into_iter().find_map(|found| found.options?.of_type)
+        else {
+            return Ok(Options::default());
+        };
+        let max_age = Some(Duration::from_millis(options.max_age_ms)).filter(|age| !age.is_zero());
+        Ok(Options { history: options.history.max(1), max_age })
+    }
+
+    /// Creates the keyspace with these options, or replaces those of an existing one.
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if an option is out of its range. See also
