@@ -95,6 +95,11 @@ impl Transition<'_, '_> {
         if max > 0 {
             bounds::number("size of the message", bytes, 0, max)?;
         }
+        // Otherwise, the limit would remove all other messages, and then this one.
+        if self.options.max_bytes > 0 {
+            let stored = record::size(message) as u64;
+            bounds::number("stored size of the message", stored, 0, self.options.max_bytes)?;
+        }
         Ok(())
     }
 

@@ -334,3 +334,11 @@ proptest! {
         prop_assert_eq!((info.subjects, info.last_sequence), (used as u64, last));
     }
 }
+
+#[test]
+fn message_larger_than_the_stream_is_rejected_and_removes_nothing() {
+    let mut stream = Stream::with(Options { max_bytes: 66, ..Default::default() });
+    stream.publish(&["a"]).unwrap();
+    assert_eq!(stream.publish(&["ab"]), Err(ErrorCode::Invalid));
+    assert_eq!(stream.list(""), [1]);
+}
