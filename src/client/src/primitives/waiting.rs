@@ -60,13 +60,19 @@ pub(super) async fn receive<W: Waits>(
     loop {
         let request_id = clock::unique_id();
         let command = request.command(request_id.clone(), millis(until.since(clock::now())));
-        let response: W::Response = handle.write(handle.name_partition(), command).await?;
-        let position = match W::answer(response) {
-            Answer::Messages(messages) => return Ok(messages),
+        // The request can wait on the server before its response arrives, or without one.
+        let mut withdrawal = Withdrawal { handle, withdraw: Some(W::withdraw(request_id.clone())) };
+        let response: Result<W::Response> = handle.write(handle.name_partition(), command).await;
+        if response.as_ref().is_err_and(|error| !error.may_have_happened()) {
+            withdrawal.withdraw = None;
+        }
+        let position = match W::answer(response?) {
+            Answer::Messages(messages) => {
+                withdrawal.withdraw = None;
+                return Ok(messages);
+            }
             Answer::Waits(position) => Position(position),
         };
-        let withdraw = Some(W::withdraw(request_id.clone()));
-        let mut withdrawal = Withdrawal { handle: handle.clone(), withdraw };
         if let Some(messages) = wait_for::<W>(handle, request_id, position, until).await? {
             withdrawal.withdraw = None;
             return Ok(messages);
@@ -110,15 +116,19 @@ async fn wait_for<W: Waits>(
 }
 
 /// Withdraws a waiting request when dropped, unless it has ended.
-struct Withdrawal {
-    handle: Handle,
+struct Withdrawal<'a> {
+    handle: &'a Handle,
     withdraw: Option<Write>,
 }
 
-impl Drop for Withdrawal {
+impl Drop for Withdrawal<'_> {
     fn drop(&mut self) {
         if let Some(withdraw) = self.withdraw.take() {
-            self.handle.write_detached(self.handle.name_partition(), withdraw, SessionScope::Current);
+            self.handle.unguarded().write_detached(
+                self.handle.name_partition(),
+                withdraw,
+                SessionScope::Current,
+            );
         }
     }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
+use futures::{FutureExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 
+use super::cluster::soon;
 use crate::queue::End;
 use crate::{Client, Group};
 
@@ -145,4 +146,20 @@ async fn stored_limit_of_a_semaphore_replaces_those_of_handles() {
     semaphore.configure(crate::semaphore::Options { limit: 2 }).await.unwrap();
     let _held = semaphore.acquire().permits(2).await.unwrap();
     assert!(semaphore.limit(9).acquire().if_free().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn receive_is_withdrawn_before_its_response_and_with_an_outdated_token() {
+    let (_client, group) = group(1).await;
+    let [old, new] = [1, 2].map(|fence| group.queue("q").if_fence_of(&group.lock("l"), crate::Fence(fence)));
+    old.ensure().await.unwrap();
+    let mut receive = old.receive().wait(Duration::from_secs(3_600)).into_future();
+    while old.counts().await.unwrap().waiting == 0 {
+        assert!((&mut receive).now_or_never().is_none());
+        // This write follows the request, so the future is not polled again.
+        old.clear().await.unwrap();
+    }
+    new.clear().await.unwrap();
+    drop(receive);
+    soon("the withdrawal", async { while new.counts().await.unwrap().waiting > 0 {} }).await;
 }
