@@ -321,6 +321,7 @@ impl Handle {
     /// Creates the primitive with options on every partition that can store it, or changes the options of an existing one.
     pub(crate) async fn configure(&self, options: OfType) -> Result<()> {
         let deadline = self.begin().await?;
+        self.check(deadline).await?;
         let create = Create { options: Some(Options { of_type: Some(options) }), ..self.create() };
         let name_partition = self.name_partition();
         self.create_on(&*self.group.partition(name_partition)?, create.clone(), deadline).await?;

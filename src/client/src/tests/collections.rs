@@ -163,3 +163,10 @@ async fn receive_is_withdrawn_before_its_response_and_with_an_outdated_token() {
     drop(receive);
     soon("the withdrawal", async { while new.counts().await.unwrap().waiting > 0 {} }).await;
 }
+
+#[tokio::test]
+async fn configure_does_not_create_a_primitive_that_must_exist() {
+    let (_client, group) = group(1).await;
+    let configured = group.list("l").existing().configure(Default::default()).await;
+    assert_eq!(configured.unwrap_err().code(), ErrorCode::NotFound);
+}
