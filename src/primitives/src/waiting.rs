@@ -34,6 +34,9 @@ pub(crate) struct Waiter {
     /// Only for streams: the name of the consumer.
     #[prost(string, tag = "7")]
     pub(crate) consumer: String,
+    /// Only for queues: whether messages are taken from the end.
+    #[prost(bool, tag = "8")]
+    pub(crate) back: bool,
 }
 
 /// The request at a place.

@@ -77,7 +77,7 @@ enum Verb {
         #[arg(long)]
         back: bool,
         /// Maximum time to wait for a message [default: 0s].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration, conflicts_with = "back")]
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         wait: Option<Duration>,
     },
     /// List the messages without removing them.
@@ -244,6 +244,7 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
         Verb::Receive { max, wait, .. } => return receive(&queue, max, wait, printing).await,
         Verb::Pop { name, back, wait } => {
             let popped = match wait {
+                Some(wait) if back => queue.pop_back_wait(wait).await?,
                 Some(wait) => queue.pop_wait(wait).await?,
                 None if back => queue.pop_back(1).await?.pop(),
                 None => queue.pop(1).await?.pop(),

@@ -136,6 +136,8 @@ async fn blocking_pop_gets_a_message_that_is_moved_from_another_queue() {
     let (popped, moved) = tokio::join!(to.pop_wait(Duration::from_secs(20)), moved);
     assert_eq!((popped.unwrap(), moved.unwrap()), (Some("b".into()), Some("b".into())));
     assert_eq!(to.counts().await.unwrap(), Default::default());
+    from.push(["c"]).await.unwrap();
+    assert_eq!(from.pop_back_wait(Duration::ZERO).await.unwrap().unwrap(), "c");
     assert_eq!(from.pop(5).await.unwrap(), ["a"]);
 }
 

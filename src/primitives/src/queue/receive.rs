@@ -33,7 +33,7 @@ impl Apply for ReceiveRequest {
         if max_wait_ms > 0 && transition.header.ready == 0 {
             waiting::check(transition.context, transition.header.waiting)?;
         }
-        let messages = transition.deliver(count, self.visibility_ms, self.max_deliveries)?;
+        let messages = transition.deliver(count, self.visibility_ms, self.max_deliveries, self.back)?;
         // Behind many dead letters, there can be a message that this command did not reach.
         let max_wait_ms = if transition.header.ready > 0 { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
         let waiting = messages.is_empty() && max_wait_ms > 0;
@@ -44,6 +44,7 @@ impl Apply for ReceiveRequest {
                 count,
                 visibility_ms: self.visibility_ms,
                 max_deliveries: self.max_deliveries,
+                back: self.back,
                 ..Waiter::default()
             };
             transition.enqueue(waiter, max_wait_ms)?;

@@ -278,3 +278,15 @@ fn withdrawn_request_gets_no_message() {
     queue.add(&["a"]);
     assert_eq!(queue.len(), [1, 0, 0, 0, 0]);
 }
+
+#[test]
+fn each_request_receives_from_its_own_end() {
+    let mut queue = Queue::new();
+    let wait = |back| ReceiveRequest { back, max_wait_ms: Some(1_000), ..Default::default() };
+    queue.receive(wait(true));
+    queue.receive(wait(false));
+    queue.add(&["a", "b", "c", "d"]);
+    let expected = [("r1", "d"), ("r2", "a")].map(|(id, value)| (id.to_owned(), Some(value.to_owned())));
+    assert_eq!(queue.outcomes(), expected);
+    assert_eq!(queue.receive(wait(true)).messages[0].value, "c");
+}

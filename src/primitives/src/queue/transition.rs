@@ -42,7 +42,8 @@ impl<'c, 'a> Transition<'c, 'a> {
     pub(super) fn finish(mut self) -> Outcome<Header> {
         while self.header.waiting > 0 && self.header.ready > 0 {
             let Some((place, waiter)) = self.first_waiter()? else { break };
-            let messages = self.deliver(waiter.count, waiter.visibility_ms, waiter.max_deliveries)?;
+            let messages =
+                self.deliver(waiter.count, waiter.visibility_ms, waiter.max_deliveries, waiter.back)?;
             if messages.is_empty() {
                 break;
             }
@@ -155,11 +156,12 @@ impl<'c, 'a> Transition<'c, 'a> {
         count: u64,
         visibility_ms: u64,
         max_deliveries: u32,
+        back: bool,
     ) -> Outcome<Vec<Message>> {
         let mut page = Page::new(count);
         let until = self.context.now().plus_ms(visibility_ms);
         while self.receipts + 1 < RECEIPTS_MAX
-            && let Some(mut message) = self.next_ready(false)?
+            && let Some(mut message) = self.next_ready(back)?
         {
             if page.is_full(message.value.len()) {
                 break;

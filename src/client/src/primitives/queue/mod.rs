@@ -133,6 +133,7 @@ impl Queue {
             visibility: VISIBILITY,
             wait: None,
             max_deliveries: 0,
+            back: false,
         }
     }
 
@@ -160,8 +161,20 @@ impl Queue {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn pop_wait(&self, wait: Duration) -> Result<Option<Bytes>> {
+        Self::take(self.receive(), wait).await
+    }
+
+    /// As [`Queue::pop_wait`], from the end of the queue.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn pop_back_wait(&self, wait: Duration) -> Result<Option<Bytes>> {
+        Self::take(self.receive().back(), wait).await
+    }
+
+    async fn take(receive: Receive, wait: Duration) -> Result<Option<Bytes>> {
         let until = clock::now() + wait;
-        while let Some(delivery) = self.receive().wait(until.since(clock::now())).await?.pop() {
+        while let Some(delivery) = receive.clone().wait(until.since(clock::now())).await?.pop() {
             if delivery.acknowledge().await? {
                 return Ok(Some(delivery.value));
             }

@@ -27,12 +27,19 @@ pub struct Receive {
     pub(super) visibility: Duration,
     pub(super) wait: Option<Duration>,
     pub(super) max_deliveries: u32,
+    pub(super) back: bool,
 }
 
 impl Receive {
     /// Sets the maximum number of messages, up to 128 by default [default: 1].
     pub const fn max(mut self, max: u64) -> Self {
         self.max = max;
+        self
+    }
+
+    /// Receives from the end of the queue: the last message of the lowest priority first.
+    pub const fn back(mut self) -> Self {
+        self.back = true;
         self
     }
 
@@ -69,6 +76,7 @@ impl Waits for Receive {
             visibility_ms: millis(self.visibility),
             max_wait_ms: Some(max_wait_ms),
             max_deliveries: self.max_deliveries,
+            back: self.back,
         })
     }
 
