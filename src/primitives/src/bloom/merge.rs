@@ -2,6 +2,8 @@
 //!
 //! Filters with the same options have the same parts, so a merge is a bitwise OR. A part keeps its error rate while at most half
 //! of its bits are set.
+//!
+//! Items are spread evenly, so the first page of a part decides whether the part fits. Later pages can be fuller by chance.
 
 use synod_proto::bloom::v1::{ExportRequest, ExportResponse, MergeRequest, MergeResponse, Options, Page};
 use synod_types::ErrorCode;
@@ -72,7 +74,9 @@ impl Apply for MergeRequest {
         if !blocks.is_changed() {
             return Ok(MergeResponse {});
         }
-        if set > ones(&bits).max(all / 2) {
+        // The standard deviation of the set bits is about 2% of a block, times the square root of the number of blocks.
+        let chance = if first_block == part.first_block { 0 } else { u64::isqrt(all * BLOCK_BITS) / 6 };
+        if set > ones(&bits).max(all / 2) + chance {
             let message =
                 "the merged filter would exceed its error rate: create both filters with a greater capacity";
             return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));

@@ -1,7 +1,8 @@
 //! Tests of the Bloom filter.
 
 use synod_proto::bloom::v1::{
-    AddRequest, AddResponse, ContainsRequest, ContainsResponse, InfoRequest, InfoResponse, Options,
+    AddRequest, AddResponse, ContainsRequest, ContainsResponse, InfoRequest, InfoResponse, MergeRequest,
+    Options, Page,
 };
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
@@ -101,4 +102,20 @@ fn largest_options_are_accepted_and_one_item_needs_little_space() {
     bloom.add([1]).unwrap();
     assert!(bloom.machine.store.bytes() < before + 300);
     assert!(bloom.info().bytes < 64 << 20);
+}
+
+#[test]
+fn merge_continues_at_a_page_that_is_fuller_by_chance() {
+    let mut bloom = Bloom::new(17_100, 1);
+    assert_eq!(bloom.info().bytes, 65 << 10, "the second page has one block");
+    let mut merge = |first_block, bits: Vec<u8>| {
+        let options = Some(Options { capacity: 17_100, errors_per_million: 1 });
+        let page = Some(Page { options, first_block, bits: bits.into() });
+        bloom.machine.apply::<()>(bloom.id, Operation::BloomMerge(MergeRequest { primitive: None, page }))
+    };
+    for (block, slightly_fuller) in [(0, Err(ErrorCode::ResourceExhausted)), (64, Ok(()))] {
+        merge(block, vec![0x0f; 1_024]).unwrap();
+        assert_eq!(merge(block, vec![0x10; 200]), slightly_fuller);
+        assert_eq!(merge(block, vec![0x30; 1_024]), Err(ErrorCode::ResourceExhausted));
+    }
 }
