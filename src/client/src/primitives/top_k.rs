@@ -14,6 +14,9 @@ use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
 
+/// Maximum number of items in a request.
+const ITEMS_MAX: usize = 1_000;
+
 handle! {
     /// Lists the items that were added most often, for any number of different items in a fixed size.
     ///
@@ -121,20 +124,30 @@ impl TopK {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn count(&self, item: impl Into<Bytes>) -> Result<Option<u32>> {
-        let query = Read::TopKQuery(wire::QueryRequest { primitive: None, items: vec![item.into()] });
+        Ok(self.counts(vec![item.into()], false).await?.first().copied().filter(|count| *count > 0))
+    }
+
+    async fn counts(&self, items: Vec<Bytes>, unlisted: bool) -> Result<Vec<u32>> {
+        let query = Read::TopKQuery(wire::QueryRequest { primitive: None, items, unlisted });
         let response: Option<wire::QueryResponse> =
             self.handle.read(self.handle.name_partition(), query).await?;
-        Ok(response.unwrap_or_default().counts.first().copied().filter(|count| *count > 0))
+        Ok(response.unwrap_or_default().counts)
     }
 
     /// Adds the counts of another list, which does not change, and can be in another group and have other options. Items that are
-    /// not in that list do not count.
+    /// in neither list do not count. Nor do the rarest items of this list, if both together have more than 1,000.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn merge(&self, other: &Self) -> Result<()> {
-        let items =
-            other.list().await?.into_iter().map(|Counted { item, count }| wire::Counted { item, count });
+        let listed = other.list().await?;
+        let mut own: Vec<_> = self.list().await?.into_iter().map(|counted| counted.item).collect();
+        own.retain(|item| listed.iter().all(|counted| counted.item != *item));
+        own.truncate(ITEMS_MAX.saturating_sub(listed.len()));
+        let counts = other.counts(own.clone(), true).await?;
+        let own = own.into_iter().zip(counts).filter(|(_, count)| *count > 0);
+        let items = own.chain(listed.into_iter().map(|Counted { item, count }| (item, count)));
+        let items = items.map(|(item, count)| wire::Counted { item, count });
         let merge = Write::TopKMerge(wire::MergeRequest { primitive: None, items: items.collect() });
         self.handle.write::<wire::MergeResponse>(self.handle.name_partition(), merge).await.map(drop)
     }

@@ -147,3 +147,16 @@ async fn top_k_merge_adds_counts_of_any_size() {
     a.add(["y"]).await.unwrap();
     assert_eq!((a.count("x").await.unwrap(), a.count("y").await.unwrap()), (Some(200_000), Some(100_001)));
 }
+
+#[tokio::test]
+async fn top_k_merge_counts_items_that_the_other_list_does_not_show() {
+    let client = Client::embedded().partitions(1).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let (a, b) = (group.top_k("a"), group.top_k("b"));
+    for (list, counts) in [(&a, [("x", 100), ("y", 10)]), (&b, [("x", 90), ("y", 110)])] {
+        list.configure(top_k::Options { k: 1, ..Default::default() }).await.unwrap();
+        list.increment(counts).await.unwrap();
+    }
+    a.merge(&b).await.unwrap();
+    assert_eq!(a.count("x").await.unwrap(), Some(190));
+}

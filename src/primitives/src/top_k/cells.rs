@@ -62,6 +62,11 @@ impl Cells {
             && self.thresholds == other.thresholds
     }
 
+    /// The estimated count of an item: 0 if other items have all its cells.
+    pub(super) fn estimate(&self, view: &View<'_>, item: &[u8]) -> Outcome<u32> {
+        self.add(view, &mut Blocks::default(), (item, 0), None)
+    }
+
     /// Adds to the count of an item, and returns its estimated count: 0 if other items have all its cells.
     /// Without `chance`, the greater count gets a cell, so the work does not depend on the counts.
     pub(super) fn add(

@@ -1,4 +1,4 @@
-//! `top-k query`: returns the counts of items that are in the list.
+//! `top-k query`: returns the counts of items.
 
 use synod_proto::top_k::v1::{QueryRequest, QueryResponse};
 
@@ -13,8 +13,12 @@ impl Execute for QueryRequest {
 
     fn execute(&self, view: &View<'_>) -> Outcome<QueryResponse> {
         sketch::check_count("items", self.items.len())?;
-        let contents = view.within(Cells::read(view)?.contents);
-        let counts = self.items.iter().map(|item| Ok(ranking::count_of(&contents, item)?.unwrap_or(0)));
+        let cells = Cells::read(view)?;
+        let contents = view.within(cells.contents);
+        let counts = self.items.iter().map(|item| match ranking::count_of(&contents, item)? {
+            None if self.unlisted => cells.estimate(&contents, item),
+            listed => Ok(listed.unwrap_or(0)),
+        });
         Ok(QueryResponse { counts: counts.collect::<Outcome<_>>()? })
     }
 }

@@ -96,7 +96,7 @@ fn item_with_a_higher_count_replaces_the_last_one() {
     assert_eq!(top.list(), [(b.clone(), 2), (a.clone(), 1)]);
     assert_eq!(top.add(vec![c.clone()]), Ok(vec![a.clone()]));
     assert_eq!(top.list(), [(b.clone(), 2), (c.clone(), 2)]);
-    let query = Query::TopKQuery(wire::QueryRequest { primitive: None, items: vec![a, c] });
+    let query = Query::TopKQuery(wire::QueryRequest { primitive: None, items: vec![a, c], unlisted: false });
     assert_eq!(top.machine.query(top.id, query), Ok(wire::QueryResponse { counts: vec![0, 2] }));
 }
 
