@@ -83,6 +83,7 @@ mod tests {
     use synod_proto::primitive::v1::options::OfType;
     use synod_proto::primitive::v1::{CollectionOptions, Command};
     use synod_proto::samples::typical;
+    use synod_storage::state::{StateRead as _, Table};
     use synod_types::SlotTable;
 
     use super::*;
@@ -120,5 +121,28 @@ mod tests {
         machine.placement.slots = SlotTable::new(2).unwrap();
         machine.placement.partition.0 = 1 - machine.placement.slots.partition_of(b"free").get();
         assert_eq!(send(&mut machine, source, 1, to("free")), Err(ErrorCode::Invalid));
+    }
+
+    #[test]
+    fn move_rejects_a_destination_with_the_id_of_another_primitive() {
+        for (application, name) in [("other", "to"), ("default", "other")] {
+            let (mut machine, kind) = (Machine::new(), PrimitiveKind::List);
+            let source = machine.create(kind, "source");
+            machine.apply::<()>(source, typical::commands(kind, 0).0).unwrap();
+            let victim = PrimitiveId::of(application, kind, name);
+            let create = Create {
+                application: application.into(),
+                kind: kind.number(),
+                name: name.into(),
+                options: None,
+            };
+            machine.apply::<()>(victim, Operation::Create(create)).unwrap();
+            // A copy of the description simulates the collision.
+            let [from, to] = [victim, PrimitiveId::of("default", kind, "to")].map(crate::keys::registry_id);
+            let description = machine.store.get(Table::Registry, &from).unwrap().unwrap();
+            machine.store.put(Table::Registry, &to, &description).unwrap();
+            let request = MoveRequest { destination: "to".into(), ..Default::default() };
+            assert_eq!(machine.apply::<()>(source, Operation::ListMove(request)), Err(ErrorCode::Forbidden));
+        }
     }
 }

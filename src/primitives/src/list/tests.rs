@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use synod_proto::list::v1::*;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_storage::state::StateRead as _;
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 
 use crate::testing::Machine;
@@ -104,4 +105,22 @@ fn write_with_an_outdated_version_is_rejected() {
     let second = list.insert(insert(first)).unwrap().version;
     assert!(second > first && list.get(0, 0).version == second);
     assert_eq!(list.insert(insert(first)), Err(ErrorCode::Conflict));
+}
+
+#[test]
+fn timers_free_the_values_of_a_large_trim() {
+    let mut list = List::new();
+    for value in 0..4 {
+        let values = vec![Bytes::from(vec![value; 1_500]); 100];
+        list.insert(InsertRequest { values, ..Default::default() }).unwrap();
+    }
+    let trim = TrimRequest { start: 399, ..Default::default() };
+    assert_eq!(list.machine.apply(list.id, Operation::ListTrim(trim)), Ok(TrimResponse { removed: 399 }));
+    // The tree changes before the timers fire.
+    list.append(&["last"]);
+    assert!(list.machine.store.bytes() > 100_000);
+    assert!(list.machine.advance_ms(0) > 1);
+    assert!(list.machine.store.bytes() < 3_000);
+    assert_eq!(list.remove(0, 2), Ok(vec![Bytes::from(vec![3; 1_500]), Bytes::from("last")]));
+    assert!(list.machine.is_empty());
 }
