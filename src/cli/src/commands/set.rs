@@ -6,6 +6,7 @@ use synod_client::Set;
 use synod_client::set::Change as SetChange;
 
 use super::records::{Cleared, Contained, Count};
+use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::TimeToLive;
@@ -22,6 +23,8 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     access: Access,
+    #[command(flatten)]
+    expected: Expected,
     #[command(flatten)]
     printing: Printing,
     #[command(subcommand)]
@@ -67,6 +70,11 @@ enum Verb {
     Clear {
         /// Name of the set.
         name: String,
+    },
+    /// Print the version of an element for --if-version: 0 if it does not exist.
+    Version {
+        #[command(flatten)]
+        item: ElementArguments,
     },
     /// Print every change until Ctrl-C.
     Watch {
@@ -122,7 +130,10 @@ impl Row for Listed {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
-            Self::Add { item, .. } | Self::Remove { item } | Self::Contains { item } => &item.name,
+            Self::Add { item, .. }
+            | Self::Remove { item }
+            | Self::Contains { item }
+            | Self::Version { item } => &item.name,
             Self::List { name, .. } | Self::Len { name } | Self::Clear { name } => name,
             Self::Watch { name, .. } => name,
         }
@@ -131,9 +142,9 @@ impl Verb {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, access, printing, verb } = self;
+        let Self { target, access, expected, printing, verb } = self;
         let run = async |group| {
-            let set = access.set(&group, verb.name().clone());
+            let set = expected.apply(access.set(&group, verb.name().clone()), Set::if_version);
             run(set, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
@@ -165,6 +176,7 @@ async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             }
             rows.end()?;
         }
+        Verb::Version { item } => versions::print(set.version(item.element).await?, printing)?,
         Verb::Len { .. } => Count::print(set.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: set.clear().await? }, "")?,
         Verb::Watch { initial: true, .. } => {

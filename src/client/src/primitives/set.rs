@@ -10,9 +10,10 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as List;
 use synod_proto::set::v1 as wire;
 use synod_proto::set::v1::event::Event as WireChange;
-use synod_types::Position;
+use synod_types::{Position, Version};
 
 use super::listing::{self, Listed};
+use super::versions::versioned;
 use super::watch::{self, Watched};
 use crate::declare::ttl;
 use crate::error::Result;
@@ -53,6 +54,8 @@ pub enum Change {
         expired: bool,
     },
 }
+
+versioned!(Set);
 
 impl Set {
     /// Adds an element. Returns `true` if it was added and `false` if it already existed. The TTL of an existing
@@ -113,6 +116,14 @@ impl Set {
     /// Streams all elements that start with `prefix` in ascending order. The stream ends after an error.
     pub fn elements_with_prefix(&self, prefix: impl Into<String>) -> BoxStream<'static, Result<String>> {
         listing::list(&self.handle, prefix.into())
+    }
+
+    /// Returns the version of an element, which changes when it is added or its TTL is replaced, or 0 if it does not exist.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn version(&self, element: impl Into<String>) -> Result<Version> {
+        super::versions::read(&self.handle, Read::SetVersion, element.into()).await
     }
 
     /// Subscribes to all changes from now on. See [`Events`] to filter them.

@@ -172,3 +172,17 @@ async fn configure_does_not_create_a_primitive_that_must_exist() {
     let configured = group.list("l").existing().configure(Default::default()).await;
     assert_eq!(configured.unwrap_err().code(), ErrorCode::NotFound);
 }
+
+#[tokio::test]
+async fn element_of_a_set_changes_only_with_its_current_version() {
+    let (_client, group) = group(3).await;
+    let set = group.set("s");
+    let at = |version| set.clone().if_version(version);
+    let missing = set.version("a").await.unwrap();
+    assert!(at(missing).add("a").await.unwrap());
+    assert_eq!(at(missing).add("a").await.unwrap_err().code(), ErrorCode::Conflict);
+    let first = set.version("a").await.unwrap();
+    set.add("a").ttl(Duration::from_secs(3_600)).await.unwrap();
+    assert_eq!(at(first).remove("a").await.unwrap_err().code(), ErrorCode::Conflict);
+    assert!(at(set.version("a").await.unwrap()).remove("a").await.unwrap());
+}

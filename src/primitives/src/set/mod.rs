@@ -33,7 +33,7 @@ use crate::keys::Timer;
 use crate::query::Execute as _;
 use crate::scan::Listing;
 use crate::state_machine::{StateMachine, encode, not_supported};
-use crate::{count, purge};
+use crate::{bounds, count, purge};
 
 fn read(view: &View<'_>, element: &str) -> Outcome<Option<Item>> {
     purge::read(view, element.as_bytes())
@@ -74,6 +74,7 @@ impl StateMachine for Set {
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
         match query {
             Query::SetContains(request) => encode(request.execute(view)),
+            Query::SetVersion(request) => crate::versions::query(view, self, request),
             Query::SetLen(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
@@ -92,7 +93,16 @@ impl StateMachine for Set {
     }
 
     fn key_of_query<'a>(&self, query: &'a Query) -> &'a str {
-        if let Query::SetContains(request) = query { &request.element } else { "" }
+        match query {
+            Query::SetContains(request) => &request.element,
+            Query::SetVersion(request) => &request.key,
+            _ => "",
+        }
+    }
+
+    fn version(&self, view: &View<'_>, element: &str) -> Outcome<u64> {
+        bounds::key(&view.environment, "element", element)?;
+        Ok(read(view, element)?.map_or(0, |item| item.version.get()))
     }
 
     fn scan(&self, _: &View<'_>, scan: &Scan) -> Outcome<Listing> {

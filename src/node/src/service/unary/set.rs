@@ -1,5 +1,6 @@
 //! Unary calls for sets.
 
+use synod_proto::primitive::v1::{VersionRequest, VersionResponse};
 use synod_proto::set::v1::set_server::Set;
 use synod_proto::set::v1::*;
 
@@ -27,5 +28,6 @@ service! {
     read {
         contains: ContainsRequest -> ContainsResponse = SetContains,
         len: LenRequest -> LenResponse = SetLen,
+        version: VersionRequest -> VersionResponse = SetVersion,
     }
 }
