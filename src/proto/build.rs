@@ -46,6 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut synod = generator()
         .type_attribute("Options", serialize)
         .type_attribute("CollectionOptions", serialize)
+        .type_attribute("TtlOptions", serialize)
         .type_attribute("Options.of_type", serialize)
         .field_attribute("Options.of_type", "#[serde(flatten)]")
         .field_attribute("Options.retention", "#[serde(serialize_with = \"crate::convert::retention\")]")

@@ -70,7 +70,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
     ),
     ("synod.session.v1.Session", Rule::Users, &["Stream", "Open", "KeepAlive", "Close"]),
     ("synod.counter.v1.Counter", READ, &["Get", "Watch"]),
-    ("synod.counter.v1.Counter", WRITE, &["Set", "Update", "Increment", "Decrement"]),
+    ("synod.counter.v1.Counter", WRITE, &["Set", "Update", "Increment", "Decrement", "Expire"]),
     ("synod.value.v1.Value", READ, &["Get", "Watch"]),
     ("synod.value.v1.Value", WRITE, &["Set", "Insert", "Update", "Delete"]),
     ("synod.map.v1.Map", READ, &["Get", "Len", "Stats", "List", "Watch"]),

@@ -87,10 +87,22 @@
     - {spec: {group: sample, kind: Queue, queue: {maxLen: 5}}}
     - {spec: {group: sample, kind: Semaphore, semaphore: {limit: 5}}}
     - {spec: {group: sample, kind: Objects, objects: {maxLen: 5}}}
+    - {spec: {group: sample, kind: IndexedMap, indexedMap: {maxLen: 5}}}
+    - {spec: {group: sample, kind: Set, set: {defaultTtlMs: 5}}}
+    - {spec: {group: sample, kind: Counter, counter: {defaultTtlMs: 5}}}
   rejects:
     - spec: {group: sample, kind: Map, multiMap: {}}
       path: spec.multiMap
       message: "a Map has no multiMap options: remove them"
+    - spec: {group: sample, kind: Map, counter: {}}
+      path: spec.counter
+      message: "a Map has no counter options: remove them"
+    - spec: {group: sample, kind: Map, set: {}}
+      path: spec.set
+      message: "a Map has no set options: remove them"
+    - spec: {group: sample, kind: Map, indexedMap: {}}
+      path: spec.indexedMap
+      message: "a Map has no indexedMap options: remove them"
     - spec: {group: sample, kind: Map, list: {}}
       path: spec.list
       message: "a Map has no list options: remove them"

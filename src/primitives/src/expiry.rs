@@ -1,4 +1,4 @@
-//! `expire` of lists and sketches: removes the data, at once or later.
+//! `expire` of counters, lists and sketches: removes the data, at once or later.
 //!
 //! Record `Alarm`: the timer. Missing if the data does not expire.
 

@@ -58,7 +58,7 @@
 //! | objects | `Header` | none, while in use | {contents, objects, uploads, replaced contents} |
 //! | bloom, hyperloglog, count-min, top-k, t-digest | `Version` | none, with data | {version} |
 //! | list | `Node` | tree(8) 0(8) node(8) | 1, for a node that a trim has detached |
-//! | list, bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
+//! | counter, list, bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //!

@@ -1,4 +1,4 @@
-//! The options that lists, multimaps, queues and objects share: a maximum length and a default TTL.
+//! The options that several types share: a maximum length and a default TTL.
 
 use synod_proto::primitive::v1::CollectionOptions;
 use synod_proto::primitive::v1::options::OfType;
@@ -17,7 +17,13 @@ pub(crate) struct SharedOptions {
 impl SharedOptions {
     fn of(options: &OfType) -> Self {
         let CollectionOptions { max_len, default_ttl_ms } = match options {
-            OfType::List(options) | OfType::Multimap(options) | OfType::Objects(options) => *options,
+            OfType::List(options)
+            | OfType::Multimap(options)
+            | OfType::IndexedMap(options)
+            | OfType::Objects(options) => *options,
+            OfType::Counter(ttl) | OfType::Set(ttl) => {
+                CollectionOptions { max_len: 0, default_ttl_ms: ttl.default_ttl_ms }
+            }
             OfType::Queue(queue) => {
                 CollectionOptions { max_len: queue.max_len, default_ttl_ms: queue.default_ttl_ms }
             }
@@ -38,6 +44,11 @@ impl SharedOptions {
         Ok(context.options()?.as_ref().map(Self::of).unwrap_or_default())
     }
 
+    /// The TTL of a write: that of the request, or the default.
+    pub(crate) fn ttl_ms(context: &Context<'_>, requested_ms: Option<u64>) -> Outcome<Option<u64>> {
+        if requested_ms.is_some() { Ok(requested_ms) } else { Ok(Self::read(context)?.default_ttl_ms) }
+    }
+
     /// Rejects a write with `ResourceExhausted` if it adds elements beyond the maximum length.
     pub(crate) fn check_len(self, len: u64, added: u64) -> Outcome<()> {
         let Some(max) = self.max_len.filter(|max| added > max.saturating_sub(len)) else { return Ok(()) };
@@ -51,6 +62,7 @@ impl SharedOptions {
 #[cfg(test)]
 mod tests {
     use synod_proto::primitive::v1::command::Operation;
+    use synod_proto::primitive::v1::{ExpireRequest, TtlOptions};
     use synod_proto::samples::typical;
     use synod_proto::{objects, queue};
     use synod_types::PrimitiveKind;
@@ -100,5 +112,51 @@ mod tests {
         assert_ne!(machine.hash(), empty);
         machine.advance_ms(1);
         assert_eq!(machine.hash(), empty);
+    }
+
+    #[test]
+    fn default_ttl_counts_from_the_first_write_of_a_counter_and_the_last_of_an_element() {
+        let ttl = TtlOptions { default_ttl_ms: 100 };
+        for (options, left_ms) in [(OfType::Counter(ttl), 40), (OfType::Set(ttl), 100)] {
+            let (mut machine, kind) = (Machine::new(), options.kind().unwrap());
+            let id = machine.configure("p", options);
+            let empty = machine.hash();
+            for _ in 0..2 {
+                for pause_ms in [60, left_ms - 1] {
+                    machine.apply::<()>(id, typical::commands(kind, 0).0).unwrap();
+                    assert_eq!(machine.advance_ms(pause_ms), 0, "{kind}");
+                }
+                machine.take_events();
+                machine.advance_ms(1);
+                assert_eq!((machine.hash(), machine.take_events().len()), (empty, 1), "{kind}");
+            }
+        }
+    }
+
+    #[test]
+    fn ttl_of_a_counter_replaces_the_default() {
+        let mut machine = Machine::new();
+        let id = machine.configure("c", OfType::Counter(TtlOptions { default_ttl_ms: 100 }));
+        let empty = machine.hash();
+        let expire = ExpireRequest { primitive: None, ttl_ms: Some(500) };
+        machine.apply::<()>(id, Operation::CounterExpire(expire)).unwrap();
+        machine.apply::<()>(id, typical::commands(PrimitiveKind::Counter, 0).0).unwrap();
+        assert_eq!((machine.advance_ms(499), machine.advance_ms(1), machine.hash()), (0, 1, empty));
+    }
+
+    #[test]
+    fn full_indexed_map_accepts_an_entry_after_the_default_ttl() {
+        let mut machine = Machine::new();
+        let id =
+            machine.configure("m", OfType::IndexedMap(CollectionOptions { max_len: 1, default_ttl_ms: 100 }));
+        for (number, pause_ms, appended) in
+            [(0, 0, Ok(())), (1, 99, Err(ErrorCode::ResourceExhausted)), (2, 1, Ok(()))]
+        {
+            machine.advance_ms(pause_ms);
+            assert_eq!(
+                machine.apply::<()>(id, typical::commands(PrimitiveKind::IndexedMap, number).0),
+                appended
+            );
+        }
     }
 }

@@ -85,16 +85,26 @@ pub enum EvictionPolicy {
 #[cfg(feature = "kubernetes")]
 const LIMIT_MAX: u64 = 1_000_000_000_000;
 
-/// Options of a list, a multimap or objects.
+/// Options of a list, a multimap, an indexed map or objects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CollectionOptions {
-    /// Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.
+    /// Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.
     #[serde(default)]
     #[schemars(range(max = LIMIT_MAX))]
     pub max_len: u64,
 
-    /// TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.
+    /// TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.
+    #[serde(default)]
+    #[schemars(range(max = 315_360_000_000_u64))]
+    pub default_ttl_ms: u64,
+}
+
+/// Options of a counter or set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TtlOptions {
+    /// TTL in milliseconds of an element, or of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.
     #[serde(default)]
     #[schemars(range(max = 315_360_000_000_u64))]
     pub default_ttl_ms: u64,

@@ -12,7 +12,7 @@ use super::rules::{
 };
 use super::{
     BloomOptions, CacheOptions, CollectionOptions, CountMinOptions, KeyspaceOptions, QueueOptions,
-    SemaphoreOptions, StreamOptions, TDigestOptions, TopKOptions,
+    SemaphoreOptions, StreamOptions, TDigestOptions, TopKOptions, TtlOptions,
 };
 use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
@@ -93,6 +93,9 @@ use crate::derives::{CustomResource, JsonSchema, KubeSchema};
     validation = options_are_of_kind("list", "List"),
     validation = options_are_of_kind("queue", "Queue"),
     validation = options_are_of_kind("semaphore", "Semaphore"),
+    validation = options_are_of_kind("counter", "Counter"),
+    validation = options_are_of_kind("set", "Set"),
+    validation = options_are_of_kind("indexedMap", "IndexedMap"),
     validation = options_are_of_kind("objects", "Objects")
 )]
 #[serde(rename_all = "camelCase")]
@@ -178,6 +181,18 @@ pub struct PrimitiveSpec {
     /// Options of a `Semaphore`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub semaphore: Option<SemaphoreOptions>,
+
+    /// Options of a `Counter`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counter: Option<TtlOptions>,
+
+    /// Options of a `Set`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set: Option<TtlOptions>,
+
+    /// Options of an `IndexedMap`. Without this field, an existing primitive keeps its options.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub indexed_map: Option<CollectionOptions>,
 
     /// Options of `Objects`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]

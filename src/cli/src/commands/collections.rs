@@ -15,10 +15,10 @@ use crate::output::{Encoding, Printing};
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
 pub(super) struct Limits {
-    /// Maximum number of values of a list or key, of messages, or of objects [default: no limit].
+    /// Maximum number of values of a list or key, of entries, of messages, or of objects [default: no limit].
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_len: Option<NonZeroU64>,
-    /// Time to live of a new list, key, message or object that has none of its own [default: no expiry].
+    /// Time to live of a new list, key, entry, message or object that has none of its own [default: no expiry].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     pub(super) default_ttl: Option<Duration>,
 }

@@ -1,10 +1,14 @@
 //! `synod counter`.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use synod_client::Counter;
+use synod_client::counter::Options;
 
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
+use crate::input;
 use crate::output::Printing;
 use crate::target::{Access, Target};
 
@@ -57,6 +61,22 @@ enum Verb {
         #[arg(long, value_name = "NUMBER", default_value_t = 1, allow_negative_numbers = true)]
         by: i64,
     },
+    /// Set the time after which the value becomes 0.
+    Expire {
+        /// Name of the counter.
+        name: String,
+        /// Time to live [default: no expiry].
+        #[arg(value_parser = input::duration)]
+        ttl: Option<Duration>,
+    },
+    /// Create the counter with options, or replace its options.
+    Configure {
+        /// Name of the counter.
+        name: String,
+        /// Time after a change from 0 until the value becomes 0 again [default: no expiry].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        default_ttl: Option<Duration>,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the counter.
@@ -73,6 +93,8 @@ impl Verb {
             | Self::Set { name, .. }
             | Self::Increment { name, .. }
             | Self::Decrement { name, .. }
+            | Self::Expire { name, .. }
+            | Self::Configure { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -112,6 +134,14 @@ async fn run(counter: Counter, verb: Verb, printing: Printing) -> Result<Exit, F
         }
         Verb::Increment { by, .. } => Number { value: counter.increment(by).await?, previous: None },
         Verb::Decrement { by, .. } => Number { value: counter.decrement(by).await?, previous: None },
+        Verb::Expire { ttl, .. } => {
+            counter.expire(ttl).await?;
+            return Ok(Exit::SUCCESS);
+        }
+        Verb::Configure { default_ttl, .. } => {
+            counter.configure(Options { default_ttl }).await?;
+            return Ok(Exit::SUCCESS);
+        }
         Verb::Watch { from, .. } => {
             let report = |change: synod_client::counter::Change| Report {
                 text: format!("{} (was {})", change.value, change.previous),

@@ -4,6 +4,7 @@ use serde::Serialize;
 use synod_client::IndexedMap;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
 
+use super::collections::Limits;
 use super::records::{self, Cleared, Condition, Count, Show};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -83,6 +84,13 @@ enum Verb {
         /// Name of the indexed map.
         name: String,
     },
+    /// Create the indexed map with options, or replace its options.
+    Configure {
+        /// Name of the indexed map.
+        name: String,
+        #[command(flatten)]
+        limits: Limits,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the indexed map.
@@ -160,6 +168,7 @@ impl Verb {
             | Self::List { name, .. }
             | Self::Len { name }
             | Self::Clear { name }
+            | Self::Configure { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -210,6 +219,7 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
             let removed = u64::from(map.remove(entry.id()?).await?.is_some());
             printer.result(&Cleared { removed }, "")?;
         }
+        Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Watch { key, from, .. } => {

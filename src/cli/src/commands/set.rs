@@ -1,15 +1,17 @@
 //! `synod set`.
 
+use std::time::Duration;
+
 use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::Set;
-use synod_client::set::Change as SetChange;
+use synod_client::set::{Change as SetChange, Options};
 
 use super::records::{Cleared, Contained, Count};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input::TimeToLive;
+use crate::input::{self, TimeToLive};
 use crate::output::{Encoding, Printing, Row, quoted};
 use crate::target::{Access, Target};
 
@@ -76,6 +78,14 @@ enum Verb {
         #[command(flatten)]
         item: ElementArguments,
     },
+    /// Create the set with options, or replace its options.
+    Configure {
+        /// Name of the set.
+        name: String,
+        /// Time to live of elements that have none of their own [default: no expiry].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        default_ttl: Option<Duration>,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the set.
@@ -135,7 +145,7 @@ impl Verb {
             | Self::Contains { item }
             | Self::Version { item } => &item.name,
             Self::List { name, .. } | Self::Len { name } | Self::Clear { name } => name,
-            Self::Watch { name, .. } => name,
+            Self::Configure { name, .. } | Self::Watch { name, .. } => name,
         }
     }
 }
@@ -177,6 +187,7 @@ async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             rows.end()?;
         }
         Verb::Version { item } => versions::print(set.version(item.element).await?, printing)?,
+        Verb::Configure { default_ttl, .. } => set.configure(Options { default_ttl }).await?,
         Verb::Len { .. } => Count::print(set.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: set.clear().await? }, "")?,
         Verb::Watch { initial: true, .. } => {

@@ -1,10 +1,14 @@
 //! The counter: a signed 64-bit integer.
 
+use std::time::Duration;
+
 use synod_proto::counter::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 
+pub use super::options::TtlOptions as Options;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -85,6 +89,23 @@ impl Counter {
         let response: wire::DecrementResponse =
             self.handle.write(self.handle.name_partition(), decrement).await?;
         Ok(response.value)
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::Counter(options.into_wire())).await
+    }
+
+    /// Sets the number to 0 after this time, 1 millisecond to 10 years, or never. Other writes do not change the time. To
+    /// count in repeated windows, for example for a rate limit, set a default TTL with [`Counter::configure`].
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn expire(&self, ttl: Option<Duration>) -> Result<()> {
+        super::sketch::expire(&self.handle, Write::CounterExpire, ttl).await
     }
 
     /// Subscribes to all changes from now on.

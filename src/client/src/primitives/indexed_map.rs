@@ -8,9 +8,11 @@ use synod_proto::indexed_map::v1 as wire;
 use synod_proto::indexed_map::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::Version;
 
+pub use super::options::Options;
 use super::{expected, pages};
 use crate::declare::ttl;
 use crate::error::Result;
@@ -224,6 +226,14 @@ impl IndexedMap {
         let response: Option<wire::ClearResponse> =
             self.handle.write_if_exists(self.handle.name_partition(), clear).await?;
         Ok(response.unwrap_or_default().removed)
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::IndexedMap(options.into_wire())).await
     }
 
     /// Subscribes to all changes from now on.

@@ -1,19 +1,19 @@
-//! The options that lists, multimaps and objects share.
+//! The options that several types share.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use synod_proto::primitive::v1::CollectionOptions;
+use synod_proto::primitive::v1::{self as wire, CollectionOptions};
 
 use crate::clock::millis;
 
-/// Options of a list, a multimap or objects. Changes apply to later writes.
+/// Options of a list, a multimap, an indexed map or objects. Changes apply to later writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// Maximum number of values of a list or of one key of a multimap, or of objects. Writes that add more fail with
+    /// Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Writes that add more fail with
     /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted).
     pub max_len: Option<NonZeroU64>,
-    /// TTL of a new list, key or object that has none of its own, at most 10 years.
+    /// TTL of a new list, key, entry or object that has none of its own, at most 10 years.
     pub default_ttl: Option<Duration>,
 }
 
@@ -23,5 +23,18 @@ impl Options {
             max_len: self.max_len.map_or(0, NonZeroU64::get),
             default_ttl_ms: self.default_ttl.map_or(0, |ttl| millis(ttl).max(1)),
         }
+    }
+}
+
+/// Options of a counter or set. Changes apply to later writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TtlOptions {
+    /// TTL of an element, or of a counter that changes from 0, unless it has its own. At most 10 years.
+    pub default_ttl: Option<Duration>,
+}
+
+impl TtlOptions {
+    pub(super) fn into_wire(self) -> wire::TtlOptions {
+        wire::TtlOptions { default_ttl_ms: self.default_ttl.map_or(0, |ttl| millis(ttl).max(1)) }
     }
 }

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::scan::Operation as List;
 use synod_proto::set::v1 as wire;
@@ -13,6 +14,7 @@ use synod_proto::set::v1::event::Event as WireChange;
 use synod_types::{Position, Version};
 
 use super::listing::{self, Listed};
+pub use super::options::TtlOptions as Options;
 use super::versions::versioned;
 use super::watch::{self, Watched};
 use crate::declare::ttl;
@@ -124,6 +126,14 @@ impl Set {
     /// See [`Error`](crate::Error).
     pub async fn version(&self, element: impl Into<String>) -> Result<Version> {
         super::versions::read(&self.handle, Read::SetVersion, element.into()).await
+    }
+
+    /// Creates the primitive with these options, or replaces its options.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn configure(&self, options: Options) -> Result<()> {
+        self.handle.configure(OfType::Set(options.into_wire())).await
     }
 
     /// Subscribes to all changes from now on. See [`Events`] to filter them.

@@ -2,7 +2,7 @@
 
 use synod_api::{EvictionPolicy, EvictionSpec, StreamOptions, StreamRetention};
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::primitive::v1::{CollectionOptions, Eviction, Options, eviction::Policy};
+use synod_proto::primitive::v1::{CollectionOptions, Eviction, Options, TtlOptions, eviction::Policy};
 use synod_proto::{bloom, count_min, hash, keyspace, map, queue, semaphore, stream, t_digest, top_k};
 
 /// The options in the spec of a primitive.
@@ -33,6 +33,9 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
         spec.t_digest
             .map(|options| OfType::TDigest(t_digest::v1::Options { compression: options.compression })),
         spec.multi_map.map(collection).map(OfType::Multimap),
+        spec.counter.map(ttl).map(OfType::Counter),
+        spec.set.map(ttl).map(OfType::Set),
+        spec.indexed_map.map(collection).map(OfType::IndexedMap),
         spec.list.map(collection).map(OfType::List),
         spec.objects.map(collection).map(OfType::Objects),
         spec.queue.map(|synod_api::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {
@@ -41,6 +44,10 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
         spec.semaphore.map(|options| OfType::Semaphore(semaphore::v1::Options { limit: options.limit })),
     ];
     options.into_iter().flatten().next().map(|options| Options { of_type: Some(options) })
+}
+
+const fn ttl(options: synod_api::TtlOptions) -> TtlOptions {
+    TtlOptions { default_ttl_ms: options.default_ttl_ms }
 }
 
 const fn collection(options: synod_api::CollectionOptions) -> CollectionOptions {

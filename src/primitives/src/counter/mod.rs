@@ -15,11 +15,14 @@ use bytes::Bytes;
 use synod_proto::counter::v1::Event;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 
 use crate::apply::Apply as _;
 use crate::context::{Context, Failure, Outcome, View};
-use crate::keys::Record;
+use crate::expiry;
+use crate::keys::{Record, Timer};
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::state_machine::{StateMachine, encode, not_supported};
 
@@ -44,6 +47,12 @@ fn write(context: &mut Context<'_>, previous: i64, value: i64) -> Outcome<()> {
     if value == previous {
         return Ok(());
     }
+    if previous == 0
+        && let Some(ttl_ms) = SharedOptions::read(context)?.default_ttl_ms
+        && !expiry::expires(&context.view())?
+    {
+        expiry::arm(context, ttl_ms)?;
+    }
     let mut record = [FORMAT; 9];
     let (_, rest) = record.split_at_mut(1);
     rest.copy_from_slice(&value.to_le_bytes());
@@ -62,8 +71,13 @@ impl StateMachine for Counter {
             Command::CounterUpdate(request) => encode(request.apply(context)),
             Command::CounterIncrement(request) => encode(request.apply(context)),
             Command::CounterDecrement(request) => encode(request.apply(context)),
+            Command::CounterExpire(request) => encode(expiry::expire(context, self, &request)),
             _ => Err(not_supported()),
         }
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
     }
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
@@ -78,10 +92,15 @@ impl StateMachine for Counter {
         false
     }
 
+    fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, _: Vec<u8>) -> Outcome<()> {
+        expiry::timer_fired(context, self, timer)
+    }
+
     /// Watchers see a change to 0.
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let previous = read(&context.view())?;
         write(context, previous, 0)?;
+        expiry::disarm(context)?;
         Ok(context.delete(Record::Item, b"")?)
     }
 }

@@ -9,6 +9,7 @@ use crate::apply::Apply;
 use crate::bounds;
 use crate::context::{Context, Failure, Outcome};
 use crate::keys::Record;
+use crate::options::SharedOptions;
 
 impl Apply for AppendRequest {
     type Response = AppendResponse;
@@ -23,6 +24,9 @@ impl Apply for AppendRequest {
         if context.view().within(header.contents).get(Record::Request, key.as_bytes())?.is_some() {
             return Err(Failure::rejected(ErrorCode::AlreadyExists, "the key already exists"));
         }
+        let options = SharedOptions::read(context)?;
+        options.check_len(header.entries, 1)?;
+        let ttl_ms = ttl_ms.or(options.default_ttl_ms);
         let version = context.version().get();
         if header.contents == 0 {
             header.contents = version;

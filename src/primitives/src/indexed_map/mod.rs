@@ -21,6 +21,7 @@ use synod_proto::indexed_map::v1::event::{Cleared, Event as EventKind, Removed};
 use synod_proto::indexed_map::v1::{Entry, Event};
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::ErrorCode;
 
@@ -28,6 +29,7 @@ use crate::apply::Apply as _;
 use crate::context::{Context, Failure, Outcome, View};
 use crate::deadlines;
 use crate::keys::{self, Record, Timer};
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::state_machine::{StateMachine, encode, not_supported};
 use crate::timers::StoredTimer;
@@ -172,6 +174,10 @@ impl StateMachine for IndexedMap {
             Command::IndexedMapClear(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
     }
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {

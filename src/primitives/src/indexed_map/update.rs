@@ -7,6 +7,7 @@ use super::{Header, Stored};
 use crate::apply::Apply;
 use crate::bounds;
 use crate::context::{Context, Outcome};
+use crate::options::SharedOptions;
 
 impl Apply for UpdateRequest {
     type Response = UpdateResponse;
@@ -15,12 +16,13 @@ impl Apply for UpdateRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<UpdateResponse> {
         bounds::value(context.limits(), &self.value)?;
         bounds::ttl(self.ttl_ms)?;
+        let ttl_ms = SharedOptions::ttl_ms(context, self.ttl_ms)?;
         let contents = Header::read(&context.view())?.contents;
         let (index, found) = super::find(&context.view().within(contents), &self.key, self.index)?;
         super::expect_version(&found, self.expected_version)?;
         let version = context.version().get();
         let stored = Stored { key: found.key.clone(), value: self.value, version, timer: None };
-        let entry = stored.write(&mut context.within(contents), index, self.ttl_ms, found.timer)?;
+        let entry = stored.write(&mut context.within(contents), index, ttl_ms, found.timer)?;
         let previous = Some(found.entry(index));
         let key = entry.key.clone();
         let updated = Updated { entry: Some(entry), previous: previous.clone() };

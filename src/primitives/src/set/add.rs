@@ -7,6 +7,7 @@ use synod_proto::set::v1::{AddRequest, AddResponse};
 use crate::apply::Apply;
 use crate::context::{Context, Outcome};
 use crate::item::Item;
+use crate::options::SharedOptions;
 use crate::{bounds, count, purge};
 
 impl Apply for AddRequest {
@@ -15,13 +16,14 @@ impl Apply for AddRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<AddResponse> {
         bounds::key(&context.environment, "element", &self.element)?;
         bounds::ttl(self.ttl_ms)?;
+        let ttl_ms = SharedOptions::ttl_ms(context, self.ttl_ms)?;
         let found = super::read(&context.view(), &self.element)?;
         let never_expires = |item: &Item| item.deadline.is_none();
-        if self.ttl_ms.is_none() && found.as_ref().is_some_and(never_expires) {
+        if ttl_ms.is_none() && found.as_ref().is_some_and(never_expires) {
             return Ok(AddResponse { added: false });
         }
         purge::replace(context, self.element.as_bytes())?;
-        Item::write(context, self.element.as_bytes(), Bytes::new(), self.ttl_ms, found.as_ref())?;
+        Item::write(context, self.element.as_bytes(), Bytes::new(), ttl_ms, found.as_ref())?;
         if found.is_some() {
             return Ok(AddResponse { added: false });
         }

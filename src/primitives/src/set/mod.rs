@@ -20,6 +20,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::primitive::v1::scan::Operation as Scan;
 use synod_proto::set::v1::Event;
@@ -30,6 +31,7 @@ use crate::apply::Apply as _;
 use crate::context::{Context, Failure, Outcome, View};
 use crate::item::Item;
 use crate::keys::Timer;
+use crate::options::SharedOptions;
 use crate::query::Execute as _;
 use crate::scan::Listing;
 use crate::state_machine::{StateMachine, encode, not_supported};
@@ -69,6 +71,10 @@ impl StateMachine for Set {
             Command::SetClear(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
     }
 
     fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {

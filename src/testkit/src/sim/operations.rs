@@ -56,6 +56,7 @@ fn options(kind: PrimitiveKind) -> Option<Options> {
     let (eviction, default_ttl_ms) = (Some(Eviction { max_entries: 2, ..Eviction::default() }), 2_000);
     let of_type = match kind {
         PrimitiveKind::Hash => OfType::Hash(hash::v1::Options { eviction }),
+        PrimitiveKind::IndexedMap => OfType::IndexedMap(CollectionOptions { max_len: 3, default_ttl_ms }),
         PrimitiveKind::List => OfType::List(CollectionOptions { max_len: 6, default_ttl_ms }),
         PrimitiveKind::MultiMap => OfType::Multimap(CollectionOptions { max_len: 3, default_ttl_ms }),
         PrimitiveKind::Objects => OfType::Objects(CollectionOptions { max_len: 3, default_ttl_ms }),

@@ -2,6 +2,7 @@
 
 use synod_proto::counter::v1::counter_server::Counter;
 use synod_proto::counter::v1::*;
+use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse};
 
 use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
@@ -24,6 +25,7 @@ service! {
         update: UpdateRequest -> UpdateResponse = CounterUpdate,
         increment: IncrementRequest -> IncrementResponse = CounterIncrement,
         decrement: DecrementRequest -> DecrementResponse = CounterDecrement,
+        expire: ExpireRequest -> ExpireResponse = CounterExpire,
     }
     read {
         get: GetRequest -> GetResponse = CounterGet,

@@ -35,15 +35,19 @@ impl Model for IndexedMap {
         match command {
             Write::IndexedMapAppend(wire::AppendRequest { key, value, ttl_ms, .. }) => {
                 require(self.entries().all(|entry| entry.key != key), "existing key accepted")?;
+                let len = self.entries.len() as u64;
+                done.check_growth(len, len + 1)?;
+                let deadline_ms = done.deadline(ttl_ms).or(done.default_deadline());
                 self.last_index += 1;
                 let index = self.last_index;
-                self.entries.insert(index, (Entry { index, key, value, version }, done.deadline(ttl_ms)));
+                self.entries.insert(index, (Entry { index, key, value, version }, deadline_ms));
                 done.returns(wire::AppendResponse { index, version })
             }
             Write::IndexedMapUpdate(update) => {
                 let previous = self.find(&update.key, update.index, update.expected_version)?;
                 let entry = Entry { value: update.value, version, ..previous.clone() };
-                self.entries.insert(entry.index, (entry, done.deadline(update.ttl_ms)));
+                self.entries
+                    .insert(entry.index, (entry, done.deadline(update.ttl_ms).or(done.default_deadline())));
                 done.returns(wire::UpdateResponse { version, previous: Some(previous) })
             }
             Write::IndexedMapRemove(remove) => {

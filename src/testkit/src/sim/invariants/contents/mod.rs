@@ -107,7 +107,7 @@ impl Done {
     /// The maximum length and the default TTL; 0 if there is none.
     const fn limits(&self) -> (u64, u64) {
         match &self.options {
-            Some(OfType::List(it) | OfType::Multimap(it) | OfType::Objects(it)) => {
+            Some(OfType::List(it) | OfType::Multimap(it) | OfType::IndexedMap(it) | OfType::Objects(it)) => {
                 (it.max_len, it.default_ttl_ms)
             }
             Some(OfType::Queue(it)) => (it.max_len, it.default_ttl_ms),
