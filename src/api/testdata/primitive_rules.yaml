@@ -87,6 +87,7 @@
     - {spec: {group: sample, kind: Queue, queue: {maxLen: 5}}}
     - {spec: {group: sample, kind: Semaphore, semaphore: {limit: 5}}}
     - {spec: {group: sample, kind: Objects, objects: {maxLen: 5}}}
+    - {spec: {group: sample, kind: HyperLogLog, hyperloglog: {precision: 12}}}
     - {spec: {group: sample, kind: IndexedMap, indexedMap: {maxLen: 5}}}
     - {spec: {group: sample, kind: Set, set: {defaultTtlMs: 5}}}
     - {spec: {group: sample, kind: Counter, counter: {defaultTtlMs: 5}}}
@@ -103,6 +104,9 @@
     - spec: {group: sample, kind: Map, indexedMap: {}}
       path: spec.indexedMap
       message: "a Map has no indexedMap options: remove them"
+    - spec: {group: sample, kind: Map, hyperloglog: {}}
+      path: spec.hyperloglog
+      message: "a Map has no hyperloglog options: remove them"
     - spec: {group: sample, kind: Map, list: {}}
       path: spec.list
       message: "a Map has no list options: remove them"

@@ -50,6 +50,7 @@
 //! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?} |
 //! | keyspace | `Queue` | none | {revisions}, see `keyspace/age.rs` |
 //! | bloom | `Header` | none | {contents, capacity, errors per million, parts}; see `bloom/size.rs` |
+//! | hyperloglog | `Header` | none, with options | {precision} |
 //! | hyperloglog | `Item` | number(8) | block of registers, see `sketch/blocks.rs` |
 //! | count-min | `Header` | none | {contents, width, depth, sum of all counts} |
 //! | top-k | `Header` | none | {contents, k, width, depth, thresholds, length of the list} |

@@ -207,6 +207,15 @@ pub enum StreamRetention {
     WorkQueue,
 }
 
+/// Options of a HyperLogLog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HyperLogLogOptions {
+    /// Base-2 logarithm of the size. 10 (1 KiB, standard error 3.3%) to 16 (64 KiB, 0.4%). Defaults to 14.
+    #[serde(default = "fourteen")]
+    #[schemars(range(min = 10, max = 16))]
+    pub precision: u32,
+}
+
 /// Options of a count-min sketch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -273,6 +282,7 @@ defaults!(
     four: u32 = 4,
     seven: u32 = 7,
     ten: u32 = 10,
+    fourteen: u32 = 14,
     ninety: u32 = 90,
     hundred: u32 = 100,
     thousand: u64 = 1_000,

@@ -11,8 +11,8 @@ use super::rules::{
     kind_is_immutable, length_in_bytes_is_valid, name_is_immutable, options_are_of_kind,
 };
 use super::{
-    BloomOptions, CacheOptions, CollectionOptions, CountMinOptions, KeyspaceOptions, QueueOptions,
-    SemaphoreOptions, StreamOptions, TDigestOptions, TopKOptions, TtlOptions,
+    BloomOptions, CacheOptions, CollectionOptions, CountMinOptions, HyperLogLogOptions, KeyspaceOptions,
+    QueueOptions, SemaphoreOptions, StreamOptions, TDigestOptions, TopKOptions, TtlOptions,
 };
 use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
@@ -96,6 +96,7 @@ use crate::derives::{CustomResource, JsonSchema, KubeSchema};
     validation = options_are_of_kind("counter", "Counter"),
     validation = options_are_of_kind("set", "Set"),
     validation = options_are_of_kind("indexedMap", "IndexedMap"),
+    validation = options_are_of_kind("hyperloglog", "HyperLogLog"),
     validation = options_are_of_kind("objects", "Objects")
 )]
 #[serde(rename_all = "camelCase")]
@@ -193,6 +194,10 @@ pub struct PrimitiveSpec {
     /// Options of an `IndexedMap`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub indexed_map: Option<CollectionOptions>,
+
+    /// Options of a `HyperLogLog`. They cannot change after the first item was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hyperloglog: Option<HyperLogLogOptions>,
 
     /// Options of `Objects`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]

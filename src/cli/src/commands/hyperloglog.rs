@@ -1,5 +1,6 @@
 //! `synod hyperloglog`.
 
+use synod_client::hyperloglog::Options;
 use synod_client::{Group, HyperLogLog};
 
 use super::records::Count;
@@ -12,7 +13,7 @@ use crate::target::{Access, Target};
 
 /// Estimate the number of different items, with HyperLogLogs.
 ///
-/// The standard error is 0.8%. Adding an item again changes nothing.
+/// The standard error is 0.8% by default. Adding an item again changes nothing.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -56,6 +57,14 @@ enum Verb {
         /// Name of the primitive.
         name: String,
     },
+    /// Create the HyperLogLog with options. They cannot change after the first item.
+    Configure {
+        /// Name of the HyperLogLog.
+        name: String,
+        /// Base-2 logarithm of the size, 10 (1 KiB, standard error 3.3%) to 16 (64 KiB, 0.4%).
+        #[arg(long, value_name = "NUMBER", default_value_t = 14)]
+        precision: u32,
+    },
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the HyperLogLog.
@@ -73,6 +82,7 @@ impl Verb {
             | Self::Merge { name, .. }
             | Self::Removal(Removal::Expire { name, .. } | Removal::Reset { name })
             | Self::Version { name, .. }
+            | Self::Configure { name, .. }
             | Self::Watch { name, .. } => name,
         }
     }
@@ -106,6 +116,7 @@ async fn run(
         Verb::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => sketch.reset().await?,
         Verb::Version { .. } => versions::print(sketch.version().await?, printing)?,
+        Verb::Configure { precision, .. } => sketch.configure(Options { precision }).await?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(sketch.events()), printing, sketches::report).await?;
         }

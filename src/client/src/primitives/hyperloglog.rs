@@ -4,6 +4,7 @@ use bytes::Bytes;
 use synod_proto::hyperloglog::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 
 pub use super::sketch::Change;
@@ -14,9 +15,9 @@ use crate::events::Events;
 use crate::handle::handle;
 
 handle! {
-    /// Estimates how many different items were added, for example visitors, in at most 17 KiB.
+    /// Estimates how many different items were added, for example visitors, by default in at most 17 KiB.
     ///
-    /// The standard error is 0.8%. Adding an item again changes nothing. One call accepts at most 1,000 items.
+    /// The standard error is 0.8% by default. Adding an item again changes nothing. One call accepts at most 1,000 items.
     ///
     /// ```
     /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
@@ -33,11 +34,27 @@ handle! {
     HyperLogLog, HyperLogLog
 }
 
+/// Options of a HyperLogLog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// Base-2 logarithm of the size: 10 (1 KiB, standard error 3.3%) to 16 (64 KiB, 0.4%).
+    pub precision: u32,
+}
+
 expires!(HyperLogLog, HyperloglogExpire);
 
 versioned!(HyperLogLog, HyperloglogVersion);
 
 impl HyperLogLog {
+    /// Creates the HyperLogLog with these options. Without this call, its precision is 14.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the precision is out of its range, or there are items with
+    /// another one. See also [`Error`](crate::Error).
+    pub async fn configure(&self, Options { precision }: Options) -> Result<()> {
+        self.handle.configure(OfType::Hyperloglog(wire::Options { precision })).await
+    }
+
     /// Adds items. Returns whether the estimate can have changed: `false` if all items were probably added before.
     ///
     /// # Errors
@@ -59,7 +76,7 @@ impl HyperLogLog {
         Ok(response.unwrap_or_default().count)
     }
 
-    /// Adds all items of another HyperLogLog, which does not change and can be in another group.
+    /// Adds all items of another HyperLogLog with the same precision, which does not change and can be in another group.
     ///
     /// # Errors
     /// See [`Error`](crate::Error).
@@ -67,6 +84,8 @@ impl HyperLogLog {
         let export = Read::HyperloglogExport(wire::ExportRequest::default());
         let found: Option<wire::ExportResponse> =
             other.handle.read(other.handle.name_partition(), export).await?;
+        // A missing one has the default precision.
+        let found = found.filter(|found| found.registers.iter().any(|register| *register > 0));
         let Some(wire::ExportResponse { registers }) = found else { return Ok(()) };
         let merge = Write::HyperloglogMerge(wire::MergeRequest { primitive: None, registers });
         self.handle.write::<wire::MergeResponse>(self.handle.name_partition(), merge).await.map(drop)

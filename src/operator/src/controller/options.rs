@@ -3,7 +3,9 @@
 use synod_api::{EvictionPolicy, EvictionSpec, StreamOptions, StreamRetention};
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{CollectionOptions, Eviction, Options, TtlOptions, eviction::Policy};
-use synod_proto::{bloom, count_min, hash, keyspace, map, queue, semaphore, stream, t_digest, top_k};
+use synod_proto::{
+    bloom, count_min, hash, hyperloglog, keyspace, map, queue, semaphore, stream, t_digest, top_k,
+};
 
 /// The options in the spec of a primitive.
 pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
@@ -36,6 +38,8 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
         spec.counter.map(ttl).map(OfType::Counter),
         spec.set.map(ttl).map(OfType::Set),
         spec.indexed_map.map(collection).map(OfType::IndexedMap),
+        spec.hyperloglog
+            .map(|options| OfType::Hyperloglog(hyperloglog::v1::Options { precision: options.precision })),
         spec.list.map(collection).map(OfType::List),
         spec.objects.map(collection).map(OfType::Objects),
         spec.queue.map(|synod_api::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {

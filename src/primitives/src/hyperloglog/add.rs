@@ -2,7 +2,6 @@
 
 use synod_proto::hyperloglog::v1::{AddRequest, AddResponse};
 
-use super::INDEX_BITS;
 use crate::apply::Apply;
 use crate::context::{Context, Outcome};
 use crate::sketch::{self, Numbers};
@@ -12,16 +11,17 @@ impl Apply for AddRequest {
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<AddResponse> {
         sketch::check_count("items", self.items.len())?;
-        let changed = super::raise(context, self.items.iter().map(|item| register_of(item)))?;
+        let precision = super::precision(&context.view())?;
+        let changed = super::raise(context, self.items.iter().map(|item| register_of(item, precision)))?;
         Ok(AddResponse { changed })
     }
 }
 
 /// The register of an item, and the value that it has at least.
-fn register_of(item: &[u8]) -> (usize, u8) {
+fn register_of(item: &[u8], precision: u32) -> (usize, u8) {
     let hash = Numbers::of(item).draw();
-    let register = usize::try_from(hash >> (64 - INDEX_BITS)).unwrap_or(0);
+    let register = usize::try_from(hash >> (64 - precision)).unwrap_or(0);
     // The last bit limits the number of zeros.
-    let rest = (hash << INDEX_BITS) | 1 << (INDEX_BITS - 1);
+    let rest = (hash << precision) | 1 << (precision - 1);
     (register, u8::try_from(rest.leading_zeros() + 1).unwrap_or(u8::MAX))
 }

@@ -5,7 +5,6 @@
 
 use synod_proto::hyperloglog::v1::{CountRequest, CountResponse};
 
-use super::{REGISTER_MAX, REGISTERS};
 use crate::context::{Outcome, View};
 use crate::query::Execute;
 
@@ -21,16 +20,10 @@ impl Execute for CountRequest {
 }
 
 fn estimate(registers: &[u8]) -> u64 {
-    let mut counts = [0_u32; 256];
-    for register in registers {
-        if let Some(count) = counts.get_mut(usize::from(*register)) {
-            *count += 1;
-        }
-    }
-    let with = |value: u8| counts.get(usize::from(value)).copied().map_or(0.0, f64::from);
-    let all = REGISTERS as f64;
-    let mut sum = all * full(1.0 - with(REGISTER_MAX) / all);
-    for value in (1..REGISTER_MAX).rev() {
+    let with = |value: u8| registers.iter().filter(|register| **register == value).count() as f64;
+    let (all, max) = (registers.len() as f64, super::register_max(registers.len().trailing_zeros()));
+    let mut sum = all * full(1.0 - with(max) / all);
+    for value in (1..max).rev() {
         sum = 0.5 * (sum + with(value));
     }
     sum += all * empty(with(0) / all);

@@ -1,11 +1,11 @@
 //! The HyperLogLog: the estimated number of different items. Its name determines the partition that stores it.
 //!
-//! The first 14 bits of an item's hash select a register. It stores the greatest number of leading zeros in the other bits,
+//! The first bits of an item's hash select a register. It stores the greatest number of leading zeros in the other bits,
 //! plus 1. So adding an item again changes nothing, and a merge takes the greater value of each register.
 //!
 //! Written here, because existing crates keep all registers in one piece, so each command would store all of them.
 //!
-//! Record `Item`: the [blocks](crate::sketch) of the registers, one byte for each.
+//! Record `Item`: the [blocks](crate::sketch) of the registers, one byte for each. Record `Header`: the precision.
 
 mod add;
 mod count;
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use synod_proto::hyperloglog::v1::Event;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 
 use crate::apply::Apply as _;
@@ -28,21 +29,24 @@ use crate::query::Execute as _;
 use crate::sketch::{self, Blocks};
 use crate::state_machine::{StateMachine, encode, not_supported};
 
-/// How many bits of a hash select the register.
-const INDEX_BITS: u32 = 14;
+/// The precision without options.
+const PRECISION: u32 = 14;
 
-/// The number of registers.
-const REGISTERS: usize = 1 << INDEX_BITS;
+/// How many bits of a hash select the register.
+fn precision(view: &View<'_>) -> Outcome<u32> {
+    Ok(view.read(Record::Header, b"", "precision")?.unwrap_or(PRECISION))
+}
 
 /// The greatest value of a register.
-const REGISTER_MAX: u8 = 64 - INDEX_BITS as u8 + 1;
-
-const BLOCKS: u64 = (REGISTERS / Blocks::BYTES) as u64;
+const fn register_max(precision: u32) -> u8 {
+    65 - precision as u8
+}
 
 /// All registers.
 fn registers(view: &View<'_>) -> Outcome<Vec<u8>> {
-    let (mut blocks, mut registers) = (Blocks::default(), Vec::with_capacity(REGISTERS));
-    for number in 0..BLOCKS {
+    let len = 1_usize << precision(view)?;
+    let (mut blocks, mut registers) = (Blocks::default(), Vec::with_capacity(len));
+    for number in 0..(len / Blocks::BYTES) as u64 {
         registers.extend_from_slice(blocks.get(view, number)?);
     }
     Ok(registers)
@@ -93,6 +97,14 @@ impl StateMachine for HyperLogLog {
         }
     }
 
+    fn configure(&self, context: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        let Options::Hyperloglog(options) = options else { return Err(not_supported()) };
+        // At least one block, and no more than one command can remove.
+        let new = sketch::option("precision", options.precision.into(), PRECISION.into(), (10, 16))?;
+        let (has_data, found) = (sketch::has_blocks(&context.view())?, precision(&context.view())?);
+        sketch::configure(context, &new, has_data, new == u64::from(found))
+    }
+
     fn adds_data(&self, command: &Command) -> bool {
         !matches!(command, Command::HyperloglogExpire(_))
     }
@@ -107,6 +119,7 @@ impl StateMachine for HyperLogLog {
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         sketch::disarm(context)?;
+        context.delete(Record::Header, b"")?;
         if sketch::has_blocks(&context.view())? {
             // There are so few blocks that all of them are removed at once.
             context.discard(Record::Item, b"")?;

@@ -3,12 +3,14 @@
 use bytes::Bytes;
 use synod_proto::hyperloglog::v1 as wire;
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 
-use super::REGISTERS;
 use crate::sketch::tests::items;
 use crate::testing::Machine;
+
+const REGISTERS: usize = 16_384;
 
 struct HyperLogLog {
     machine: Machine,
@@ -102,4 +104,18 @@ fn merge_rejects_invalid_registers() {
     registers[7] = 52;
     assert_eq!(sketch.merge(registers.into()), Err(ErrorCode::Invalid));
     assert_eq!(sketch.merge(vec![0; REGISTERS - 1].into()), Err(ErrorCode::Invalid));
+}
+
+#[test]
+fn precision_sets_the_size_and_the_error() {
+    for (precision, error_max) in [(10, 2_600), (16, 330)] {
+        let mut sketch = HyperLogLog::new();
+        sketch.machine.configure("h", OfType::Hyperloglog(wire::Options { precision }));
+        sketch.add(0..20_000);
+        assert!(sketch.count().abs_diff(20_000) <= error_max, "four standard errors");
+        let registers = sketch.export();
+        assert_eq!(registers.len(), 1_usize << precision);
+        assert_eq!(sketch.merge(registers.clone()), Ok(false));
+        assert_eq!(HyperLogLog::new().merge(registers), Err(ErrorCode::Invalid));
+    }
 }

@@ -62,7 +62,7 @@ pub(crate) fn configure(
     Err(Failure::rejected(ErrorCode::Invalid, message))
 }
 
-/// Whether a type without a header has data.
+/// Whether a type without contents has data.
 pub(crate) fn has_blocks(view: &View<'_>) -> Outcome<bool> {
     Ok(view.scan(Record::Item).next().transpose()?.is_some())
 }

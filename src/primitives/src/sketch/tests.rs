@@ -124,6 +124,7 @@ fn options(kind: PrimitiveKind) -> Option<OfType> {
         }
         PrimitiveKind::TopK => OfType::TopK(top_k::v1::Options { k: 5, ..Default::default() }),
         PrimitiveKind::TDigest => OfType::TDigest(t_digest::v1::Options { compression: 50 }),
+        PrimitiveKind::HyperLogLog => OfType::Hyperloglog(hyperloglog::v1::Options { precision: 16 }),
         _ => return None,
     })
 }
@@ -133,6 +134,7 @@ fn defaults(kind: PrimitiveKind) -> OfType {
         PrimitiveKind::Bloom => OfType::Bloom(Default::default()),
         PrimitiveKind::CountMin => OfType::CountMin(Default::default()),
         PrimitiveKind::TopK => OfType::TopK(Default::default()),
+        PrimitiveKind::HyperLogLog => OfType::Hyperloglog(Default::default()),
         _ => OfType::TDigest(Default::default()),
     }
 }
