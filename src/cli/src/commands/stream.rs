@@ -7,7 +7,7 @@ use synod_client::Stream;
 use synod_client::stream::{Change, ConsumerInfo, Info, Message as StreamMessage, StartAt};
 
 use super::records::{self, Cleared};
-use super::stream_options::StreamOptions;
+use super::stream_options::{ConsumerLimits, StreamOptions};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
@@ -42,6 +42,9 @@ enum Verb {
         /// Do not store the message if one with this ID was published recently.
         #[arg(long, value_name = "ID")]
         message_id: Option<String>,
+        /// Publish only if the last message has this sequence number; otherwise exit with code 4.
+        #[arg(long, value_name = "SEQUENCE")]
+        if_last: Option<u64>,
     },
     /// List messages.
     List {
@@ -92,6 +95,8 @@ enum Verb {
         /// Start with the next message that is published [default: with the first one of the stream].
         #[arg(long)]
         new: bool,
+        #[command(flatten)]
+        limits: Box<ConsumerLimits>,
     },
     /// List consumers.
     Consumers {
@@ -250,10 +255,13 @@ impl Arguments {
 async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
-        Verb::Publish { subject, value, message_id, .. } => {
+        Verb::Publish { subject, value, message_id, if_last, .. } => {
             let mut publish = stream.publish(subject, value.read()?);
             if let Some(id) = message_id {
                 publish = publish.message_id(id);
+            }
+            if let Some(sequence) = if_last {
+                publish = publish.if_last(sequence);
             }
             let published = publish.await?;
             let (sequence, duplicate) = (published.sequence, published.is_duplicate);
@@ -274,8 +282,8 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             let removed = stream.purge().filter(selection.filter).before(before).keep(keep).await?;
             printer.result(&Cleared { removed }, "")?;
         }
-        Verb::CreateConsumer { consumer, selection, new, .. } => {
-            let mut create = stream.consumer(consumer);
+        Verb::CreateConsumer { consumer, selection, new, limits, .. } => {
+            let mut create = stream.consumer(consumer).options((*limits).into());
             if !selection.filter.is_empty() {
                 create = create.filter(selection.filter);
             }

@@ -1,8 +1,8 @@
-//! The options of `synod stream configure`.
+//! The options of `synod stream configure` and `create-consumer`.
 
 use std::time::Duration;
 
-use synod_client::stream::{Options, Retention};
+use synod_client::stream::{ConsumerOptions, Options, Retention};
 
 use crate::input;
 
@@ -67,5 +67,29 @@ impl From<StreamOptions> for Options {
             reject_new: options.reject_new,
             duplicate_window: options.duplicate_window,
         }
+    }
+}
+
+/// The limits of a consumer.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct ConsumerLimits {
+    /// Time until a message is delivered again. Repeat the option for later deliveries [default: 30s].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    backoff: Vec<Duration>,
+    /// Maximum number of deliveries of a message [default: no limit].
+    #[arg(long, value_name = "NUMBER")]
+    max_deliveries: Option<u32>,
+    /// Maximum number of messages that are not acknowledged [default: 1000].
+    #[arg(long, value_name = "NUMBER")]
+    max_pending: Option<u32>,
+    /// Time without use until the consumer is deleted [default: no limit].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    expires_after: Option<Duration>,
+}
+
+impl From<ConsumerLimits> for ConsumerOptions {
+    fn from(ConsumerLimits { backoff, max_deliveries, max_pending, expires_after }: ConsumerLimits) -> Self {
+        Self { backoff, max_deliveries, max_pending, expires_after, ..Self::default() }
     }
 }
