@@ -112,7 +112,7 @@ impl<R: AsyncRead + Send + Unpin + 'static> Put<R> {
         let mut content = Content { reader: content, digest: Sha256::new(), chunks: 0, size: 0 };
         let is_resumable = upload_id.is_some();
         let id = upload_id.unwrap_or_else(clock::unique_id);
-        let mut abort = AbortOnDrop((!is_resumable).then(|| (handle.clone(), id.clone())));
+        let mut abort = AbortOnDrop((!is_resumable).then(|| (handle.unguarded(), id.clone())));
         if is_resumable {
             content.skip(uploaded(&handle, id.clone()).await?).await?;
         }
