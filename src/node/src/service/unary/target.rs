@@ -238,7 +238,8 @@ impl Target {
 
     /// Proposes an idempotent command in the background, to clean up after a caller that is gone.
     pub(crate) fn propose_detached(&self, operation: command::Operation) {
-        let target = self.with_new_deadline();
+        // The fencing token of the caller might be outdated by now.
+        let target = Self { guard: None, ..self.with_new_deadline() };
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         runtime.spawn(async move {
             if let Err(error) = target.propose_idempotent(operation).await {

@@ -42,12 +42,16 @@ impl UnaryService {
         let id = RequestId::of(request.metadata()).map_err(status)?;
         let request_id = request.get_ref().request_id().to_owned();
         let (target, operation) = Target::of(&self.host, request, R::command).map_err(status)?;
-        let reply = self.write_to(&target, id, operation).await?;
+        // The caller can also disconnect while the request is replicated.
+        let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
+        let mut withdrawal = Withdrawal { target: target.clone(), withdraw };
+        let reply = self.write_to(&target, id, operation).await;
+        let withdraw = withdrawal.withdraw.take();
+        let reply = reply?;
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
         let Some(position) = R::position(&answer) else { return Ok(Response::new(answer)) };
-        let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
-        let mut withdrawal = Withdrawal { target: target.clone(), withdraw };
+        withdrawal.withdraw = withdraw;
         let pick = |event| R::outcome(event).map(Ok);
         let answer = outcome(&target, &request_id, (position, index), pick).await?;
         withdrawal.withdraw = None;
