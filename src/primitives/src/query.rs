@@ -43,7 +43,7 @@ fn dispatch(view: &View<'_>, Query { must_exist, operation, .. }: &Query) -> Out
         query => {
             let kind = query.kind().ok_or_else(not_supported)?;
             registry::check(view.store, view.primitive, kind, *must_exist)?;
-            state_machine(kind).query(&view.within(registry::records_of(view.primitive).get()), query)
+            state_machine(kind).query(&view.within(registry::records_of(view.primitive, kind).get()), query)
         }
     }
 }
@@ -53,6 +53,7 @@ mod tests {
     use synod_proto::counter::v1::{GetRequest, GetResponse};
     use synod_proto::map::v1 as map;
     use synod_proto::primitive::v1::Scan;
+    use synod_proto::primitive::v1::command::Operation as Write;
     use synod_proto::primitive::v1::scan::Operation as Listing;
     use synod_storage::state::{StateStore as _, Table};
     use synod_types::{ErrorCode, PrimitiveKind};
@@ -102,5 +103,21 @@ mod tests {
         let machine = Machine::new();
         let rejected = query(&machine.store, machine.environment(), &Query::default()).unwrap();
         assert_eq!(rejected.map_err(|error| error.code()), Err(ErrorCode::NotSupported));
+    }
+
+    /// The entries of a deleted map are removed in steps.
+    #[test]
+    fn bug_rest_of_a_deleted_map_is_not_read_as_another_type() {
+        let mut machine = Machine::new();
+        let deleted = machine.create(PrimitiveKind::Map, "m");
+        let earlier = (0..200).map(|number| format!("\0\0\0\0\0\0\0\0{number}"));
+        // This is the subkey of a block of a hyperloglog.
+        for key in earlier.chain(["\0\0\0\0\0\0\0\x01".to_owned()]) {
+            machine
+                .apply::<()>(deleted, Write::MapPut(map::PutRequest { key, ..Default::default() }))
+                .unwrap();
+        }
+        machine.apply::<()>(deleted, Write::Delete(Default::default())).unwrap();
+        assert_eq!(machine.query::<()>(deleted, Operation::HyperloglogCount(Default::default())), Ok(()));
     }
 }

@@ -70,10 +70,10 @@ fn start(
     environment: &Environment<'_>,
     Scan { primitive, must_exist, operation }: &Scan,
 ) -> Outcome<ScanChunks> {
-    let primitive = registry::records_of(PrimitiveId(*primitive));
     let operation = operation.as_ref().ok_or_else(not_supported)?;
     let kind = operation.kind().ok_or_else(not_supported)?;
-    registry::check(&*snapshot, primitive, kind, *must_exist)?;
+    registry::check(&*snapshot, PrimitiveId(*primitive), kind, *must_exist)?;
+    let primitive = registry::records_of(PrimitiveId(*primitive), kind);
     let view = View::new(&*snapshot, *environment, primitive);
     let listing = state_machine(kind).scan(&view, operation)?;
     let cleared_before = purge::cleared_before(&view)?;

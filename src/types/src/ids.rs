@@ -2,6 +2,10 @@
 
 use std::fmt;
 
+use sha2::{Digest as _, Sha256};
+
+use crate::PrimitiveKind;
+
 /// Declares an integer newtype with the conversions that all number types of this crate have.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident, $inner:ty) => {
@@ -66,19 +70,34 @@ number! {
 }
 
 impl PrimitiveId {
-    /// Computes the ID of a primitive: the 64-bit XXH3 hash (seed 0) of `application \0 kind \0 name`, with the highest
-    /// bit set. So it is greater than every index of a command.
+    const HASH_BITS: u32 = 58;
+
+    /// Computes the ID of a primitive. From the highest bit, it consists of:
+    ///
+    /// - A set bit, so that the ID is greater than every index of a command.
+    /// - The number of the type in 5 bits, so that no type finds the records of another one.
+    /// - The first 58 bits of the SHA-256 of `application \0 kind \0 name`. With a weaker hash, a user could compute a name
+    ///   that has the ID of a primitive of another application.
     ///
     /// Part of the persisted format. None of the three contains a NUL byte, which
     /// [`Application`](crate::Application) and [`PrimitiveName`](crate::PrimitiveName) ensure.
-    pub fn of(application: &str, kind: crate::PrimitiveKind, name: &str) -> Self {
-        let mut bytes = Vec::with_capacity(application.len() + name.len() + 12);
-        bytes.extend_from_slice(application.as_bytes());
-        bytes.push(0);
-        bytes.extend_from_slice(kind.as_str().as_bytes());
-        bytes.push(0);
-        bytes.extend_from_slice(name.as_bytes());
-        Self(xxhash_rust::xxh3::xxh3_64(&bytes) | 1 << 63)
+    pub fn of(application: &str, kind: PrimitiveKind, name: &str) -> Self {
+        let mut hasher = Sha256::new();
+        for part in [application, "\0", kind.as_str(), "\0", name] {
+            hasher.update(part.as_bytes());
+        }
+        let digest: [u8; 32] = hasher.finalize().into();
+        let hash = u64::from_be_bytes(digest.first_chunk::<8>().copied().unwrap_or_default());
+        Self((Self::prefix(kind) << Self::HASH_BITS) | (hash >> (u64::BITS - Self::HASH_BITS)))
+    }
+
+    /// Whether a primitive of this type can have this ID.
+    pub const fn has_kind(self, kind: PrimitiveKind) -> bool {
+        self.0 >> Self::HASH_BITS == Self::prefix(kind)
+    }
+
+    const fn prefix(kind: PrimitiveKind) -> u64 {
+        0b10_0000 | kind as u64
     }
 }
 
@@ -89,8 +108,18 @@ mod tests {
     #[test]
     fn primitive_id_hashes_application_kind_and_name() {
         let id = PrimitiveId::of("default", PrimitiveKind::Map, "users");
-        assert_eq!(id.get(), xxhash_rust::xxh3::xxh3_64(b"default\0map\0users") | 1 << 63);
+        assert_eq!(id.get(), 0x8e73_a906_a2cb_ce47);
         assert_ne!(id, PrimitiveId::of("default", PrimitiveKind::Set, "users"));
         assert_ne!(id, PrimitiveId::of("other", PrimitiveKind::Map, "users"));
+    }
+
+    #[test]
+    fn primitive_id_belongs_to_one_type() {
+        for kind in PrimitiveKind::ALL {
+            let id = PrimitiveId::of("default", kind, "p");
+            let kinds: Vec<_> = PrimitiveKind::ALL.into_iter().filter(|kind| id.has_kind(*kind)).collect();
+            assert_eq!(kinds, [kind]);
+            assert!(!PrimitiveId(id.get() - (1 << 63)).has_kind(kind), "an index is no ID");
+        }
     }
 }

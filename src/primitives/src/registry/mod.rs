@@ -58,10 +58,10 @@ pub(crate) fn check(
     if exists(store, primitive, kind)? || !must_exist { Ok(()) } else { Err(unknown(kind)) }
 }
 
-/// Where a read finds the records of the primitive that a client has named. A number that is no ID could be that of the
-/// [contents](crate::contents) of another primitive, so it gets 0, which has no records.
-pub(crate) const fn records_of(primitive: PrimitiveId) -> PrimitiveId {
-    if primitive.get() >> 63 == 1 { primitive } else { PrimitiveId(0) }
+/// Where a read finds the records of the primitive that a client has named. A number that is no ID of this type gets 0, which
+/// has no records. It could name the [contents](crate::contents) of another primitive, or the rest of a deleted one.
+pub(crate) const fn records_of(primitive: PrimitiveId, kind: PrimitiveKind) -> PrimitiveId {
+    if primitive.has_kind(kind) { primitive } else { PrimitiveId(0) }
 }
 
 /// Whether a primitive exists. Rejects an operation that requires another type.
