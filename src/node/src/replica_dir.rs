@@ -84,6 +84,10 @@ impl From<ReplicaDirError> for Error {
             | ReplicaDirError::Snapshot(SnapshotError::NewerVersion { .. }) => {
                 Self::new(ErrorCode::NotSupported, format!("{error}: update Synod on this node"))
             }
+            ReplicaDirError::Snapshot(SnapshotError::OlderVersion { .. }) => Self::new(
+                ErrorCode::NotSupported,
+                format!("{error}: run that version, or create a new group"),
+            ),
             ReplicaDirError::Log(WalError::Disk(disk)) => {
                 Self::new(ErrorCode::Corrupt, format!("the disk failed: {disk}"))
             }

@@ -176,6 +176,9 @@ impl<'a> BlockReader<'a> {
         if version > SNAPSHOT_VERSION {
             return Err(reader.newer(format!("format version {version}")));
         }
+        if (1..SNAPSHOT_VERSION).contains(&version) {
+            return Err(SnapshotError::OlderVersion { path: reader.path, version });
+        }
         if found != prefix() {
             return Err(reader.damaged("wrong magic number or prefix"));
         }

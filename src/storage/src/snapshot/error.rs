@@ -37,6 +37,14 @@ pub enum SnapshotError {
         /// The unsupported content.
         found: String,
     },
+    /// The file has a format that this version of Synod no longer reads.
+    #[error("snapshot \"{}\" was written by an older version of Synod: unsupported format version {version}", path.display())]
+    OlderVersion {
+        /// Path of the file.
+        path: PathBuf,
+        /// The version of its format.
+        version: u32,
+    },
     /// The store to load into is not empty. Nothing was loaded.
     #[error("cannot load a snapshot into a store with {keys} keys: use an empty store")]
     NotEmpty {

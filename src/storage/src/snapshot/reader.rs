@@ -41,7 +41,7 @@ impl SnapshotReader {
     /// rest.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`], [`SnapshotError::NewerVersion`], and disk errors.
+    /// [`SnapshotError::Damaged`], [`SnapshotError::NewerVersion`], [`SnapshotError::OlderVersion`], and disk errors.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<Self> {
         let file = disk.open(path)?;
         let bytes = file.size()?;

@@ -77,8 +77,8 @@ impl SnapshotStore {
     /// Reads and checks snapshots, newest first, until it finds an intact one.
     ///
     /// # Errors
-    /// [`SnapshotError::NewerVersion`] if a newer version of Synod wrote one of them, and disk errors while listing the
-    /// directory.
+    /// [`SnapshotError::NewerVersion`] or [`SnapshotError::OlderVersion`] if one of them has another format, and disk
+    /// errors while listing the directory.
     pub fn newest(&self) -> Result<Newest> {
         let mut damaged = Vec::new();
         for id in self.list()? {
@@ -89,7 +89,9 @@ impl SnapshotStore {
                     return Ok(Newest { reader, damaged });
                 }
                 // The log continues from this snapshot, with entries that this version might not know.
-                Err(error @ SnapshotError::NewerVersion { .. }) => return Err(error),
+                Err(error @ (SnapshotError::NewerVersion { .. } | SnapshotError::OlderVersion { .. })) => {
+                    return Err(error);
+                }
                 Err(error) => damaged.push((id, error)),
             }
         }

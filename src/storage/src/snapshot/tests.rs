@@ -202,14 +202,16 @@ fn writer_and_reader_reject_invalid_calls() {
 }
 
 #[test]
-fn newest_does_not_skip_a_snapshot_of_a_newer_version() {
+fn newest_does_not_skip_a_snapshot_of_another_version() {
     let disk = SimDisk::new(1);
     let store = store(&disk);
     write(&store, 5, &state(), 50).unwrap();
     write(&store, 20, &state(), 50).unwrap();
     // The version follows the magic number.
-    disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 1).unwrap();
+    disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 0).unwrap();
     assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::NewerVersion { .. })));
+    disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 1).unwrap();
+    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 1, .. })));
 }
 
 #[test]
