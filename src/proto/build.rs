@@ -55,7 +55,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for package in ETCD_PACKAGES {
         synod = synod.extern_path(format!(".{package}"), format!("crate::etcd::{package}"));
     }
-    fs::write(out.join("packages.rs"), packages(&own, services))?;
+    fs::write(out.join("packages.rs"), packages(&own))?;
     synod.compile_fds(own)?;
     // Replaces the files of these packages, which have no services.
     let etcd = descriptors.file.into_iter().filter(|file| is_etcd(file.name())).collect();
@@ -83,9 +83,9 @@ fn files(directory: impl AsRef<Path>) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The modules of Synod's packages that have generated code.
-fn packages(descriptors: &FileDescriptorSet, services: bool) -> String {
-    let files = descriptors.file.iter().filter(|file| services || !file.message_type.is_empty());
+/// The modules of Synod's packages.
+fn packages(descriptors: &FileDescriptorSet) -> String {
+    let files = descriptors.file.iter();
     let names: BTreeSet<_> =
         files.filter_map(|file| file.package().strip_prefix("synod.")?.strip_suffix(".v1")).collect();
     names.into_iter().flat_map(|name| ["package!(", name, ");\n"]).collect()
