@@ -15,6 +15,9 @@ const ETCD_PACKAGES: [&str; 3] = ["authpb", "etcdserverpb", "mvccpb"];
 /// The file with the operations of all primitive types. Their field numbers are 100 x primitive type + operation.
 const COMMANDS: &str = "synod/primitive/v1/command.proto";
 
+/// The start of each method in a generated server.
+const METHOD_START: &str = "#[allow(non_camel_case_types)]";
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile([files("proto/etcd")?, files("proto/synod")?].concat(), ["proto"])?;
@@ -93,7 +96,6 @@ fn packages(descriptors: &FileDescriptorSet) -> String {
 
 /// Makes the generated methods use `src/server.rs`. If tonic generates other code one day, that module is reported as unused.
 fn share_server(out: &Path) -> Result<(), Box<dyn Error>> {
-    const METHOD_START: &str = "#[allow(non_camel_case_types)]";
     for file in fs::read_dir(out)? {
         let path = file?.path();
         if path.extension().is_none_or(|extension| extension != "rs") {
@@ -102,10 +104,17 @@ fn share_server(out: &Path) -> Result<(), Box<dyn Error>> {
         let generated = fs::read_to_string(&path)?;
         let mut parts = generated.split(METHOD_START);
         let mut code = parts.next().unwrap_or_default().to_owned();
-        code.extend(parts.map(|part| shared_method(part).unwrap_or_else(|| format!("{METHOD_START}{part}"))));
+        code.extend(parts.map(|part| shared_method(part).unwrap_or_else(|| streaming_method(part))));
         fs::write(path, code)?;
     }
     Ok(())
+}
+
+/// Keeps the method at the start of `code`, which has a stream of requests. The session stream gets its own codec.
+fn streaming_method(code: &str) -> String {
+    let count = usize::from(code.contains("<T as Session>::stream("));
+    let code = code.replacen("tonic_prost::ProstCodec::default()", "crate::server::SessionCodec", count);
+    format!("{METHOD_START}{code}")
 }
 
 /// Replaces the method at the start of `code`. `None` if it has a stream of requests.

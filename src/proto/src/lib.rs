@@ -14,6 +14,7 @@ pub mod atomix_v4;
 mod convert;
 mod envelopes;
 mod kind;
+mod limited;
 mod options;
 #[cfg(feature = "samples")]
 pub mod samples;
@@ -21,6 +22,7 @@ pub mod samples;
 mod server;
 
 pub use convert::ERROR_METADATA;
+pub use limited::{REQUEST_PARTS_MAX, decode_request};
 
 /// The encoded file descriptors of all services except those of etcd, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -14,6 +14,10 @@ use tonic::codegen::tokio_stream::{Stream, StreamExt as _};
 use tonic::codegen::{Body, BoxFuture, BoxStream, StdError, http};
 use tonic::server::{Grpc, ServerStreamingService, UnaryService};
 use tonic::{Request, Response, Status};
+use tonic_prost::ProstEncoder;
+
+use crate::decode_request;
+use crate::session::v1::{ClientFrame, ServerFrame};
 
 /// Initial size of the two buffers of each call. Most messages are smaller.
 const BUFFER_BYTES: usize = 1 << 10;
@@ -48,8 +52,14 @@ impl<E: 'static> Method<E> {
 }
 
 fn decode<R: Message + Default>(mut request: Request<Bytes>) -> Result<Request<R>, Status> {
-    let message = R::decode(std::mem::take(request.get_mut())).map_err(undecodable)?;
+    let message =
+        decode_request::<R>(std::mem::take(request.get_mut())).map_err(rejected)?.map_err(undecodable)?;
     Ok(request.map(|_| message))
+}
+
+#[cold]
+fn rejected(error: synod_types::Error) -> Status {
+    crate::types::v1::Error::from(error).into()
 }
 
 /// gRPC specifies this code for messages that cannot be decoded.
@@ -151,5 +161,33 @@ impl Decoder for BytesCodec {
 
     fn buffer_settings(&self) -> BufferSettings {
         BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+/// The codec of session streams, which limits the number of fields in a frame.
+pub(crate) struct SessionCodec;
+
+impl Codec for SessionCodec {
+    type Encode = ServerFrame;
+    type Decode = ClientFrame;
+    type Encoder = ProstEncoder<ServerFrame>;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(BufferSettings::default())
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Decoder for SessionCodec {
+    type Item = ClientFrame;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<ClientFrame>, Status> {
+        let frame = decode_request::<ClientFrame>(buffer.copy_to_bytes(buffer.remaining()));
+        frame.map_err(rejected)?.map(Some).map_err(undecodable)
     }
 }

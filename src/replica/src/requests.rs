@@ -4,8 +4,9 @@ use bytes::Bytes;
 use synod_primitives as primitives;
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
-use synod_proto::primitive::v1::Create;
+use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::session::v1::{self as session, Consistency, Request, Watching, reply, request};
+use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::Role;
 use synod_storage::state::Fault;
 use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId};
@@ -74,6 +75,10 @@ impl Replica {
         propose: session::Propose,
     ) -> Result<(), Error> {
         let session::Propose { session_id, sequence, acknowledged, command } = propose;
+        // Every replica decodes the command, also after each restart.
+        if command.len() > REQUEST_PARTS_MAX {
+            decode_request::<Command>(command.clone()).map(drop)?;
+        }
         let body = Some(ProposalBody::Command(command));
         let proposal = Proposal { session_id, sequence, acknowledged, body, ..Proposal::default() };
         self.queue(client, proposal, Waiter::Client(client, tag))

@@ -154,6 +154,12 @@ impl Call {
 
 /// Converts JSON objects to the frames of a gRPC request. An empty body is an empty message.
 fn frames(body: &[u8], input: &MessageDescriptor) -> Result<Bytes, Status> {
+    // Each element needs much more memory than its text. Keys and values are in base64, which has neither character.
+    if body.iter().filter(|byte| matches!(**byte, b'{' | b',')).count() > synod_proto::REQUEST_PARTS_MAX / 2 {
+        return Err(Status::invalid_argument(
+            "the request has too many fields: split it into several requests",
+        ));
+    }
     let (mut frames, mut count) = (BytesMut::new(), 0);
     let mut reader = serde_json::Deserializer::from_slice(body);
     let mut add = |message: &DynamicMessage| {
@@ -241,5 +247,14 @@ mod tests {
             let service = pool.get_service_by_name(service).unwrap();
             assert!(service.methods().any(|found| found.name() == method), "{path}: {name}");
         }
+    }
+
+    #[test]
+    fn body_with_too_many_fields_is_rejected() {
+        let pool = DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap();
+        let input = pool.get_message_by_name("etcdserverpb.TxnRequest").unwrap();
+        let body = |count: usize| ["{\"success\":[", "{},".repeat(count).as_str(), "{}]}"].concat();
+        assert!(frames(body(100).as_bytes(), &input).is_ok());
+        assert!(frames(body(100_000).as_bytes(), &input).is_err());
     }
 }

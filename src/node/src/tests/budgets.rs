@@ -1,10 +1,12 @@
 //! Budgets of clients on a real node: memory for replies, and capacity for keep-alives.
 
-use synod_proto::primitive::v1::{Query as PrimitiveQuery, query::Operation};
+use synod_proto::map::v1::TransactRequest;
+use synod_proto::map::v1::map_client::MapClient;
+use synod_proto::primitive::v1::{Command, Query as PrimitiveQuery, command, query::Operation};
 use synod_proto::session::v1::request::Body;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{
-    ClientFrame, Consistency, Hello, KeepAliveRequest, OpenRequest, Query, Request, ServerFrame,
+    ClientFrame, Consistency, Hello, KeepAliveRequest, OpenRequest, Propose, Query, Request, ServerFrame,
 };
 use synod_proto::value::v1::value_client::ValueClient;
 use synod_proto::value::v1::{GetRequest as ValueGet, SetRequest};
@@ -96,4 +98,25 @@ async fn stream_rejects_long_client_name() {
     assert_eq!(code(&error), ErrorCode::Invalid, "{error}");
     let mut counter = cluster.counter(0).await;
     assert_eq!(increment(&mut counter, "hits").await.unwrap(), 1, "the partition still works");
+}
+
+/// 6 MB of empty elements needed more than 1 GiB of memory.
+#[tokio::test]
+async fn bug_frames_calls_and_commands_with_too_many_fields_are_rejected() {
+    const ELEMENTS: usize = synod_proto::REQUEST_PARTS_MAX / 2 + 1;
+    let cluster = Cluster::of_partitions(1, 1).await;
+    let error = stream(&cluster, "test", vec![Request::default(); ELEMENTS]).await.unwrap_err();
+    assert!(error.message().contains("too many fields"), "{error}");
+
+    // Without a name, the call does not become a command.
+    let transaction = TransactRequest { primitive: None, operations: vec![Default::default(); ELEMENTS] };
+    let error = MapClient::new(cluster.channel(0).await).transact(transaction.clone()).await.unwrap_err();
+    assert!(error.message().contains("too many fields"), "{error}");
+
+    let command =
+        Command { operation: Some(command::Operation::MapTransact(transaction)), ..Default::default() };
+    let body = Some(Body::Propose(Propose { command: command.encode_to_vec().into(), ..Default::default() }));
+    let (_requests, mut replies) = stream(&cluster, "test", vec![Request { tag: 1, body }]).await.unwrap();
+    let reply = format!("{:?}", replies.message().await.unwrap());
+    assert!(reply.contains("too many fields"), "{reply}");
 }
