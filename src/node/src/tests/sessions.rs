@@ -106,3 +106,17 @@ async fn lock_is_released_when_its_session_ends() {
     let gone = sessions.keep_alive(keep_alive).await.unwrap_err();
     assert_eq!(code(&gone), ErrorCode::SessionNotFound);
 }
+
+/// The leader logs the write and steps down. The node then repeats the write until its deadline, and finds no leader.
+#[tokio::test]
+async fn bug_rejected_retry_of_a_logged_write_is_ambiguous() {
+    let mut cluster = Cluster::of_partitions(3, 1).await;
+    let session = open(&cluster, 0).await;
+    let leader = cluster.leader().await;
+    let mut client = cluster.counter(leader).await;
+    cluster.nodes.retain(|number, _| *number == leader);
+    let mut request = within(one_more(), session, 1);
+    request.set_timeout(Duration::from_secs(4));
+    let failed = client.increment(request).await.unwrap_err();
+    assert!(WireError::from_status(&failed).may_have_happened, "{failed}");
+}

@@ -181,3 +181,24 @@ async fn list_has_several_chunks_and_contains_all_earlier_writes() {
         chunks.iter().flat_map(|chunk| &chunk.entries).map(|entry| entry.key.clone()).collect();
     assert_eq!(keys, (0..2_500).map(|number| format!("{number:04}")).collect::<Vec<_>>());
 }
+
+#[tokio::test]
+async fn bug_list_on_a_follower_omits_a_key_that_was_read_as_expired() {
+    let cluster = Cluster::of_partitions(3, 1).await;
+    let leader = cluster.leader().await;
+    let mut client = MapClient::new(cluster.channel(leader).await);
+    let mut follower = MapClient::new(cluster.channel((leader + 1) % 3).await);
+    let put =
+        map::PutRequest { primitive: named("m"), key: "k".into(), ttl_ms: Some(100), ..Default::default() };
+    let get = map::GetRequest { primitive: named("m"), key: "k".into(), ..Default::default() };
+    for _ in 0..10 {
+        client.put(put.clone()).await.unwrap();
+        let begin = Instant::now();
+        while client.get(get.clone()).await.err().is_none_or(|error| code(&error) != ErrorCode::NotFound) {
+            assert!(begin.elapsed() < TIMEOUT, "the key does not expire");
+        }
+        let list = map::ListRequest { primitive: named("m"), ..Default::default() };
+        let chunks: Vec<_> = follower.list(list).await.unwrap().into_inner().try_collect().await.unwrap();
+        assert!(chunks.iter().all(|chunk| chunk.entries.is_empty()), "{chunks:?}");
+    }
+}
