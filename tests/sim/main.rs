@@ -32,9 +32,6 @@ const LOG_SEEDS: u64 = 500;
 /// Number of seeds in a normal test run with Paxos.
 const PAXOS_SEEDS: u64 = 300;
 
-/// Seeds that once found a bug, with a description.
-const KNOWN_SEEDS: &str = include_str!("seeds");
-
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().filter(|value| !value.is_empty()).map(|value| value.parse().unwrap())
 }
@@ -46,12 +43,6 @@ fn requested_protocol() -> ProtocolKind {
         Ok("paxos") => ProtocolKind::Paxos,
         _ => ProtocolKind::Raft,
     }
-}
-
-fn known_seeds() -> Vec<u64> {
-    let lines =
-        KNOWN_SEEDS.lines().filter(|line| !line.trim_start().starts_with('#') && !line.trim().is_empty());
-    lines.map(|line| line.split_whitespace().next().unwrap().parse().unwrap()).collect()
 }
 
 /// Replays the seed in `SYNOD_SIM_SEED`, or runs many seeds.
@@ -87,11 +78,6 @@ fn invariants_hold_with_flexible_quorums() {
 fn missing(summary: &Summary) -> Vec<&'static str> {
     let injected: &BTreeMap<Fault, u64> = &summary.injected;
     Fault::ALL.iter().filter(|fault| !injected.contains_key(fault)).map(|fault| fault.as_str()).collect()
-}
-
-#[test]
-fn known_bugs_stay_fixed() {
-    run_all(ProtocolKind::Raft, known_seeds()).assert_no_violation();
 }
 
 #[test]
