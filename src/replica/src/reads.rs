@@ -13,6 +13,12 @@ use synod_types::{Index, LogIndex, SessionId};
 use crate::event::{ClientId, Tag};
 use crate::watches::Filter;
 
+/// Reads up to this encoded size are limited only by their number.
+const SMALL_BYTES: usize = 128;
+
+/// Maximum encoded size of all larger reads. Decoded, a list of short items is many times as large.
+pub(crate) const LARGE_BYTES_MAX: usize = 8 << 20;
+
 /// The type of a read.
 #[derive(Debug)]
 pub(crate) enum Read {
@@ -31,6 +37,8 @@ pub(crate) enum Read {
 pub(crate) struct Waiting {
     pub(crate) client: ClientId,
     pub(crate) tag: Tag,
+    /// The size of the query, scan or filter as it was received.
+    pub(crate) bytes: usize,
     pub(crate) read: Read,
 }
 
@@ -40,7 +48,7 @@ impl Waiting {
     }
 }
 
-/// The number of reads in flight, in total and by client.
+/// The number or size of reads in flight, in total and by client.
 #[derive(Debug, Default)]
 struct Count {
     total: usize,
@@ -48,15 +56,15 @@ struct Count {
 }
 
 impl Count {
-    fn add(&mut self, client: ClientId) {
-        self.total += 1;
-        *self.clients.entry(client).or_default() += 1;
+    fn add(&mut self, client: ClientId, amount: usize) {
+        self.total += amount;
+        *self.clients.entry(client).or_default() += amount;
     }
 
-    fn remove(&mut self, client: ClientId) {
+    fn remove(&mut self, client: ClientId, amount: usize) {
         if let Entry::Occupied(mut of_client) = self.clients.entry(client) {
-            self.total -= 1;
-            *of_client.get_mut() -= 1;
+            self.total -= amount;
+            *of_client.get_mut() -= amount;
             if *of_client.get() == 0 {
                 of_client.remove();
             }
@@ -90,6 +98,7 @@ pub(crate) struct Reads {
     arrived_before: u64,
     reads: Count,
     keep_alives: Count,
+    large_bytes: Count,
 }
 
 impl Reads {
@@ -108,30 +117,49 @@ impl Reads {
         if waiting.is_keep_alive() { &mut self.keep_alives } else { &mut self.reads }
     }
 
+    /// Whether there is memory for this read.
+    pub(crate) const fn fits(&self, waiting: &Waiting) -> bool {
+        waiting.bytes <= SMALL_BYTES || self.large_bytes.total + waiting.bytes <= LARGE_BYTES_MAX
+    }
+
+    fn reserve(&mut self, waiting: &Waiting) {
+        self.count_of(waiting).add(waiting.client, 1);
+        if waiting.bytes > SMALL_BYTES {
+            self.large_bytes.add(waiting.client, waiting.bytes);
+        }
+    }
+
+    fn release(&mut self, waiting: &Waiting) {
+        self.count_of(waiting).remove(waiting.client, 1);
+        if waiting.bytes > SMALL_BYTES {
+            self.large_bytes.remove(waiting.client, waiting.bytes);
+        }
+    }
+
     /// Removes reads that were taken from a queue from the counts.
     fn taken(&mut self, reads: Vec<Waiting>) -> Vec<Waiting> {
         for waiting in &reads {
-            self.count_of(waiting).remove(waiting.client);
+            self.release(waiting);
         }
         reads
     }
 
     /// Adds a linearizable read.
     pub(crate) fn push_linearizable(&mut self, waiting: Waiting) {
-        self.count_of(&waiting).add(waiting.client);
+        self.reserve(&waiting);
         self.arrived.push(waiting);
     }
 
     /// Adds a sequential read, which waits until the command `seen` is applied.
     pub(crate) fn push_sequential(&mut self, seen: Index, waiting: Waiting) {
-        self.count_of(&waiting).add(waiting.client);
+        self.reserve(&waiting);
         self.arrivals += 1;
         self.sequential.insert((seen, self.arrivals), waiting);
     }
 
     /// Puts a read aside until its client has received earlier replies.
     pub(crate) fn postpone(&mut self, waiting: Waiting) {
-        self.count_of(&waiting).add(waiting.client);
+        self.reserve(&waiting);
         self.postponed.entry(waiting.client).or_default().push_back(waiting);
     }
 
@@ -143,12 +171,12 @@ impl Reads {
     /// Takes the oldest postponed read of a client.
     pub(crate) fn take_postponed(&mut self, client: ClientId) -> Option<Waiting> {
         let Entry::Occupied(mut queue) = self.postponed.entry(client) else { return None };
-        let waiting = queue.get_mut().pop_front();
+        let waiting = queue.get_mut().pop_front()?;
         if queue.get().is_empty() {
             queue.remove();
         }
-        self.reads.remove(client);
-        waiting
+        self.release(&waiting);
+        Some(waiting)
     }
 
     /// Starts a confirmation for the reads that have arrived. Returns its context, or `None` if there are no reads.
@@ -194,7 +222,7 @@ impl Reads {
         let is_overdue = |(_, arrival): &(Index, u64), _: &mut Waiting| *arrival <= arrived_before;
         let overdue: Vec<_> = self.sequential.extract_if(.., is_overdue).collect();
         for (_, waiting) in &overdue {
-            self.count_of(waiting).remove(waiting.client);
+            self.release(waiting);
         }
         overdue.into_iter().map(|((seen, _), waiting)| (seen, waiting)).collect()
     }
@@ -213,6 +241,7 @@ impl Reads {
         if !(self.reads.remove_client(client) | self.keep_alives.remove_client(client)) {
             return;
         }
+        self.large_bytes.remove_client(client);
         let keep = |waiting: &Waiting| waiting.client != client;
         self.arrived.retain(keep);
         self.confirming.iter_mut().for_each(|(_, reads)| reads.retain(keep));

@@ -15,7 +15,7 @@ use crate::event::{ClientId, Effect, Options, Tag};
 use crate::expiry::Renewal;
 use crate::machine::check_open;
 use crate::proposals::Waiter;
-use crate::reads::{Read, Waiting};
+use crate::reads::{LARGE_BYTES_MAX, Read, Waiting};
 use crate::replica::{Replica, compacted};
 use crate::watches::{Filter, Keys};
 
@@ -43,14 +43,16 @@ impl Replica {
             }
             Some(request::Body::KeepAlive(keep_alive)) => {
                 let read = Read::KeepAlive(SessionId(keep_alive.session_id));
-                self.queue_read(Consistency::Linearizable as i32, 0, Waiting { client, tag, read })
+                self.queue_read(Consistency::Linearizable as i32, 0, Waiting { client, tag, bytes: 0, read })
             }
-            Some(request::Body::Query(query)) => self.decode(query.query, "query").and_then(|decoded| {
-                let waiting = Waiting { client, tag, read: Read::Query(Box::new(decoded)) };
-                self.queue_read(query.consistency, query.seen_index, waiting)
-            }),
-            Some(request::Body::Scan(scan)) => self.decode(scan.scan, "scan").and_then(|decoded| {
-                let waiting = Waiting { client, tag, read: Read::Scan(Box::new(decoded)) };
+            Some(request::Body::Query(query)) => {
+                self.decode(query.query, "query").and_then(|(decoded, bytes)| {
+                    let waiting = Waiting { client, tag, bytes, read: Read::Query(Box::new(decoded)) };
+                    self.queue_read(query.consistency, query.seen_index, waiting)
+                })
+            }
+            Some(request::Body::Scan(scan)) => self.decode(scan.scan, "scan").and_then(|(decoded, bytes)| {
+                let waiting = Waiting { client, tag, bytes, read: Read::Scan(Box::new(decoded)) };
                 self.queue_read(scan.consistency, scan.seen_index, waiting)
             }),
             Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),
@@ -139,6 +141,9 @@ impl Replica {
         if of_client >= client_reads_in_flight_max {
             return Err(exhausted("reads of this client", client_reads_in_flight_max));
         }
+        if !self.reads.fits(&waiting) {
+            return Err(exhausted("bytes of reads", LARGE_BYTES_MAX));
+        }
         let seen = Index(seen_index);
         match Consistency::try_from(consistency) {
             Ok(Consistency::Sequential)
@@ -159,8 +164,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Decodes a read. It contains at most the two keys of a range, and can wait in memory for a while.
-    fn decode<M: prost::Message + Default>(&self, bytes: Bytes, what: &str) -> Result<M, Error> {
+    /// Decodes a read, and returns its size too. It contains at most the two keys of a range, and can wait in memory for a while.
+    fn decode<M: prost::Message + Default>(&self, bytes: Bytes, what: &str) -> Result<(M, usize), Error> {
         let key_bytes = self.machine.configuration().limits.key_bytes;
         check_length(what, bytes.len(), key_bytes.saturating_mul(2).saturating_add(READ_OVERHEAD_BYTES))?;
         let bytes_received = bytes.len();
@@ -168,7 +173,7 @@ impl Replica {
             .map_err(|_| Error::new(ErrorCode::Invalid, format!("invalid {what}: cannot be decoded")))?;
         // Decoding ignores unknown fields, such as a condition.
         if decoded.encoded_len() == bytes_received {
-            return Ok(decoded);
+            return Ok((decoded, bytes_received));
         }
         let message =
             format!("this version of Synod does not know a part of the {what}: update Synod on all replicas");
@@ -182,23 +187,29 @@ impl Replica {
                 format!("tag {tag} is already used by another watch"),
             ));
         }
-        if self.watches.len() >= self.options.watches_max {
+        if self.watches.weight() >= self.options.watches_max {
             return Err(exhausted("watches", self.options.watches_max));
         }
         let key_bytes_max = self.machine.configuration().limits.key_bytes.max(NAME_BYTES_MAX);
         if let Some(session::watch::Filter::Key(key) | session::watch::Filter::Prefix(key)) = &watch.filter {
             check_length("filter", key.len(), key_bytes_max)?;
         }
+        // Without a copy, the watch would keep the whole frame of its request in memory.
         let keys = match watch.filter {
             None => Keys::All,
-            Some(session::watch::Filter::Key(key)) => Keys::Exactly(key),
-            Some(session::watch::Filter::Prefix(prefix)) => Keys::Prefix(prefix),
+            Some(session::watch::Filter::Key(key)) => Keys::Exactly(Bytes::copy_from_slice(&key)),
+            Some(session::watch::Filter::Prefix(prefix)) => Keys::Prefix(Bytes::copy_from_slice(&prefix)),
         };
         let primitive = PrimitiveId(watch.primitive);
         let application = watch.description.filter(|it| is_hash_of(primitive, it)).map(|it| it.application);
+        let bytes = keys.bytes() + application.as_ref().map_or(0, String::len);
         let filter = Filter { primitive, keys };
         let read = Read::Watch(filter, Position(watch.after_position), application);
-        self.queue_read(Consistency::Sequential as i32, watch.seen_index, Waiting { client, tag, read })
+        self.queue_read(
+            Consistency::Sequential as i32,
+            watch.seen_index,
+            Waiting { client, tag, bytes, read },
+        )
     }
 
     pub(crate) fn serve_reads(&mut self) -> Result<(), Fault> {
@@ -235,7 +246,7 @@ impl Replica {
         }
     }
 
-    fn serve(&mut self, Waiting { client, tag, read }: Waiting) -> Result<(), Fault> {
+    fn serve(&mut self, Waiting { client, tag, read, .. }: Waiting) -> Result<(), Fault> {
         if let Err(error) = self.check_read(client, &read)? {
             self.reply_error(client, tag, &error);
             return Ok(());

@@ -19,6 +19,9 @@ use crate::machine::{History, Recorded};
 /// same time do not delay other requests.
 const HISTORY_READS_MAX: usize = 50_000;
 
+/// A watch counts once more toward the limit for each part of this size in its filter.
+const FILTER_BYTES: usize = 256;
+
 /// The changes that a watch selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Filter {
@@ -32,6 +35,16 @@ pub(crate) enum Keys {
     All,
     Exactly(Bytes),
     Prefix(Bytes),
+}
+
+impl Keys {
+    /// The length of the key or prefix.
+    pub(crate) const fn bytes(&self) -> usize {
+        match self {
+            Self::All => 0,
+            Self::Exactly(key) | Self::Prefix(key) => key.len(),
+        }
+    }
 }
 
 impl Filter {
@@ -88,6 +101,8 @@ struct ByKey {
 #[derive(Debug)]
 pub(crate) struct Watches {
     watches: BTreeMap<WatchId, Watch>,
+    /// The sum of what the filters count toward the limit on watches.
+    filter_weight: usize,
     index: BTreeMap<PrimitiveId, ByKey>,
     clients: BTreeMap<ClientId, Client>,
     /// Watches that are behind and whose client might have capacity.
@@ -101,6 +116,7 @@ impl Watches {
     pub(crate) fn new(seen: Position, bytes_in_flight_max: usize) -> Self {
         Self {
             watches: BTreeMap::new(),
+            filter_weight: 0,
             index: BTreeMap::new(),
             clients: BTreeMap::new(),
             ready: BTreeSet::new(),
@@ -114,6 +130,11 @@ impl Watches {
         self.watches.len()
     }
 
+    /// Number of watches, where one with a long filter counts several times.
+    pub(crate) fn weight(&self) -> usize {
+        self.watches.len() + self.filter_weight
+    }
+
     /// Whether this watch exists.
     pub(crate) fn contains(&self, watch: WatchId) -> bool {
         self.watches.contains_key(&watch)
@@ -121,6 +142,9 @@ impl Watches {
 
     /// Adds a watch for all changes after `position`, which the history must still contain.
     pub(crate) fn add(&mut self, watch: WatchId, filter: Filter, position: Position) {
+        // Two requests with the same tag can have waited together.
+        self.remove(watch);
+        self.filter_weight += filter.keys.bytes() / FILTER_BYTES;
         self.index.entry(filter.primitive).or_default().insert(&filter.keys, watch);
         let behind = position < self.seen;
         let client = self.clients.entry(watch.0).or_default();
@@ -134,6 +158,7 @@ impl Watches {
     /// Ends a watch. Returns whether it existed.
     pub(crate) fn remove(&mut self, watch: WatchId) -> bool {
         let Some(removed) = self.watches.remove(&watch) else { return false };
+        self.filter_weight -= removed.filter.keys.bytes() / FILTER_BYTES;
         let primitive = removed.filter.primitive;
         if let Some(by_key) = self.index.get_mut(&primitive) {
             by_key.remove(&removed.filter.keys, watch);

@@ -76,3 +76,29 @@ fn replica_stops_after_disk_failure() {
     let reply::Body::Error(error) = body else { panic!("{body:?}") };
     assert_eq!(error.leader, None, "a stopped replica does not return a leader hint");
 }
+
+#[test]
+fn large_reads_are_limited_by_their_size() {
+    let mut partition = Partition::new();
+    let hits = partition.create(PrimitiveKind::Counter, "hits");
+    let operation =
+        Some(query::Operation::MapGet(map::GetRequest { key: "k".repeat(4_096), ..Default::default() }));
+    let encoded = Bytes::from(Query { operation, ..Default::default() }.encode_to_vec());
+    let fitting = crate::reads::LARGE_BYTES_MAX / encoded.len();
+    let large = request::Body::Query(synod_proto::session::v1::Query {
+        consistency: Consistency::Sequential as i32,
+        seen_index: partition.replica.machine().applied().index.get() + 1,
+        query: encoded,
+    });
+    for _ in 0..2 {
+        partition.input(Input::Disconnected(CLIENT));
+        for _ in 0..fitting {
+            let tag = partition.send(large.clone());
+            assert_eq!(partition.reply(tag), None);
+        }
+        assert_eq!(partition.call(large.clone()), Err(ErrorCode::ResourceExhausted));
+    }
+    assert_eq!(partition.count(hits), Ok(0), "small reads continue");
+    partition.increment(0, 0, 0, hits).unwrap();
+    assert_eq!(partition.call(large), Err(ErrorCode::NotFound), "served reads no longer count");
+}

@@ -222,3 +222,32 @@ fn resumed_watch_skips_changes_that_it_does_not_select() {
     assert_eq!(partition.reply(rare), None, "the watch has not ended");
     assert_eq!((partition.keys(busy), partition.keys(rare)), (vec!["a".to_owned()], vec!["z".to_owned()]));
 }
+
+#[test]
+fn long_filter_counts_as_several_watches() {
+    let mut partition = Partition::with(Limits::default(), Options { watches_max: 10, ..Options::default() });
+    let map = partition.create(PrimitiveKind::Map, "m");
+    let long = partition.watch(map, 0, Some(watch::Filter::Key(vec![b'k'; 4_096].into())));
+    let rejected = partition.watch(map, 0, None);
+    assert_eq!(partition.reply(rejected), Some(Err(ErrorCode::ResourceExhausted)));
+    partition.call(request::Body::CancelWatch(CancelWatch { watch: long })).unwrap();
+    let accepted = partition.watch(map, 0, None);
+    assert!(matches!(partition.reply(accepted), Some(Ok(_))));
+}
+
+#[test]
+fn bug_watch_with_the_tag_of_a_waiting_one_leaves_nothing_of_it() {
+    let mut partition = Partition::new();
+    let maps = ["first", "second"].map(|name| partition.create(PrimitiveKind::Map, name));
+    let (tag, seen_index) = (1_000, partition.replica.machine().applied().index.get() + 1);
+    for map in maps {
+        let body =
+            Some(request::Body::Watch(Watch { primitive: map.get(), seen_index, ..Default::default() }));
+        partition.input(Input::Request(CLIENT, Request { tag, body }));
+    }
+    partition.create(PrimitiveKind::Counter, "next");
+    for (map, key) in maps.into_iter().zip(["a", "b"]) {
+        partition.put(map, key, "x");
+    }
+    assert_eq!(partition.keys(tag), ["b"]);
+}
