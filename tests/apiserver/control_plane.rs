@@ -127,7 +127,7 @@ impl ControlPlane {
         server.args(["--etcd-servers", &store, "--secure-port", &port.to_string()]);
         server.args([
             "--bind-address=127.0.0.1",
-            "--service-cluster-ip-range=10.96.0.0/16",
+            "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112",
             "--authorization-mode=RBAC",
         ]);
         server.arg("--cert-dir").arg(path("pki")).arg("--token-auth-file").arg(path("tokens.csv"));

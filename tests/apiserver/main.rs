@@ -26,6 +26,7 @@ mod registers;
 mod restore;
 mod rules;
 mod scale;
+mod settings;
 mod simulation;
 mod test_cluster;
 mod unreadable;

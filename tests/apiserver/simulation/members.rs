@@ -2,7 +2,7 @@
 //! primitives. They replicate nothing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -24,11 +24,10 @@ use synod_proto::session::v1::{
     Reply, ServerFrame, reply, request,
 };
 use synod_proto::types::v1::{Member, MemberRole};
-use tokio::net::TcpListener;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::incoming;
 use super::membership::{Membership, Partition, Volume};
 use super::primitives::Primitives;
 use crate::kill_switch::KillSwitch;
@@ -239,6 +238,7 @@ impl State {
             commit_log_index: 1,
             applied_log_index: 1,
             members: members.collect(),
+            limits: membership.limits,
             ..uninitialized
         }
     }
@@ -252,12 +252,6 @@ pub(super) async fn serve(members: Arc<Members>) {
     tokio::spawn(clients.serve_with_incoming(incoming(CLIENT_PORT).await));
 }
 
-async fn incoming(port: u16) -> TcpIncoming {
-    let listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))).await;
-    let listener = listener.unwrap_or_else(|error| panic!("cannot listen on port {port}: {error}"));
-    TcpIncoming::from(listener).with_nodelay(Some(true))
-}
-
 struct Service(Arc<Members>);
 
 #[tonic::async_trait]
@@ -268,7 +262,8 @@ impl Admin for Service {
         *state.status_requests.entry(node.clone()).or_default() += 1;
         let replicas = state.volumes.get(&node).cloned().map(|volume| state.describe(&volume));
         let replicas = replicas.into_iter().collect();
-        Ok(Response::new(StatusResponse { node, version: "simulated".to_owned(), replicas }))
+        let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
+        Ok(Response::new(StatusResponse { node, version, replicas }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {
@@ -300,7 +295,7 @@ impl Admin for Service {
             for member in &mut members {
                 member.role = MemberRole::Voter as i32;
             }
-            let membership = Membership { members, ..Membership::default() };
+            let membership = Membership { members, limits: request.limits, ..Membership::default() };
             state.partitions.entry(partition).or_insert(membership).start(id);
             Ok(BootstrapResponse {})
         })
@@ -374,8 +369,11 @@ impl Admin for Service {
         Err(Status::unimplemented("not implemented by simulated replicas"))
     }
 
-    async fn set_limits(&self, _: Request<SetLimitsRequest>) -> Result<Response<SetLimitsResponse>, Status> {
-        Err(Status::unimplemented("not implemented by simulated replicas"))
+    async fn set_limits(&self, it: Request<SetLimitsRequest>) -> Result<Response<SetLimitsResponse>, Status> {
+        self.0.handle(it, "set limits", |state, _, SetLimitsRequest { group, partition, limits }| {
+            state.membership(group, partition)?.limits = limits;
+            Ok(SetLimitsResponse {})
+        })
     }
 
     async fn configure(&self, _: Request<ConfigureRequest>) -> Result<Response<ConfigureResponse>, Status> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_proto::types::v1::Member;
+use synod_proto::types::v1::{Limits, Member};
 
 /// A partition: its group ("namespace/name") and its number.
 pub(super) type Partition = (String, u32);
@@ -20,6 +20,7 @@ pub(super) struct Membership {
     pub(super) started: BTreeSet<u64>,
     pub(super) leader: u64,
     pub(super) term: u64,
+    pub(super) limits: Option<Limits>,
 }
 
 impl Membership {

@@ -9,12 +9,15 @@ mod membership;
 mod primitives;
 mod sets;
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
+use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
+use tonic::transport::server::TcpIncoming;
 
 pub(crate) use self::members::Members;
 
@@ -52,4 +55,10 @@ pub(crate) async fn client(kubeconfig: &Path) -> Client {
     let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();
     config.default_retry = false;
     Client::try_from(config).unwrap()
+}
+
+async fn incoming(port: u16) -> TcpIncoming {
+    let listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))).await;
+    let listener = listener.unwrap_or_else(|error| panic!("cannot listen on port {port}: {error}"));
+    TcpIncoming::from(listener).with_nodelay(Some(true))
 }
