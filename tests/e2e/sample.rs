@@ -96,6 +96,8 @@ fn writes() -> BTreeMap<String, f64> {
 #[test]
 fn kubectl_explains_the_storage_size() {
     let explained = kubectl(&["explain", "partitiongroup.spec.storage.size"]);
+    // kubectl wraps the lines.
+    let explained = explained.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(explained.contains("cannot shrink"), "{explained}");
 }
 
