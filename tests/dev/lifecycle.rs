@@ -194,3 +194,19 @@ async fn second_signal_kills_nodes() {
     assert_eq!(ended.status.code(), Some(130), "{ended:?}");
     assert!(!is_running(node));
 }
+
+#[tokio::test]
+async fn group_under_nohup_survives_a_hangup() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = write(dir.path(), "group.yaml", &group("sample", 1, 1));
+    let dev = Dev::start_without_hangup(&dir.path().join("data"), &["--ports", "auto", &file]);
+    dev.wait_for_stdout("Press Ctrl-C to stop").await;
+    let node = dev.node_pid("sample", "node-0").unwrap();
+    dev.signal(Signal::HUP);
+    rustix::process::kill_process(node, Signal::HUP).unwrap();
+    let client = dev.client().await;
+    fill(&client.default_group().await.unwrap(), 10).await;
+    client.close().await;
+    assert!(is_running(node));
+    assert!(dev.stop().await.status.success());
+}

@@ -83,7 +83,17 @@ impl Dev {
 
     /// Starts `synod dev` with this data directory and exactly these arguments.
     pub fn start_with_arguments(dir: &Path, arguments: &[&str]) -> Self {
-        let mut command = Command::new(binary());
+        Self::spawn(Command::new(binary()), dir, arguments)
+    }
+
+    /// As [`Dev::start_with_arguments`], under `nohup`.
+    pub fn start_without_hangup(dir: &Path, arguments: &[&str]) -> Self {
+        let mut command = Command::new("nohup");
+        command.arg(binary());
+        Self::spawn(command, dir, arguments)
+    }
+
+    fn spawn(mut command: Command, dir: &Path, arguments: &[&str]) -> Self {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("SYNOD_"))
         {
             command.env_remove(name);
