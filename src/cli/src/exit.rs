@@ -18,7 +18,7 @@ Exit codes:
   7  permission denied, or the name belongs to another type of primitive
   8  lock or leadership lost while the command was running
 
-`lock run` and `election run` return the exit code of their command, or 128 plus the number of the \
+`lock run`, `semaphore run` and `election run` return the exit code of their command, or 128 plus the number of the \
 signal that killed it.";
 
 /// An exit code.

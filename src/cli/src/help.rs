@@ -28,6 +28,8 @@ fn template(command: &clap::Command) -> String {
     }
     groups.push((OTHERS, left));
     let mut template = "{before-help}{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    template
+        .push_str("\nTo try it, run `synod dev`, and in a second terminal `synod map put users alice 1`.\n");
     for (title, commands) in groups.into_iter().filter(|(_, commands)| !commands.is_empty()) {
         // Writing to a string cannot fail.
         let _ = writeln!(template, "\n{header}{title}:{header:#}");

@@ -59,7 +59,7 @@ pub(crate) struct Arguments {
 
     /// Partitions and their listen addresses for Atomix clients of 2019 [default: disabled].
     ///
-    /// These clients use neither encryption nor authentication: everyone who can connect has access to all data, whatever
+    /// These clients use neither encryption nor authentication: every process that can connect has access to all data, whatever
     /// --tls-dir and --client-access are. Nodes on the same host can share an address.
     #[arg(long, value_name = "PARTITION=ADDRESS", env = "SYNOD_ATOMIX_2019_LISTEN", value_delimiter = ',', value_parser = partition_address)]
     atomix_2019_listen: Vec<(u32, SocketAddr)>,
@@ -89,11 +89,11 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DIR", env = "SYNOD_TLS_DIR")]
     tls_dir: Option<PathBuf>,
 
-    /// Who can use the port for clients. Has no effect without --tls-dir: then every client can.
+    /// Access control of the port for clients. Without --tls-dir, the port is always open.
     #[arg(long, value_name = "MODE", env = "SYNOD_CLIENT_ACCESS", default_value = "restricted")]
     client_access: Access,
 
-    /// Which accesses to primitives to log: with user, address, operation, key and result, but without values.
+    /// Accesses to primitives to log: with user, address, operation, key and result, but without values.
     #[arg(long, value_name = "LEVEL", env = "SYNOD_AUDIT", default_value = "none")]
     audit: Audit,
 

@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
 
     /// Listen address of the controller service for Atomix clients of 2019 [default: disabled].
     ///
-    /// These clients use neither encryption nor authentication: everyone who can connect can create and delete groups that serve
+    /// These clients use neither encryption nor authentication: every process that can connect can create and delete groups that serve
     /// Atomix clients.
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_ATOMIX_2019_CONTROLLER_LISTEN")]
     atomix_2019_controller_listen: Option<SocketAddr>,

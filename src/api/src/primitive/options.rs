@@ -8,7 +8,7 @@ use crate::derives::JsonSchema;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyspaceOptions {
-    /// How many versions of each key remain after a compaction. 1 to 64. Defaults to 1.
+    /// Number of versions of each key that remain after a compaction. 1 to 64. Defaults to 1.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     pub history: u32,
@@ -28,7 +28,7 @@ pub struct BloomOptions {
     #[schemars(range(min = 1, max = 10_000_000))]
     pub capacity: u32,
 
-    /// How many of a million items that were never added are reported as present, at most. 1 to 250000. Defaults to 10000,
+    /// Maximum number of false positives per million checks. 1 to 250000. Defaults to 10000,
     /// which is 1%.
     #[serde(default = "ten_thousand")]
     #[schemars(range(min = 1, max = 250_000))]
@@ -58,7 +58,7 @@ pub struct EvictionSpec {
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub max_bytes: Option<u64>,
 
-    /// Which entries are evicted first: `LeastRecentlyUsed`, `LeastFrequentlyUsed` or `Oldest`, by the last write. Defaults to
+    /// Eviction policy: `LeastRecentlyUsed`, `LeastFrequentlyUsed` or `Oldest`, by the last write. Defaults to
     /// LeastRecentlyUsed.
     #[serde(default)]
     pub policy: EvictionPolicy,
@@ -220,13 +220,13 @@ pub struct HyperLogLogOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CountMinOptions {
-    /// Cells in each row. An estimate is rarely too high by more than 2 / width of the sum of all counts. Width x depth is
+    /// Cells in each row. The error bound of an estimate is 2 / width of the sum of all counts. Width x depth is
     /// at most 262144. Defaults to 2000.
     #[serde(default = "two_thousand")]
     #[schemars(range(min = 1, max = 262_144))]
     pub width: u32,
 
-    /// Rows. The probability of a greater error is 1 / 2^depth. 1 to 32. Defaults to 7.
+    /// Number of rows. An estimate exceeds the error bound with a probability of 1 / 2^depth. 1 to 32. Defaults to 7.
     #[serde(default = "seven")]
     #[schemars(range(min = 1, max = 32))]
     pub depth: u32,
@@ -246,12 +246,12 @@ pub struct TopKOptions {
     #[schemars(range(min = 1, max = 65_536))]
     pub width: Option<u32>,
 
-    /// Rows. 1 to 16. Defaults to 4.
+    /// Number of rows. 1 to 16. Defaults to 4.
     #[serde(default = "four")]
     #[schemars(range(min = 1, max = 16))]
     pub depth: u32,
 
-    /// How well counts resist other items in the same cell. Another item decreases a count of n with a probability of
+    /// Decay of counts. Another item in the same cell decreases a count of n with a probability of
     /// (decayPercent / 100)^n. 50 to 95. Defaults to 90.
     #[serde(default = "ninety")]
     #[schemars(range(min = 50, max = 95))]
@@ -262,7 +262,7 @@ pub struct TopKOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TDigestOptions {
-    /// Errors are inversely proportional to the compression, and the size is proportional to it. 20 to 500. Defaults to 100.
+    /// Accuracy of the digest. Twice the value halves the errors and doubles the size. 20 to 500. Defaults to 100.
     #[serde(default = "hundred")]
     #[schemars(range(min = 20, max = 500))]
     pub compression: u32,

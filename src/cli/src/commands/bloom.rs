@@ -57,7 +57,7 @@ enum Verb {
         /// Expected number of items: 1 to 10,000,000. The filter grows when it is full.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().capacity)]
         capacity: u64,
-        /// How many of a million items that were never added are reported as present, at most: 1 to 250,000.
+        /// Maximum number of false positives per million checks: 1 to 250,000.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().errors_per_million)]
         errors_per_million: u32,
     },

@@ -19,7 +19,7 @@ pub(super) struct Limits {
     /// Maximum total size of keys and values in bytes. Each partition enforces an equal share [default: no limit].
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     max_bytes: Option<u64>,
-    /// Which entries to evict first [default: least-recently-used].
+    /// Eviction policy [default: least-recently-used].
     #[arg(long, value_name = "POLICY")]
     policy: Option<Order>,
     /// Time to live of writes that have none, for example 5m [default: no expiry].

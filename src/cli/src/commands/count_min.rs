@@ -58,10 +58,10 @@ enum Verb {
     Configure {
         /// Name of the sketch.
         name: String,
-        /// An estimate is rarely too high by more than 2 / width of the sum of all counts. Width x depth is at most 262,144.
+        /// Cells in each row. The error bound is 2 / width of the sum of all counts. Width x depth is at most 262,144.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().width)]
         width: u32,
-        /// The probability of a greater error is 1 / 2^depth: 1 to 32.
+        /// Number of rows: 1 to 32. An estimate exceeds the error bound with a probability of 1 / 2^depth.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().depth)]
         depth: u32,
     },

@@ -70,7 +70,7 @@ enum Verb {
     List {
         /// Name of the object store.
         name: String,
-        /// List only objects whose names start with this.
+        /// List only objects whose names have this prefix.
         #[arg(long, default_value = "", hide_default_value = true)]
         prefix: String,
         /// Maximum number of objects.
@@ -95,7 +95,7 @@ enum Verb {
     Watch {
         /// Name of the object store.
         name: String,
-        /// Print only changes of objects whose names start with this.
+        /// Print only changes of objects whose names have this prefix.
         #[arg(long)]
         prefix: Option<String>,
         #[command(flatten)]

@@ -41,7 +41,7 @@ enum Verb {
         /// The messages, strings.
         #[arg(required = true)]
         messages: Vec<String>,
-        /// Add them at the front.
+        /// Add the messages at the front.
         #[arg(long)]
         front: bool,
         /// Priority, 0 to 255. Higher ones are delivered first.
@@ -73,7 +73,7 @@ enum Verb {
     Pop {
         /// Name of the queue.
         name: String,
-        /// Take it from the end instead of the front.
+        /// Take the message from the end instead of the front.
         #[arg(long)]
         back: bool,
         /// Maximum time to wait for a message [default: 0s].
@@ -100,7 +100,7 @@ enum Verb {
     Redrive {
         /// Name of the queue.
         name: String,
-        /// Remove them instead.
+        /// Remove the dead letters instead.
         #[arg(long)]
         discard: bool,
     },
@@ -114,7 +114,7 @@ enum Verb {
         /// Name of the primitive.
         name: String,
     },
-    /// Move a value to another queue atomically and print it; exit code 3 if there is none.
+    /// Move a message to another queue atomically and print it; exit code 3 if there is none.
     Move {
         /// Name of the source.
         name: String,

@@ -37,7 +37,7 @@ pub(super) struct StreamOptions {
     /// Reject new messages that exceed a limit, instead of removing the oldest ones.
     #[arg(long)]
     reject_new: bool,
-    /// How long a message ID prevents duplicates, 100ms to 24h [default: 2m].
+    /// Time in which a message ID prevents duplicates, 100ms to 24h [default: 2m].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     duplicate_window: Option<Duration>,
 }

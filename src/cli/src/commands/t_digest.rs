@@ -37,7 +37,7 @@ enum Verb {
         /// The numbers, at most 1,000.
         #[arg(required = true, allow_negative_numbers = true)]
         values: Vec<f64>,
-        /// How often to add each number.
+        /// Number of times to add each number.
         #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
         count: u64,
     },
@@ -83,7 +83,7 @@ enum Verb {
     Configure {
         /// Name of the digest.
         name: String,
-        /// 20 to 500. Errors are inversely proportional to the compression, and the size is proportional to it.
+        /// Accuracy of the digest: 20 to 500. Twice the value halves the errors and doubles the size.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().compression)]
         compression: u32,
     },

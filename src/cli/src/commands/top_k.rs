@@ -38,7 +38,7 @@ enum Verb {
         /// The items, at most 1,000. An item can be repeated.
         #[arg(required = true)]
         items: Vec<String>,
-        /// How often to add each item.
+        /// Number of times to add each item.
         #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
         count: u32,
     },
@@ -67,7 +67,7 @@ enum Verb {
         /// Rows of cells: 1 to 16.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().depth)]
         depth: u32,
-        /// How well counts resist other items in the same cell: 50 to 95.
+        /// Decay of counts: 50 to 95. With a higher value, new items replace old ones sooner.
         #[arg(long, value_name = "NUMBER", default_value_t = Options::default().decay_percent)]
         decay_percent: u32,
     },
