@@ -117,9 +117,14 @@ impl Reads {
         if waiting.is_keep_alive() { &mut self.keep_alives } else { &mut self.reads }
     }
 
-    /// Whether there is memory for this read.
-    pub(crate) const fn fits(&self, waiting: &Waiting) -> bool {
-        waiting.bytes <= SMALL_BYTES || self.large_bytes.total + waiting.bytes <= LARGE_BYTES_MAX
+    /// Whether there is memory for this read. One client can use half of it, and so can all reads that wait for an index.
+    pub(crate) fn fits(&self, waiting: &Waiting, waits_for_index: bool) -> bool {
+        if waiting.bytes <= SMALL_BYTES {
+            return true;
+        }
+        let Count { total, clients } = &self.large_bytes;
+        let share = if waits_for_index { *total } else { clients.get(&waiting.client).copied().unwrap_or(0) };
+        share + waiting.bytes <= LARGE_BYTES_MAX / 2 && total + waiting.bytes <= LARGE_BYTES_MAX
     }
 
     fn reserve(&mut self, waiting: &Waiting) {

@@ -141,10 +141,10 @@ impl Replica {
         if of_client >= client_reads_in_flight_max {
             return Err(exhausted("reads of this client", client_reads_in_flight_max));
         }
-        if !self.reads.fits(&waiting) {
+        let seen = Index(seen_index);
+        if !self.reads.fits(&waiting, seen > self.machine.applied().index) {
             return Err(exhausted("bytes of reads", LARGE_BYTES_MAX));
         }
-        let seen = Index(seen_index);
         match Consistency::try_from(consistency) {
             Ok(Consistency::Sequential)
                 if seen > self.machine.applied().index
