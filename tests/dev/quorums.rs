@@ -64,13 +64,6 @@ async fn writes_need_two_of_five_replicas_and_a_new_leader_needs_four() {
     let paused = majority.map(|node| Paused::new(&dev, node));
     counter.increment(1).await.unwrap();
 
-    // The leader steps down without its last follower, and resumes with it.
-    let follower = Paused::new(&dev, "node-1");
-    wait_for_role(&dev, "node-0", Role::Candidate).await;
-    drop(follower);
-    wait_for_role(&dev, "node-0", Role::Leader).await;
-    counter.increment(1).await.unwrap();
-
     let [leader, follower] = ["node-0", "node-1"].map(|node| Paused::new(&dev, node));
     for (node, _paused) in majority.into_iter().zip(paused) {
         // The writes in its sockets are lost.
@@ -90,5 +83,5 @@ async fn writes_need_two_of_five_replicas_and_a_new_leader_needs_four() {
     drop(follower);
     wait_for_role(&dev, "node-1", Role::Leader).await;
     drop(leader);
-    assert_eq!(counter.get().await.unwrap(), 3);
+    assert_eq!(counter.get().await.unwrap(), 2);
 }

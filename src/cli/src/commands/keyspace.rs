@@ -90,10 +90,10 @@ enum Verb {
     Configure {
         /// Name of the keyspace.
         name: String,
-        /// Number of versions of each key that remain after a compaction: 1 to 64.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-        history: u32,
-        /// Time from the replacement of a revision until it is compacted, at least 1s [default: no limit].
+        /// Number of versions of each key that remain after a compaction: 1 to 64 [default: unchanged, initially 1].
+        #[arg(long, value_name = "NUMBER")]
+        history: Option<u32>,
+        /// Time from the replacement of a revision until it is compacted, at least 1s [default: unchanged, initially no limit].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         max_age: Option<Duration>,
         /// Remove the maximum age.

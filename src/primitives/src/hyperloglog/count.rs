@@ -20,7 +20,13 @@ impl Execute for CountRequest {
 }
 
 fn estimate(registers: &[u8]) -> u64 {
-    let with = |value: u8| registers.iter().filter(|register| **register == value).count() as f64;
+    let mut counts = [0_u32; 256];
+    for register in registers {
+        if let Some(count) = counts.get_mut(usize::from(*register)) {
+            *count += 1;
+        }
+    }
+    let with = |value: u8| counts.get(usize::from(value)).copied().map_or(0.0, f64::from);
     let (all, max) = (registers.len() as f64, super::register_max(registers.len().trailing_zeros()));
     let mut sum = all * full(1.0 - with(max) / all);
     for value in (1..max).rev() {
