@@ -3,7 +3,7 @@
 //! Every append and every heartbeat carries the commit index. By default, the crate also sends an extra append
 //! whenever that index advances, and every follower responds. That would be more messages than the entries themselves
 //! need. Here, the next append carries the new commit index. An empty append is sent only if no other one follows
-//! within [`DELAY`].
+//! within [`DELAY`] after all entries are committed.
 //!
 //! In a heartbeat, the crate limits the commit index to the entries that the follower has. So that a follower can tell
 //! that it lags, heartbeats also carry the leader's own commit index, in the field `index`, which the crate ignores.
@@ -16,7 +16,7 @@ use synod_types::{LogIndex, Monotonic};
 use super::Raft;
 use crate::{Message, Protocol as _};
 
-/// Maximum extra delay until followers learn that an entry is committed. Their watches and sequential reads see the
+/// Maximum extra delay until followers learn that the last entry is committed. Their watches and sequential reads see the
 /// entry that much later.
 const DELAY: Duration = Duration::from_millis(1);
 
@@ -36,9 +36,9 @@ impl CommitBroadcast {
         self.due = None;
     }
 
-    /// Schedules a broadcast if the followers do not know this commit index yet.
-    pub(super) fn plan(&mut self, now: Monotonic, commit: LogIndex) {
-        if commit > self.sent && self.due.is_none() {
+    /// Schedules a broadcast if the followers do not know this commit index yet, and it is the `last` index of the log.
+    pub(super) fn plan(&mut self, now: Monotonic, commit: LogIndex, last: LogIndex) {
+        if commit == last && commit > self.sent && self.due.is_none() {
             self.due = Some(now + DELAY);
         }
     }

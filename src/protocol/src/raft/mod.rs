@@ -154,8 +154,8 @@ impl Raft {
                 self.clear_reads();
             }
             self.election.clear();
-            let commit = self.commit();
-            self.commit_broadcast.plan(self.now, commit);
+            let (commit, last) = (self.commit(), LogIndex(self.node.raft.raft_log.last_index()));
+            self.commit_broadcast.plan(self.now, commit, last);
         } else if self.was_leader_in != Term(0) {
             self.was_leader_in = Term(0);
             self.lease.reset();

@@ -11,7 +11,7 @@ use super::rounds::Rounds;
 use super::{Quorum, Replication};
 use crate::{Entry, EntryKind, Message, MessageKind, Rejected};
 
-/// Maximum extra delay until the others learn that an entry is committed.
+/// Maximum extra delay until the others learn that the last entry is committed.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
 /// The state of a primary.
@@ -135,7 +135,7 @@ impl Replication {
         let bytes = committed.map(|entry| entry.data.len() as u64).sum();
         primary.uncommitted_bytes = primary.uncommitted_bytes.saturating_sub(bytes);
         self.commit = commit;
-        if commit > primary.commit_sent && primary.commit_due.is_none() {
+        if commit == self.entries.last().0 && commit > primary.commit_sent && primary.commit_due.is_none() {
             primary.commit_due = Some(self.now + COMMIT_DELAY);
         }
     }
