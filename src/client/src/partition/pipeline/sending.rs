@@ -21,7 +21,7 @@ impl Pipeline {
         let can_write = self.next_to_write(now).is_some();
         self.connected
             && (self.session.has_request(now, !self.writes.is_empty(), self.wants_to_end())
-                || self.watches.has_request()
+                || self.watches.has_request(self.session.open().is_some())
                 || has_room && (!self.reads.is_empty() || can_write))
     }
 
@@ -31,7 +31,7 @@ impl Pipeline {
 
     /// The next frame to send, if there is work and a stream.
     pub(crate) fn next_frame(&mut self, now: Monotonic) -> Option<wire::ClientFrame> {
-        if !self.connected {
+        if !self.wants_to_send(now) {
             return None;
         }
         let mut requests = Vec::new();

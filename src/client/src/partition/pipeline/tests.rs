@@ -729,6 +729,25 @@ fn dropped_watch_is_cancelled_and_failed_watch_returns_its_error() {
     assert_eq!(lost.try_recv(), Err(mpsc::error::TryRecvError::Disconnected));
 }
 
+#[test]
+fn cancellation_in_a_session_waits_for_a_request_an_event_or_a_keep_alive() {
+    let causes: [fn(&mut Client, u64); 3] = [
+        |client, _| drop(client.read()),
+        |client, tag| deliver(client, tag, 5),
+        |client, _| client.pass(SECOND * 10),
+    ];
+    for cause in causes {
+        let mut client = Client::in_session();
+        let (id, _items) = watch(&mut client, 8);
+        let tag = client.send()[0].0;
+        client.answer(tag, reply::Body::Watching(Watching { position: 4 }));
+        client.pipeline.cancel_watch(id);
+        assert_eq!(client.send(), []);
+        cause(&mut client, tag);
+        assert!(client.send().iter().any(|(_, body)| matches!(body, RequestBody::CancelWatch(_))));
+    }
+}
+
 /// A follower rejects a read that is too large without waiting until it has the state that the client has seen.
 #[test]
 fn error_from_an_older_state_does_not_let_later_reads_go_back() {

@@ -45,6 +45,8 @@ pub(super) struct Watches {
     unsent: VecDeque<RequestId>,
     by_tag: HashMap<Tag, RequestId>,
     to_cancel: VecDeque<Tag>,
+    /// Whether the server has sent something to a watch in `to_cancel`.
+    is_cancel_urgent: bool,
 }
 
 impl Watches {
@@ -73,8 +75,10 @@ impl Watches {
         self.to_cancel.clear();
     }
 
-    pub(super) fn has_request(&self) -> bool {
-        !self.unsent.is_empty() || !self.to_cancel.is_empty()
+    /// Whether a request needs a frame now. With a session, the cancellation of a quiet watch waits for the next frame, at the
+    /// latest for a keep-alive. Every lock that was granted from its queue ends such a watch.
+    pub(super) fn has_request(&self, has_session: bool) -> bool {
+        !self.unsent.is_empty() || (!self.to_cancel.is_empty() && (self.is_cancel_urgent || !has_session))
     }
 
     /// The next request: cancels a watch, or starts the returned one.
@@ -82,6 +86,7 @@ impl Watches {
         if let Some(watch) = self.to_cancel.pop_front() {
             return Some((Body::CancelWatch(wire::CancelWatch { watch }), None));
         }
+        self.is_cancel_urgent = false;
         loop {
             let id = self.unsent.pop_front()?;
             if let Some(watch) = self.watches.get(&id) {
@@ -117,7 +122,10 @@ impl Watches {
     }
 
     fn hand_over(&mut self, tag: Tag, item: WatchItem) {
-        let Some(id) = self.by_tag.get(&tag).copied() else { return };
+        let Some(id) = self.by_tag.get(&tag).copied() else {
+            self.is_cancel_urgent = !self.to_cancel.is_empty();
+            return;
+        };
         let Some(watch) = self.watches.get(&id) else { return };
         if watch.items.try_send(Ok(item)).is_err() {
             self.cancel(id);

@@ -271,9 +271,9 @@ impl Attempt<'_> {
                     return self.granted(Fence(granted.fence), OwnershipTracker::new(liveness, lease), None);
                 }
                 Some(Outcome::Queued(queued)) => {
-                    match self.wait_in_queue(&liveness, Position(queued.position)).await? {
+                    match Box::pin(self.wait_in_queue(&liveness, Position(queued.position))).await? {
                         WaitOutcome::Granted(fence, length, feed) => {
-                            return self.granted_later(fence, length, liveness, *feed).await;
+                            return Box::pin(self.granted_later(fence, length, liveness, feed)).await;
                         }
                         WaitOutcome::Unknown => {}
                         WaitOutcome::Ended => {
@@ -375,7 +375,7 @@ impl Attempt<'_> {
         fence: Fence,
         length: Option<Duration>,
         liveness: Arc<SessionLiveness>,
-        feed: ChangeFeed,
+        feed: Box<ChangeFeed>,
     ) -> Result<Option<Guard>> {
         let Some(length) = length else {
             return self.granted(fence, OwnershipTracker::new(liveness, None), Some(feed));
@@ -397,7 +397,7 @@ impl Attempt<'_> {
         &mut self,
         fence: Fence,
         ownership: OwnershipTracker,
-        feed: Option<ChangeFeed>,
+        feed: Option<Box<ChangeFeed>>,
     ) -> Result<Option<Guard>> {
         if ownership.state() == Ownership::Lost {
             return Ok(None);

@@ -103,7 +103,7 @@ pub struct Guard {
 
 impl Guard {
     /// Starts the background task on the runtime of the lock.
-    pub(super) fn new(grant: Grant, feed: Option<ChangeFeed>) -> Result<Self> {
+    pub(super) fn new(grant: Grant, feed: Option<Box<ChangeFeed>>) -> Result<Self> {
         let runtime = grant.handle.group.runtime()?.clone();
         let grant = Arc::new(grant);
         let task = runtime.spawn(renewal::maintain(grant.clone(), feed));

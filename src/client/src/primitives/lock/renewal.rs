@@ -22,7 +22,9 @@ const WATCH_DELAY: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_millis(250);
 
 /// Maintains a grant until it is lost. `feed` watches the lock request, if it had to wait in the queue.
-pub(super) async fn maintain(grant: Arc<Grant>, feed: Option<ChangeFeed>) {
+///
+/// Most locks are released before this task sends a request. So requests are boxed, which keeps the task small.
+pub(super) async fn maintain(grant: Arc<Grant>, feed: Option<Box<ChangeFeed>>) {
     let loss = tokio::select! {
         loss = grant.ownership.until_lost() => loss,
         loss = until_revoked(&grant, feed) => loss,
@@ -33,7 +35,7 @@ pub(super) async fn maintain(grant: Arc<Grant>, feed: Option<ChangeFeed>) {
 }
 
 /// Waits until the server reports the loss of the lock.
-async fn until_revoked(grant: &Grant, feed: Option<ChangeFeed>) -> Loss {
+async fn until_revoked(grant: &Grant, feed: Option<Box<ChangeFeed>>) -> Loss {
     let mut feed = match feed {
         Some(feed) => feed,
         None => {
@@ -41,14 +43,15 @@ async fn until_revoked(grant: &Grant, feed: Option<ChangeFeed>) -> Loss {
             let Ok(partition) = grant.handle.group.partition(grant.partition) else {
                 return std::future::pending().await;
             };
-            ChangeFeed::new(partition, &grant.handle, Filter::Key(grant.request_id.clone()), Start::Now)
+            let filter = Filter::Key(grant.request_id.clone());
+            Box::new(ChangeFeed::new(partition, &grant.handle, filter, Start::Now))
         }
     };
     loop {
-        match feed.next().await {
+        match Box::pin(feed.next()).await {
             // The feed reports everything from now on. Ask the server for what happened before.
             Ok(FeedItem::Started(_)) => {
-                if !is_still_current(grant).await {
+                if !Box::pin(is_still_current(grant)).await {
                     return Loss::Forced;
                 }
             }
@@ -96,8 +99,8 @@ async fn renew_periodically(grant: &Grant) -> Loss {
             let sent_at = clock::now();
             let (request_id, length) = (grant.request_id.clone(), lease.length());
             let renewed =
-                Grant::renew(&handle, grant.partition, request_id, grant.fence, length, grant.scope()).await;
-            match renewed {
+                Grant::renew(&handle, grant.partition, request_id, grant.fence, length, grant.scope());
+            match Box::pin(renewed).await {
                 Ok(()) => {
                     grant.ownership.renewed(sent_at);
                     break;
