@@ -201,15 +201,26 @@ pub(crate) fn registry_purge(primitive: PrimitiveId) -> [u8; 9] {
     tagged(b'p', primitive.get())
 }
 
+/// A key that usually needs no allocation.
+type InlineKey = SmallVec<[u8; 96]>;
+
+#[inline]
+fn join<const N: usize>(parts: [&[u8]; N]) -> InlineKey {
+    let mut key = InlineKey::new();
+    for part in parts {
+        key.extend_from_slice(part);
+    }
+    key
+}
+
 /// A key of `Registry` by name. The application and the name contain no NUL byte.
-pub(crate) fn registry_name(application: &str, name: &str) -> Vec<u8> {
-    [b"n", application.as_bytes(), b"\0", name.as_bytes()].concat()
+pub(crate) fn registry_name(application: &str, name: &str) -> InlineKey {
+    join([b"n", application.as_bytes(), b"\0", name.as_bytes()])
 }
 
 /// A key of `Ownership`.
-pub(crate) fn ownership(session: SessionId, primitive: PrimitiveId, subkey: &[u8]) -> Vec<u8> {
-    let (session, primitive) = (session.get().to_be_bytes(), primitive.get().to_be_bytes());
-    [&session, &primitive, subkey].concat()
+pub(crate) fn ownership(session: SessionId, primitive: PrimitiveId, subkey: &[u8]) -> InlineKey {
+    join([&session.get().to_be_bytes(), &primitive.get().to_be_bytes(), subkey])
 }
 
 /// Everything that a session owns.
@@ -235,9 +246,9 @@ pub(crate) fn command(
     sequence: u64,
     primitive: PrimitiveId,
     request_id: &str,
-) -> Vec<u8> {
+) -> InlineKey {
     let (sequence, primitive) = (sequence.to_be_bytes(), primitive.get().to_be_bytes());
-    ownership(session, PrimitiveId(0), &[&sequence, &primitive, request_id.as_bytes()].concat())
+    join([&session.get().to_be_bytes(), &[0; 8], &sequence, &primitive, request_id.as_bytes()])
 }
 
 /// The commands of a session whose sequence numbers are greater than `after` and at most `last`.
@@ -291,11 +302,8 @@ pub(crate) fn parse_timer(key: &[u8]) -> Option<(Timer, PrimitiveId, &[u8])> {
 }
 
 /// As [`data`], for a key that is only borrowed. It usually needs no allocation.
-pub(crate) fn data_inline(primitive: PrimitiveId, record: Record, subkey: &[u8]) -> SmallVec<[u8; 96]> {
-    let mut key = SmallVec::from_slice(&primitive.get().to_be_bytes());
-    key.push(record as u8);
-    key.extend_from_slice(subkey);
-    key
+pub(crate) fn data_inline(primitive: PrimitiveId, record: Record, subkey: &[u8]) -> InlineKey {
+    join([&primitive.get().to_be_bytes(), &[record as u8], subkey])
 }
 
 /// A key of `Data`.
@@ -305,7 +313,7 @@ pub(crate) fn data(primitive: PrimitiveId, record: Record, subkey: &[u8]) -> Vec
 
 /// The records of one kind in one primitive whose subkey starts with `prefix`.
 pub(crate) fn data_range(primitive: PrimitiveId, record: Record, prefix: &[u8]) -> KeyRange {
-    KeyRange::prefix(data(primitive, record, prefix))
+    KeyRange::prefix(data_inline(primitive, record, prefix))
 }
 
 /// A key of `Chunks`.
@@ -345,9 +353,9 @@ mod tests {
     fn key_layout_is_stable() {
         let primitive = PrimitiveId(0x0102_0304_0506_0708);
         assert_eq!(registry_id(primitive), *b"i\x01\x02\x03\x04\x05\x06\x07\x08");
-        assert_eq!(registry_name("app", "users"), b"napp\0users");
+        assert_eq!(registry_name("app", "users").as_slice(), b"napp\0users");
         assert_eq!(
-            ownership(SessionId(9), primitive, b"r"),
+            ownership(SessionId(9), primitive, b"r").as_slice(),
             b"\0\0\0\0\0\0\0\x09\x01\x02\x03\x04\x05\x06\x07\x08r"
         );
         assert_eq!(data(primitive, Record::Item, b"k"), b"\x01\x02\x03\x04\x05\x06\x07\x08\x01k");

@@ -2,30 +2,35 @@
 
 use std::ops::Bound;
 
+use smallvec::SmallVec;
+
+/// Most bounds consist of a few numbers, and need no allocation.
+type Key = SmallVec<[u8; 32]>;
+
 /// A lower and an upper bound.
 pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// A range of keys in byte order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    start: Vec<u8>,
-    end: Option<Vec<u8>>,
+    start: Key,
+    end: Option<Key>,
 }
 
 impl KeyRange {
     /// All keys.
-    pub const fn all() -> Self {
-        Self { start: Vec::new(), end: None }
+    pub fn all() -> Self {
+        Self { start: Key::new(), end: None }
     }
 
     /// The keys from `start`, inclusive, to `end`, exclusive. Empty if `end` is not greater than `start`.
-    pub fn between(start: impl Into<Vec<u8>>, end: impl Into<Vec<u8>>) -> Self {
-        Self { start: start.into(), end: Some(end.into()) }
+    pub fn between(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
+        Self { start: Key::from_slice(start.as_ref()), end: Some(Key::from_slice(end.as_ref())) }
     }
 
     /// The keys that start with `prefix`.
-    pub fn prefix(prefix: impl Into<Vec<u8>>) -> Self {
-        let start = prefix.into();
+    pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
+        let start = Key::from_slice(prefix.as_ref());
         let mut end = start.clone();
         while let Some(last) = end.pop() {
             if last < u8::MAX {
@@ -38,8 +43,8 @@ impl KeyRange {
 
     /// Limits the range to keys from `start` on.
     #[must_use]
-    pub fn starting_at(mut self, start: impl Into<Vec<u8>>) -> Self {
-        self.start = self.start.max(start.into());
+    pub fn starting_at(mut self, start: impl AsRef<[u8]>) -> Self {
+        self.start = self.start.max(Key::from_slice(start.as_ref()));
         self
     }
 
