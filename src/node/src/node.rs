@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
+use futures::stream::BoxStream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
 use synod_proto::peer::v1::Hello;
@@ -417,11 +417,12 @@ async fn until_shutdown(work: impl Future<Output = ()>, mut stopping: watch::Rec
     }
 }
 
+/// Not generic, so that the server is compiled once, and with the optimization level of this crate.
 fn serve(
     servers: &mut JoinSet<()>,
     mut server: Server,
     routes: Routes,
-    incoming: impl Stream<Item = io::Result<ServerConnection>> + Send + 'static,
+    incoming: BoxStream<'static, io::Result<ServerConnection>>,
     mut stopping: watch::Receiver<bool>,
 ) {
     let end = async move {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::stream::FuturesUnordered;
-use futures::{Stream, StreamExt as _};
+use futures::StreamExt as _;
+use futures::stream::{BoxStream, FuturesUnordered};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -46,7 +46,7 @@ pub(crate) fn serve(
     tls: Option<Arc<Tls>>,
     port: Port,
     failures: Counter,
-) -> impl Stream<Item = io::Result<ServerConnection>> {
+) -> BoxStream<'static, io::Result<ServerConnection>> {
     let handshaker = Arc::new(Handshaker { tls, port, failures, throttle: LogThrottle::default() });
     futures::stream::unfold((acceptor, FuturesUnordered::new()), move |(mut acceptor, mut handshakes)| {
         let handshaker = handshaker.clone();
@@ -62,7 +62,7 @@ pub(crate) fn serve(
                 }
             }
         }
-    })
+    }).boxed()
 }
 
 /// Performs the handshakes of the connections to a port.
