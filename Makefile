@@ -6,7 +6,7 @@ help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 12
 
 build: ## Build the optimized binary with the operator, as in the image.
-	cargo build --profile dist --package synod-cli --features operator
+	cargo build --profile dist --package synod --features operator
 
 test: ## Run all tests.
 	cargo test --workspace
@@ -41,7 +41,7 @@ nemesis: ## Test real processes under pauses and network partitions: make nemesi
 	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) cargo test --package synod-tests --test processes -- --nocapture
 
 failover: ## Measure how long writes fail after a leader is killed: make failover KILLS=21
-	cargo build --profile dist --package synod-cli
+	cargo build --profile dist --package synod
 	cargo run --profile dist --package synod-tests --example failover -- $(or $(KILLS),21)
 
 sim: ## Replay one simulation with its event log: make sim SEED=42
@@ -58,11 +58,11 @@ mutants: ## Insert known bugs into a copy and check that the tests find them.
 	cargo xtask mutants
 
 bench: ## Compare the performance with etcd (needs Go): make bench ARGUMENTS="--rounds 1 --keys 10000"
-	cargo build --profile dist --package synod-cli
+	cargo build --profile dist --package synod
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
 
 goclient: ## Check errors and bad input with the Go client of etcd (needs Go).
-	cargo build --profile dist --package synod-cli
+	cargo build --profile dist --package synod
 	SYNOD="$(CURDIR)/target/dist/synod" go test -C tests/bench/etcd -count 1 ./errors
 
 ci: ## Run all checks of CI.

@@ -12,7 +12,7 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 19] = [
+const ALLOWED: [(&str, &[&str]); 20] = [
     ("types", &[]),
     ("inert-derives", &[]),
     ("api", &["inert-derives", "types"]),
@@ -59,6 +59,7 @@ const ALLOWED: [(&str, &[&str]); 19] = [
             "operator",
         ],
     ),
+    ("synod", &["cli"]),
     ("xtask", &["types", "api", "proto"]),
     (
         "tests",
@@ -96,7 +97,7 @@ fn crates_have_only_allowed_dependencies() {
     let table: BTreeMap<_, _> = ALLOWED.into_iter().collect();
     let mut problems = Vec::new();
     for package in packages() {
-        let name = short(&package.name).unwrap();
+        let name = short(&package.name).unwrap_or(&package.name);
         let Some(allowed) = table.get(name) else {
             problems.push(format!("{name} is not in the table"));
             continue;
@@ -120,7 +121,8 @@ fn crates_have_only_allowed_dependencies() {
 #[test]
 fn every_row_of_the_table_is_a_crate() {
     let packages = packages();
-    let names: Vec<_> = packages.iter().filter_map(|package| short(&package.name)).collect();
+    let names: Vec<_> =
+        packages.iter().map(|package| short(&package.name).unwrap_or(&package.name)).collect();
     for (name, _) in ALLOWED {
         assert!(names.contains(&name), "{name} is in the table, but the crate does not exist");
     }

@@ -1,4 +1,4 @@
-//! The binary `synod`.
+//! The commands of the binary `synod`.
 //!
 //! One binary contains the server (`node`), the Kubernetes operator (`operator`), local groups for development (`dev`),
 //! a load generator (`bench`) and the client commands. Each command has its own module; this file only dispatches.
@@ -24,10 +24,6 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 
-/// Server allocations are small and short-lived, and are often freed by another thread.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Coordination service for Kubernetes: replicated maps, sets, queues, counters, locks and elections.
 #[derive(Parser)]
 #[command(name = "synod", version, after_long_help = exit::HELP)]
@@ -52,7 +48,8 @@ enum Command {
     Operator(operator::Arguments),
 }
 
-fn main() -> ExitCode {
+/// Runs the command that the arguments of this process name.
+pub fn run() -> ExitCode {
     if kubectl::is_called() {
         return kubectl::run();
     }
