@@ -4,13 +4,20 @@
 //! permits in this module. The connection takes no more than one frame at a time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_proto::session::v1::{Delivery, Reply, reply};
+use synod_replica::Tag;
+use synod_types::{Error, ErrorCode};
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
 
 /// Maximum number of queued scan chunks per client.
 const CHUNKS: usize = 8;
+
+/// Maximum time that a scan waits for its client. Its snapshot keeps old state in memory.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Size from which on a frame is complete. A frame is at most twice as large, plus one reply.
 const FRAME_BYTES: usize = 1 << 20;
@@ -102,14 +109,21 @@ impl Outbox {
         self.sender.send(outgoing).is_ok()
     }
 
-    /// Waits until another scan chunk can be queued. Returns false if the client is gone.
-    pub(crate) async fn reserve_chunk(&self) -> bool {
-        match self.chunks.acquire().await {
-            Ok(permit) => {
+    /// Waits until another scan chunk can be queued. Returns false if the client is gone, or if it does not read:
+    /// then the scan has ended with an error.
+    pub(crate) async fn reserve_chunk(&self, tag: Tag) -> bool {
+        match timeout(CHUNK_TIMEOUT, self.chunks.acquire()).await {
+            Ok(Ok(permit)) => {
                 permit.forget();
                 !self.sender.is_closed()
             }
-            Err(_) => false,
+            Ok(Err(_)) => false,
+            Err(_) => {
+                let message = "the listing has waited 5 minutes for the client: start again, and read faster";
+                let body = Some(reply::Body::Error(Error::new(ErrorCode::ResourceExhausted, message).into()));
+                self.send(Outgoing::of_replies([Reply { tag, index: 0, body }]));
+                false
+            }
         }
     }
 }
@@ -154,5 +168,17 @@ mod tests {
             tags.extend(frame.replies.into_iter().map(|reply| reply.tag));
         }
         assert_eq!(tags, (0..100).collect::<Vec<_>>());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bug_scan_ends_with_an_error_if_its_client_does_not_read() {
+        let (outbox, mut receiver) = outbox();
+        for _ in 0..CHUNKS {
+            assert!(outbox.reserve_chunk(7).await);
+        }
+        assert_eq!(timeout(2 * CHUNK_TIMEOUT, outbox.reserve_chunk(7)).await, Ok(false));
+        drop(outbox);
+        let replies = receiver.take().await.unwrap().replies;
+        assert!(matches!(replies.as_slice(), [Reply { tag: 7, body: Some(reply::Body::Error(_)), .. }]));
     }
 }

@@ -16,9 +16,9 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Sends all chunks, unless the client disconnects.
+    /// Sends all chunks, unless the client disconnects or stops reading.
     pub(crate) async fn run(mut self) {
-        while self.outbox.reserve_chunk().await {
+        while self.outbox.reserve_chunk(self.tag).await {
             let (body, is_last) = self.next();
             let reply = Reply { tag: self.tag, index: self.index.get(), body: Some(body) };
             let outgoing = Outgoing::of_replies([reply]);
