@@ -169,7 +169,8 @@ impl Replica {
         let key_bytes = self.machine.configuration().limits.key_bytes;
         check_length(what, bytes.len(), key_bytes.saturating_mul(2).saturating_add(READ_OVERHEAD_BYTES))?;
         let bytes_received = bytes.len();
-        let decoded = M::decode(bytes)
+        // From a slice, so that the fields are copies and do not keep the whole frame in memory.
+        let decoded = M::decode(&*bytes)
             .map_err(|_| Error::new(ErrorCode::Invalid, format!("invalid {what}: cannot be decoded")))?;
         // Decoding ignores unknown fields, such as a condition.
         if decoded.encoded_len() == bytes_received {

@@ -102,3 +102,18 @@ fn large_reads_are_limited_by_their_size() {
     partition.increment(0, 0, 0, hits).unwrap();
     assert_eq!(partition.call(large), Err(ErrorCode::NotFound), "served reads no longer count");
 }
+
+#[test]
+fn bug_waiting_read_does_not_keep_its_frame() {
+    let mut partition = Partition::new();
+    let contains = synod_proto::bloom::v1::ContainsRequest { primitive: None, items: vec!["item".into()] };
+    let operation = Some(query::Operation::BloomContains(contains));
+    let frame = Bytes::from(Query { operation, ..Default::default() }.encode_to_vec());
+    let tag = partition.send(request::Body::Query(synod_proto::session::v1::Query {
+        consistency: Consistency::Sequential as i32,
+        seen_index: u64::MAX,
+        query: frame.clone(),
+    }));
+    assert_eq!(partition.reply(tag), None);
+    assert!(frame.is_unique());
+}
