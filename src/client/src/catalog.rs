@@ -30,29 +30,34 @@ pub struct PrimitiveDescription {
 impl Group {
     /// Lists the primitives of the group, sorted by application and name.
     ///
-    /// With `application`, only those of this application; with `None`, those of all applications.
+    /// With `application`, only those of this application; with `None`, those of all applications. A long list
+    /// is read in pages, so it can lack primitives that are created or deleted during the call.
     ///
     /// # Errors
     /// Fails if a partition does not respond within the request timeout.
     pub async fn primitives(&self, application: Option<&str>) -> Result<Vec<PrimitiveDescription>> {
         let deadline = clock::now() + self.request_timeout();
         self.authorized(deadline).await?;
-        let describe =
-            Describe { application: application.unwrap_or_default().to_owned(), name: String::new() };
-        let query = Query { primitive: 0, operation: Some(Read::Describe(describe)), ..Default::default() }
-            .encode_to_vec();
-        let queries = self.partition_ids().map(|id| {
-            let query = query.clone();
-            async move {
-                let partition = self.partition(id)?;
+        let application = application.unwrap_or_default();
+        let queries = self.partition_ids().map(|id| async move {
+            let partition = self.partition(id)?;
+            let (mut primitives, mut page) = (Vec::new(), 0);
+            loop {
+                let describe = Describe { application: application.to_owned(), name: String::new(), page };
+                let query =
+                    Query { operation: Some(Read::Describe(describe)), ..Default::default() }.encode_to_vec();
                 let answer = partition.read(query.into(), Consistency::Linearizable, deadline).await?;
                 let described: DescribeResponse = decode(answer.result)?;
-                Ok::<_, crate::Error>((id, described))
+                primitives.extend(described.primitives);
+                if described.next_page <= page {
+                    return Ok::<_, crate::Error>((id, primitives));
+                }
+                page = described.next_page;
             }
         });
         let mut found: BTreeMap<PrimitiveId, PrimitiveDescription> = BTreeMap::new();
         for (partition, described) in try_join_all(queries).await? {
-            for primitive in described.primitives {
+            for primitive in described {
                 // Skip primitive types that only newer versions know.
                 let Some(kind) = PrimitiveKind::from_number(primitive.kind) else { continue };
                 let description =

@@ -55,6 +55,6 @@ impl Primitives {
             |it: &&Description| describe.application.is_empty() || describe.application == it.application;
         let existing = self.existing.get(partition).into_iter().flat_map(BTreeMap::values);
         let primitives = existing.filter(is_of).cloned().collect();
-        Some(DescribeResponse { primitives }.encode_to_vec().into())
+        Some(DescribeResponse { primitives, next_page: 0 }.encode_to_vec().into())
     }
 }

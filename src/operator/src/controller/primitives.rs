@@ -204,17 +204,20 @@ impl GroupClient {
 
     /// Lists the primitives on each partition.
     async fn describe(&self, application: &str) -> Result<Vec<(PartitionId, Description)>, Error> {
-        let describe = Describe { application: application.to_owned(), ..Default::default() };
-        let query =
-            PrimitiveQuery { primitive: 0, operation: Some(Read::Describe(describe)), ..Default::default() };
-        let query: Bytes = query.encode_to_vec().into();
-        let on_each = (0..self.slots.partitions()).map(PartitionId).map(|partition| {
-            let consistency = Consistency::Linearizable as i32;
-            let body = Query { consistency, seen_index: 0, query: query.clone() };
-            async move {
+        let on_each = (0..self.slots.partitions()).map(PartitionId).map(|partition| async move {
+            let (mut primitives, mut page) = (Vec::new(), 0);
+            loop {
+                let describe = Describe { application: application.to_owned(), name: String::new(), page };
+                let operation = Some(Read::Describe(describe));
+                let query = PrimitiveQuery { operation, ..Default::default() }.encode_to_vec().into();
+                let body = Query { consistency: Consistency::Linearizable as i32, seen_index: 0, query };
                 let response = self.call(partition, request::Body::Query(body)).await?;
                 let response: DescribeResponse = decoded(response)?;
-                Ok::<_, Error>(response.primitives.into_iter().map(move |found| (partition, found)))
+                primitives.extend(response.primitives.into_iter().map(|found| (partition, found)));
+                if response.next_page <= page {
+                    return Ok::<_, Error>(primitives);
+                }
+                page = response.next_page;
             }
         });
         Ok(try_join_all(on_each).await?.into_iter().flatten().collect())

@@ -226,9 +226,10 @@ impl Keyspace {
     pub async fn options(&self) -> Result<Options> {
         let handle = self.clone().consistency(crate::Consistency::Linearizable).handle;
         let (application, name) = (handle.group.application().to_owned(), handle.name().to_owned());
-        let found: Option<DescribeResponse> =
-            handle.read(handle.name_partition(), Read::Describe(Describe { application, name })).await?;
-        let DescribeResponse { primitives } = found.unwrap_or_default();
+        let found: Option<DescribeResponse> = handle
+            .read(handle.name_partition(), Read::Describe(Describe { application, name, page: 0 }))
+            .await?;
+        let DescribeResponse { primitives, .. } = found.unwrap_or_default();
         let Some(OfType::Keyspace(options)) = primitives.into_iter().find_map(|found| found.options?.of_type)
         else {
             return Ok(Options::default());

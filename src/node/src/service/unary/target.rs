@@ -215,7 +215,7 @@ impl Target {
     async fn check_name(&self) -> Result<(), WireError> {
         if self.client.host().running(self.client.group(), self.name_partition).is_ok() {
             let Create { application, name, .. } = self.description();
-            let describe = query::Operation::Describe(Describe { application, name });
+            let describe = query::Operation::Describe(Describe { application, name, page: 0 });
             self.query(self.name_partition, describe, false).await?;
         }
         Ok(())
