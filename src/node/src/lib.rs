@@ -44,6 +44,7 @@ mod metrics;
 mod node;
 mod outbox;
 mod peers;
+mod receiving;
 mod replica_dir;
 mod responses;
 mod scans;

@@ -24,7 +24,7 @@ use tonic::service::{InterceptorLayer, Routes, RoutesBuilder};
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server as reflection;
-use tower::util::MapResponseLayer;
+use tower::util::{MapRequestLayer, MapResponseLayer};
 
 use crate::accept::{Acceptor, connection_limit};
 use crate::access::{Authenticator, mark_session_stream};
@@ -35,12 +35,12 @@ use crate::handle::ReplicaStatus;
 use crate::host::Host;
 use crate::metrics::Metrics;
 use crate::peers::{MESSAGE_BYTES_MAX, Peers};
-use crate::responses;
 use crate::service::{
     AdminService, GatewayRoutes, PeerService, Primitives, SessionService, UnaryService, add_services, health,
     run_command,
 };
 use crate::tls::{self, Port, ServerConnection, Tls, TlsError};
+use crate::{receiving, responses};
 
 /// Maximum numbers of connections from clients, other nodes and administrators, and for metrics. Lower if the limit on
 /// open files is low.
@@ -245,8 +245,9 @@ impl Node {
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
         let of_node = self.tls.as_ref().filter(|_| tls.is_some());
         let authenticator = Authenticator::new(of_node, self.host.config().client_access);
-        let layers = (InterceptorLayer::new(authenticator), MapResponseLayer::new(responses::hold));
-        let routes = authenticated.layer(layers).merge(open).merge(self.health.clone());
+        let limit = || MapRequestLayer::new(receiving::limit);
+        let layers = (limit(), InterceptorLayer::new(authenticator), MapResponseLayer::new(responses::hold));
+        let routes = authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()));
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
         let failures = self.host.metrics.handshake_failures(name);
@@ -378,8 +379,7 @@ fn client_routes(
     routes.add_service(session);
     add_services(&mut routes, &UnaryService::new(host));
     let authenticated = routes.routes().into_axum_router().layer(InterceptorLayer::new(authenticator));
-    let authenticated =
-        authenticated.layer(tower::util::MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
+    let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
     // Everyone can use the services below. They contain no data.
     let mut routes = RoutesBuilder::from(authenticated);
     routes.add_service(health);
@@ -393,7 +393,7 @@ fn client_routes(
         _ => tracing::error!("gRPC reflection is disabled: cannot read the service descriptors"),
     }
     let router = routes.routes().into_axum_router();
-    router.layer(MapResponseLayer::new(responses::hold)).into()
+    router.layer((MapRequestLayer::new(receiving::limit), MapResponseLayer::new(responses::hold))).into()
 }
 
 fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {

@@ -1,0 +1,187 @@
+//! Memory for requests that have not arrived completely.
+//!
+//! A client can start thousands of large requests and finish none. So their total size and their duration are limited.
+//! Small requests can use twice the limit, so that clients with large ones do not stop the others.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use bytes::Bytes;
+use http_body::Frame;
+use synod_types::{Error, ErrorCode};
+use tokio::time::{Sleep, sleep};
+
+use crate::service::status;
+
+/// Maximum total size of incomplete requests.
+const BYTES_MAX: usize = 256 << 20;
+
+/// Maximum size of a small request.
+const SMALL_BYTES: usize = 16 << 10;
+
+/// Maximum time to wait for the rest of a request.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A gRPC message starts with one byte of flags and four bytes of length.
+const HEADER_BYTES: usize = 5;
+
+/// The methods with a stream of requests. The request of any other method is complete only at the end of the body.
+const STREAMS: [&str; 5] =
+    [".Session/Stream", ".Watch/Watch", ".Lease/LeaseKeepAlive", "/Produce", "/ServerReflectionInfo"];
+
+/// The total size of the incomplete requests of this process.
+static TOTAL: AtomicUsize = AtomicUsize::new(0);
+
+/// Applies the limits to the body of a call.
+pub(crate) fn limit(request: Request) -> Request {
+    let path = request.uri().path();
+    let is_stream = STREAMS.iter().any(|method| path.ends_with(*method));
+    request.map(|body| Body::new(Limited::new(body, is_stream, &TOTAL)))
+}
+
+struct Limited {
+    body: Body,
+    is_stream: bool,
+    /// The size of the current request so far.
+    received: usize,
+    /// The last four bytes of its header so far.
+    length: u32,
+    /// What this body has added to `total`.
+    counted: usize,
+    total: &'static AtomicUsize,
+    deadline: Option<Pin<Box<Sleep>>>,
+}
+
+impl Limited {
+    const fn new(body: Body, is_stream: bool, total: &'static AtomicUsize) -> Self {
+        Self { body, is_stream, received: 0, length: 0, counted: 0, total, deadline: None }
+    }
+
+    /// Counts the next part of the body. Returns false if there is no memory for it.
+    fn admit(&mut self, data: &[u8]) -> bool {
+        if self.body.is_end_stream() {
+            self.release();
+        } else if self.is_stream {
+            self.follow_messages(data);
+        } else {
+            self.received += data.len();
+        }
+        let added = self.received - self.counted;
+        self.counted = self.received;
+        let max = if self.received <= SMALL_BYTES { 2 * BYTES_MAX } else { BYTES_MAX };
+        added == 0 || self.total.fetch_add(added, Ordering::Relaxed) + added <= max
+    }
+
+    fn follow_messages(&mut self, mut data: &[u8]) {
+        while let Some(&byte) = data.first() {
+            let taken = if self.received < HEADER_BYTES {
+                self.length = (self.length << 8) | u32::from(byte);
+                1
+            } else {
+                data.len().min(self.length as usize - (self.received - HEADER_BYTES))
+            };
+            data = data.get(taken..).unwrap_or_default();
+            self.received += taken;
+            if self.received.checked_sub(HEADER_BYTES) == Some(self.length as usize) {
+                self.release();
+            }
+        }
+    }
+
+    fn release(&mut self) {
+        if self.counted > 0 {
+            self.total.fetch_sub(self.counted, Ordering::Relaxed);
+        }
+        (self.received, self.counted, self.deadline) = (0, 0, None);
+    }
+}
+
+impl Drop for Limited {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+impl HttpBody for Limited {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let polled = Pin::new(&mut self.body).poll_frame(context);
+        let message = match polled {
+            Poll::Ready(Some(Ok(frame))) => {
+                if frame.data_ref().is_none_or(|data| self.admit(data)) {
+                    return Poll::Ready(Some(Ok(frame)));
+                }
+                "this node is receiving too many large requests: try again"
+            }
+            Poll::Pending if self.received > 0 => {
+                let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(TIMEOUT)));
+                ready!(deadline.as_mut().poll(context));
+                "the request was incomplete after 60 seconds: check the network, and try again"
+            }
+            other => return other,
+        };
+        Poll::Ready(Some(Err(axum::Error::new(status(Error::new(ErrorCode::ResourceExhausted, message))))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{StreamExt as _, stream};
+    use tokio::time::timeout;
+    use tonic::{Code, Status};
+
+    use super::*;
+
+    /// A body that never ends.
+    fn stalled(data: &[u8], is_stream: bool, total: &'static AtomicUsize) -> Limited {
+        let parts = stream::iter([Ok::<_, Status>(Bytes::copy_from_slice(data))]).chain(stream::pending());
+        Limited::new(Body::from_stream(parts), is_stream, total)
+    }
+
+    /// `None` if the body keeps waiting.
+    async fn next(body: &mut Limited) -> Option<Code> {
+        let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
+        let frame = timeout(2 * TIMEOUT, frame).await.ok()?.unwrap();
+        Some(frame.map_or_else(|error| Status::from_error(Box::new(error)).code(), |_| Code::Ok))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bug_incomplete_requests_are_limited_in_size_and_time() {
+        static USED: AtomicUsize = AtomicUsize::new(BYTES_MAX - 20_000);
+        let large = vec![1; 20_000];
+        for is_stream in [false, true] {
+            let mut first = stalled(&large, is_stream, &USED);
+            assert_eq!(next(&mut first).await, Some(Code::Ok));
+            assert_eq!(next(&mut stalled(&large, is_stream, &USED)).await, Some(Code::ResourceExhausted));
+            assert_eq!(next(&mut stalled(&[1; 100], is_stream, &USED)).await, Some(Code::Ok));
+            assert_eq!(next(&mut first).await, Some(Code::ResourceExhausted));
+        }
+        assert_eq!(USED.load(Ordering::Relaxed), BYTES_MAX - 20_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn complete_messages_of_a_stream_do_not_count() {
+        static USED: AtomicUsize = AtomicUsize::new(0);
+        let messages = [0, 0, 0, 0, 2, 7, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 7];
+        let mut body = stalled(&messages, true, &USED);
+        assert_eq!(next(&mut body).await, Some(Code::Ok));
+        for size in 1..messages.len() {
+            assert!(messages.chunks(size).all(|part| body.admit(part)));
+            assert_eq!(USED.load(Ordering::Relaxed), 0);
+        }
+        assert_eq!(next(&mut body).await, None);
+    }
+}
