@@ -80,6 +80,7 @@ pub(crate) struct Access {
 
     /// Write only if no later holder of this lock has written to the primitive; otherwise exit with code 4.
     ///
+    /// The lock itself is not checked, and each partition knows only the tokens of its own writes.
     /// Commands that `synod lock run` starts have the fencing token in SYNOD_FENCE, for example:
     /// --if-fence "deploy:$SYNOD_FENCE"
     #[arg(long, global = true, value_name = "LOCK:TOKEN")]

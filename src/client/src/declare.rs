@@ -27,6 +27,10 @@ macro_rules! handle {
             /// Writes through this handle fail with [`ErrorCode::NotHeld`](synod_types::ErrorCode::NotHeld) if a later
             /// holder of the same lock has written to this primitive. So a client that has lost the lock without noticing
             /// cannot overwrite newer data.
+            ///
+            /// The lock itself is not checked: an old token is accepted until a write with a newer one has succeeded on the
+            /// same partition of this primitive. So a new holder must write to a key before it relies on a read of that key.
+            /// Writes without a token are never rejected, and deleting the primitive forgets the tokens.
             #[must_use]
             pub fn if_fence(mut self, guard: &$crate::lock::Guard) -> Self {
                 self.handle.guard = Some(guard.to_wire());
