@@ -189,10 +189,10 @@ impl Hash {
         Ok(response.unwrap_or_default().removed)
     }
 
-    /// Adds to the number in a field and returns the sum, as [`Map::increment`](crate::Map::increment) does.
+    /// Adds to the number in a field and returns the sum. Numbers are stored as by [`Map::increment`](crate::Map::increment).
     ///
     /// # Errors
-    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the value is not a number. See also
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the value is not a number, or the sum overflows. See also
     /// [`Error`](crate::Error).
     pub async fn increment(
         &self,

@@ -3,16 +3,17 @@
 
 use synod_proto::hash::v1::event::{Event as EventKind, Updated};
 use synod_proto::hash::v1::{Field, IncrementRequest, IncrementResponse};
+use synod_types::ErrorCode;
 
 use crate::apply::Apply;
-use crate::context::{Context, Outcome};
+use crate::context::{Context, Failure, Outcome};
 use crate::tree::{Element, Place};
 use crate::{collection, number};
 
 impl Apply for IncrementRequest {
     type Response = IncrementResponse;
 
-    /// Rejects with `Invalid` if the value is not a number.
+    /// Rejects with `Invalid` if the value is not a number, or the sum overflows.
     fn apply(self, context: &mut Context<'_>) -> Outcome<IncrementResponse> {
         super::check(&context.view(), &self.key, std::iter::once(&self.name))?;
         let version = context.version().get();
@@ -20,7 +21,10 @@ impl Apply for IncrementRequest {
         let value = collection::change(context, self.key.as_bytes(), |contents, collection| {
             let place = Place::Key(self.name.as_bytes());
             let found = collection.elements.get(&contents.view(), place)?;
-            let value = number::add(found.as_ref().map(|element| &*element.value), self.delta)?;
+            let previous = number::parse(found.as_ref().map(|element| &*element.value))?;
+            let value = previous.checked_add(self.delta).ok_or_else(|| {
+                Failure::rejected(ErrorCode::Invalid, "the sum does not fit in a 64-bit signed integer")
+            })?;
             let element = Element {
                 key: self.name.clone().into_bytes().into(),
                 value: value.to_string().into(),

@@ -113,6 +113,16 @@ fn conditions_are_checked_for_all_fields_before_any_is_set() {
 }
 
 #[test]
+fn increment_rejects_an_overflow() {
+    for (limit, beyond) in [(i64::MAX, 1), (i64::MIN, -1)] {
+        let mut hash = Hash::new();
+        assert_eq!(hash.increment(limit), Ok(limit));
+        assert_eq!(hash.increment(beyond), Err(ErrorCode::Invalid));
+        assert_eq!(hash.increment(0), Ok(limit));
+    }
+}
+
+#[test]
 fn increment_keeps_the_ttl_of_the_field() {
     let mut hash = Hash::new();
     hash.set(SetRequest { fields: vec![field("n", "5")], ttl_ms: Some(100), ..Default::default() }).unwrap();

@@ -15,7 +15,7 @@ impl Apply for IncrementRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<IncrementResponse> {
         bounds::key(&context.environment, "key", &self.key)?;
         let found = super::read(&context.view(), &self.key)?;
-        let value = number::add(found.as_ref().map(|item| &*item.value), self.delta)?;
+        let value = number::parse(found.as_ref().map(|item| &*item.value))?.wrapping_add(self.delta);
         // An entry whose timer is due, but has not fired yet, still exists.
         let left_ms = |deadline: LogTime| deadline.get().saturating_sub(context.now().get()).max(1);
         let ttl_ms = match &found {

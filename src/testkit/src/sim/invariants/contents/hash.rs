@@ -37,7 +37,7 @@ impl Key {
         let zero = Field { name: name.clone(), value: "0".into(), version: 0 };
         let (field, _) = self.fields.entry(name).or_insert((zero, None));
         let number: i64 = String::from_utf8_lossy(&field.value).parse().map_err(|_| "not a number")?;
-        let value = number.wrapping_add(delta);
+        let value = number.checked_add(delta).ok_or("overflow accepted")?;
         (field.value, field.version) = (value.to_string().into(), done.index);
         done.returns(wire::IncrementResponse { value, version: done.index })
     }
