@@ -70,4 +70,9 @@ async fn messages_are_published_read_and_purged_in_batches() {
     let first = log.publish("odd", "y").message_id("1").if_last(1_300).await.unwrap();
     let second = log.publish("odd", "y").message_id("1").await.unwrap();
     assert_eq!((first.sequence, second.sequence, second.is_duplicate), (1_301, 1_301, true));
+
+    for _ in 0..11 {
+        log.publish_all((0..100).map(|_| NewMessage::new("odd", "x"))).await.unwrap();
+    }
+    assert_eq!(log.purge().keep(5).await.unwrap(), 1_096, "in two steps");
 }

@@ -1,15 +1,21 @@
 //! `stream remove` and `stream purge`: remove messages.
 
+use std::ops::Range;
+
 use synod_proto::stream::v1::{PurgeRequest, PurgeResponse, RemoveRequest, RemoveResponse};
 use synod_types::ErrorCode;
 
+use super::limits::or;
 use super::transition::Transition;
 use super::{record, subject};
 use crate::apply::Apply;
 use crate::context::{Context, Failure, Outcome};
 use crate::keys::Record;
 
-/// How many messages one command examines. All replicas must use the same number.
+/// How many messages one command examines and removes. All replicas must use the same numbers.
+const AT_ONCE: usize = 1_000;
+
+/// How many messages it examines to find those that it must keep.
 const EXAMINED_MAX: usize = 100_000;
 
 impl Apply for RemoveRequest {
@@ -26,65 +32,87 @@ impl Apply for RemoveRequest {
 impl Apply for PurgeRequest {
     type Response = PurgeResponse;
 
-    /// Rejects with `ResourceExhausted` if it must examine too many messages.
+    /// Rejects with `ResourceExhausted` if it must examine too many messages for `keep`.
     fn apply(self, context: &mut Context<'_>) -> Outcome<PurgeResponse> {
         let filters = super::filters(&self.filter)?;
-        let end = if self.before_sequence == 0 { u64::MAX } else { self.before_sequence };
         let mut transition = Transition::start(context)?;
-        let removes_all = filters.is_empty() && self.keep == 0 && end > transition.header.last_sequence;
-        let removed = if removes_all {
-            transition.remove_all()?
+        let after_last = transition.header.last_sequence + 1;
+        let end = or(self.before_sequence, after_last).min(after_last);
+        let removes_all =
+            filters.is_empty() && self.keep == 0 && self.from_sequence == 0 && end == after_last;
+        let response = if removes_all {
+            PurgeResponse { removed: transition.remove_all()?, ..PurgeResponse::default() }
         } else {
-            let mut selected = transition.selected(&filters, end)?;
-            let kept = usize::try_from(self.keep).unwrap_or(usize::MAX);
-            selected.truncate(selected.len().saturating_sub(kept));
-            for sequence in &selected {
-                transition.remove(*sequence)?;
-            }
-            selected.len() as u64
+            transition.remove_first(&filters, self.from_sequence..end, self.keep)?
         };
         transition.finish()?;
-        Ok(PurgeResponse { removed })
+        Ok(response)
     }
 }
 
 impl Transition<'_, '_> {
-    /// The messages before `end` that match, in the order of the stream.
-    fn selected(&self, filters: &[String], end: u64) -> Outcome<Vec<u64>> {
+    /// Removes the first messages in a range that match, and returns the range of the others.
+    fn remove_first(
+        &mut self,
+        filters: &[String],
+        mut range: Range<u64>,
+        keep: u64,
+    ) -> Outcome<PurgeResponse> {
+        let (mut selected, mut next) =
+            self.selected(filters, &range, if keep == 0 { AT_ONCE } else { EXAMINED_MAX })?;
+        if keep > 0 {
+            if next.is_some() {
+                let message = format!(
+                    "this purge must examine more than {EXAMINED_MAX} messages: use before_sequence instead of keep"
+                );
+                return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+            }
+            selected.truncate(selected.len().saturating_sub(usize::try_from(keep).unwrap_or(usize::MAX)));
+            range.end = selected.last().map_or(0, |last| last + 1);
+            next = selected.get(AT_ONCE).copied();
+            selected.truncate(AT_ONCE);
+        }
+        for sequence in &selected {
+            self.remove(*sequence)?;
+        }
+        let (from_sequence, before_sequence) = next.map_or((0, 0), |next| (next, range.end));
+        Ok(PurgeResponse { removed: selected.len() as u64, from_sequence, before_sequence })
+    }
+
+    /// Examines up to `max` messages in a range. Returns those that match, and the first one that it has not examined.
+    fn selected(
+        &self,
+        filters: &[String],
+        range: &Range<u64>,
+        max: usize,
+    ) -> Outcome<(Vec<u64>, Option<u64>)> {
         let (log, mut selected) = (self.log_view(), Vec::new());
         if let [exact] = filters
             && subject::is_exact(exact)
         {
-            let mut next = record::next_of(&log, exact, 0)?;
-            while let Some(sequence) = next.filter(|next| *next < end) {
-                check(selected.len())?;
+            let mut next = record::next_of(&log, exact, range.start)?;
+            while let Some(sequence) = next.filter(|next| *next < range.end) {
+                if selected.len() == max {
+                    return Ok((selected, next));
+                }
                 selected.push(sequence);
                 next = record::next_of(&log, exact, sequence + 1)?;
             }
-            return Ok(selected);
+            return Ok((selected, None));
         }
-        for (examined, pair) in log.scan(Record::Item).enumerate() {
+        for (examined, pair) in log.scan_from(Record::Item, &range.start.to_be_bytes()).enumerate() {
             let (subkey, stored) = pair?;
             let message = record::message(&subkey, stored)?;
-            if message.sequence >= end {
+            if message.sequence >= range.end {
                 break;
             }
-            check(examined)?;
+            if examined == max {
+                return Ok((selected, Some(message.sequence)));
+            }
             if subject::is_selected(filters, &message.subject) {
                 selected.push(message.sequence);
             }
         }
-        Ok(selected)
+        Ok((selected, None))
     }
-}
-
-/// Rejects a purge that would block the partition for too long.
-fn check(examined: usize) -> Outcome<()> {
-    if examined < EXAMINED_MAX {
-        return Ok(());
-    }
-    let message = format!(
-        "this purge must examine more than {EXAMINED_MAX} messages: purge them in steps, with an increasing before_sequence"
-    );
-    Err(Failure::rejected(ErrorCode::ResourceExhausted, message))
 }

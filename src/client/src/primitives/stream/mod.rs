@@ -292,11 +292,13 @@ impl Stream {
     }
 }
 
-/// A pending [`Stream::purge`]. Awaiting it removes the messages at once, and returns their number.
+/// A pending [`Stream::purge`]. Awaiting it removes the messages, and returns their number.
 ///
-/// Fails with [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted) if the partition must examine more than
-/// 100,000 messages. Then purge them in steps: [before](Purge::before) an increasing sequence number. Removing all messages has no
-/// limit.
+/// Removing all messages is atomic. Other purges take steps of 1,000 messages, oldest first, so an error can leave the later ones.
+/// Messages that are published after the first step stay.
+///
+/// With [`keep`](Purge::keep), fails with [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted) if the
+/// partition must examine more than 100,000 messages. Then use [`before`](Purge::before) instead.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is removed until it is awaited"]
 pub struct Purge {
@@ -330,9 +332,19 @@ impl IntoFuture for Purge {
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
-            let purge = Write::StreamPurge(self.request);
-            let response = self.handle.write_if_exists(self.handle.name_partition(), purge).await?;
-            Ok(response.map_or(0, |wire::PurgeResponse { removed }| removed))
+            let (Self { handle, mut request }, mut total) = (self, 0_u64);
+            loop {
+                let purge = Write::StreamPurge(request.clone());
+                let response: Option<wire::PurgeResponse> =
+                    handle.write_if_exists(handle.name_partition(), purge).await?;
+                let wire::PurgeResponse { removed, from_sequence, before_sequence } =
+                    response.unwrap_or_default();
+                total += removed;
+                if from_sequence == 0 {
+                    return Ok(total);
+                }
+                request = wire::PurgeRequest { from_sequence, before_sequence, keep: 0, ..request };
+            }
         }
         .boxed()
     }

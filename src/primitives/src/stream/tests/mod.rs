@@ -266,6 +266,24 @@ fn purge_removes_what_matches_except_for_the_last_messages() {
 }
 
 #[test]
+fn purge_of_some_messages_takes_bounded_steps() {
+    for (filter, keep, before_sequence) in [("a", 0, 1_101), ("*", 0, 1_101), ("", 30, 1_071)] {
+        let mut stream = Stream::new();
+        for _ in 0..11 {
+            stream.publish(&["a"; 100]).unwrap();
+        }
+        let first = PurgeRequest { filter: filter.into(), keep, ..Default::default() };
+        let second = PurgeRequest { from_sequence: 1_001, before_sequence, keep: 0, ..first.clone() };
+        let rest = PurgeResponse { removed: 1_000, from_sequence: 1_001, before_sequence };
+        assert_eq!(stream.machine.apply(stream.id, Operation::StreamPurge(first)), Ok(rest));
+        stream.publish(&["a"]).unwrap();
+        let complete = PurgeResponse { removed: 100 - keep, ..Default::default() };
+        assert_eq!(stream.machine.apply(stream.id, Operation::StreamPurge(second)), Ok(complete));
+        assert_eq!(stream.info().messages, keep + 1);
+    }
+}
+
+#[test]
 fn purge_of_a_long_stream_takes_effect_at_once_and_leaves_its_consumers() {
     let mut stream = Stream::new();
     for _ in 0..1_001 {
@@ -273,7 +291,7 @@ fn purge_of_a_long_stream_takes_effect_at_once_and_leaves_its_consumers() {
     }
     let exact = PurgeRequest { filter: "a".into(), keep: 50_000, ..Default::default() };
     assert_eq!(stream.purge(exact), 50);
-    let some = Operation::StreamPurge(PurgeRequest { filter: "*".into(), ..Default::default() });
+    let some = Operation::StreamPurge(PurgeRequest { filter: "*".into(), keep: 1, ..Default::default() });
     let rejected = stream.machine.apply::<PurgeResponse>(stream.id, some);
     assert_eq!(rejected, Err(ErrorCode::ResourceExhausted), "it would block the partition");
     assert_eq!(stream.purge(PurgeRequest { before_sequence: 1_001, ..Default::default() }), 950);

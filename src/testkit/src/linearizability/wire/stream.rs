@@ -19,6 +19,7 @@ pub(super) fn command(operation: &Operation) -> Option<Action> {
         Operation::StreamRemove(request) => Action::Remove(request.sequence),
         Operation::StreamPurge(request) => Action::Purge {
             filter: request.filter.clone(),
+            from: request.from_sequence,
             before: request.before_sequence,
             keep: request.keep,
         },

@@ -106,9 +106,9 @@ impl Log {
     }
 
     /// The messages that a purge removes.
-    pub(super) fn selected(&self, filter: &str, before: u64, keep: u64) -> Vec<u64> {
+    pub(super) fn selected(&self, filter: &str, from: u64, before: u64, keep: u64) -> Vec<u64> {
         let end = if before == 0 { u64::MAX } else { before };
-        let mut selected: Vec<_> = self.matching(filter, 0).map(|(sequence, _)| sequence).collect();
+        let mut selected: Vec<_> = self.matching(filter, from).map(|(sequence, _)| sequence).collect();
         selected.retain(|sequence| *sequence < end);
         selected.truncate(selected.len().saturating_sub(usize::try_from(keep).unwrap_or(usize::MAX)));
         selected

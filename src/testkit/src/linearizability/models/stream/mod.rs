@@ -66,6 +66,8 @@ pub enum Action {
     Purge {
         /// The filter; empty for all.
         filter: String,
+        /// Only messages from this sequence number on.
+        from: u64,
         /// Only messages before this sequence number; 0 for all.
         before: u64,
         /// The number of messages to keep.
@@ -234,8 +236,8 @@ fn after(state: &Log, action: &Action, output: Option<&Output>) -> Option<Log> {
     let fits = match action {
         Action::Publish { .. } => false,
         Action::Remove(sequence) => is(&Output::Removed(after.remove(&[*sequence]))),
-        Action::Purge { filter, before, keep } => {
-            let selected = state.selected(filter, *before, *keep);
+        Action::Purge { filter, from, before, keep } => {
+            let selected = state.selected(filter, *from, *before, *keep);
             is(&Output::Removed(after.remove(&selected)))
         }
         Action::CreateConsumer { name, filters, start, expires } => {
