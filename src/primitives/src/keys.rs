@@ -43,7 +43,7 @@
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
 //! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version} |
 //! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end} |
-//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages} |
+//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals} |
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
@@ -83,7 +83,7 @@
 //! | keyspace | `Role` | name | {ID, permissions}; a permission is an `authpb.Permission` |
 //! | stream | `Item` | sequence(8) | `synod.stream.v1.Message` without the sequence number |
 //! | stream | `Subject` | subject `\0` sequence(8) | {messages of the subject, if this is the last one} |
-//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers} |
+//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals} |
 //! | stream | `Holder` | consumer(8) deadline ms(8) sequence(8) | {deliveries, acknowledgment wait ms} |
 //! | stream | `Interest` | sequence(8) consumer(8) | 1 |
 //! | stream | `Request` | message ID | {sequence, time ms} |

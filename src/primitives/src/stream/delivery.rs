@@ -111,12 +111,30 @@ impl Transition<'_, '_> {
 
     /// Delivers up to `count` messages.
     pub(super) fn deliver(&mut self, consumer: &mut Consumer, count: u64) -> Outcome<Vec<Delivery>> {
+        if consumer.removals != self.header.removals && consumer.capacity() <= count {
+            self.forget_removed(consumer)?;
+        }
         let mut page = Page::new(count);
         self.deliver_again(consumer, &mut page)?;
         if !page.more {
             self.deliver_new(consumer, &mut page)?;
         }
         Ok(page.items)
+    }
+
+    /// Forgets the pending messages that are no longer in the stream. It reads all pending messages, so the limits of the stream,
+    /// which can remove a message with each new one, do not cause it.
+    fn forget_removed(&mut self, consumer: &mut Consumer) -> Outcome<()> {
+        consumer.removals = self.header.removals;
+        let mut from = consumer.number.to_be_bytes().to_vec();
+        while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
+            if self.log_view().get(Record::Item, &receipt.sequence.to_be_bytes())?.is_none() {
+                self.delete_pending(consumer, &receipt)?;
+            }
+            self.budget = self.budget.saturating_sub(REQUEST_COST);
+            from = [&subkey[..], b"\0"].concat();
+        }
+        Ok(())
     }
 
     fn deliver_again(&mut self, consumer: &mut Consumer, page: &mut Page<Delivery>) -> Outcome<()> {

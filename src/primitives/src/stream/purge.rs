@@ -24,7 +24,7 @@ impl Apply for RemoveRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<RemoveResponse> {
         let mut transition = Transition::start(context)?;
         let removed = transition.remove(self.sequence)?;
-        transition.finish()?;
+        transition.finish_removal(removed)?;
         Ok(RemoveResponse { removed })
     }
 }
@@ -45,12 +45,21 @@ impl Apply for PurgeRequest {
         } else {
             transition.remove_first(&filters, self.from_sequence..end, self.keep)?
         };
-        transition.finish()?;
+        transition.finish_removal(response.removed > 0)?;
         Ok(response)
     }
 }
 
 impl Transition<'_, '_> {
+    /// Ends the command. Requests can have waited because the removed messages were pending.
+    fn finish_removal(mut self, has_removed: bool) -> Outcome<()> {
+        if has_removed {
+            self.header.removals += 1;
+            self.serve_all(0)?;
+        }
+        self.finish()
+    }
+
     /// Removes the first messages in a range that match, and returns the range of the others.
     fn remove_first(
         &mut self,

@@ -42,6 +42,9 @@ pub(super) struct Header {
     /// The number of the contents with the messages, if they are not in `contents`: a purge of all messages starts new ones.
     #[prost(uint64, tag = "11")]
     pub(super) log: u64,
+    /// How often `remove` and `purge` have removed messages.
+    #[prost(uint64, tag = "12")]
+    pub(super) removals: u64,
 }
 
 /// A message of a subject.
@@ -89,6 +92,9 @@ pub(super) struct Consumer {
     /// Deletes the consumer if it is not used.
     #[prost(message, optional, tag = "10")]
     pub(super) expiry: Option<StoredTimer>,
+    /// The removals of the stream when the pending messages were last compared with it.
+    #[prost(uint64, tag = "11")]
+    pub(super) removals: u64,
 }
 
 /// A message that a consumer has delivered, and that was not acknowledged.

@@ -349,6 +349,20 @@ fn consumer_finds_the_last_message_that_matches_however_old_it_is() {
 }
 
 #[test]
+fn removed_messages_do_not_count_toward_the_maximum_of_pending_ones() {
+    let mut stream = Stream::new();
+    stream.consumer("c", ConsumerOptions { max_pending: 2, ..options() }).unwrap();
+    stream.publish(&["a"; 4]).unwrap();
+    assert_eq!(stream.fetched("c", 9), [1, 2]);
+    assert!(stream.request("c", 9, Some(1_000)).unwrap().waiting);
+    assert!(stream.remove(2));
+    assert_eq!(stream.events(), [("r2".to_owned(), vec![3])]);
+    stream.purge(PurgeRequest::default());
+    stream.publish(&["a"; 3]).unwrap();
+    assert_eq!(stream.fetched("c", 9), [5, 6]);
+}
+
+#[test]
 fn consumers_continue_after_all_messages_were_purged() {
     for retention in [Retention::Limits, Retention::Interest, Retention::WorkQueue] {
         let mut stream = Stream::with(Options { retention: retention.into(), ..Default::default() });
