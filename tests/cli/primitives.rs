@@ -17,6 +17,8 @@ async fn commands_print_only_their_results() {
     removal_of_sketches(&synod).await;
     collections(&synod).await;
     conditions(&synod).await;
+    indexed_maps(&synod).await;
+    semaphores(&synod).await;
     objects(&synod).await;
     bytes(&synod).await;
     applications(&synod).await;
@@ -252,6 +254,30 @@ async fn keyspace_options(synod: &Synod) {
         let expected = json!({ "history": history, "maxAgeMs": max_age_ms });
         assert_eq!(listed[0]["options"]["keyspace"], expected, "{option}");
     }
+}
+
+async fn indexed_maps(synod: &Synod) {
+    for key in ["a", "b"] {
+        synod.ok(&["indexed-map", "append", "journal", key, "1"]).await;
+    }
+    let last = synod.json(&["indexed-map", "last", "journal"]).await;
+    assert_eq!(last["key"], "b");
+    assert_eq!(synod.json(&["indexed-map", "last", "journal", "--before", "2"]).await["key"], "a");
+    assert_eq!(synod.run(&["indexed-map", "last", "journal", "--before", "1"]).await.code, 3);
+    let version = last["version"].to_string();
+    for (key, code) in [("a", 4), ("b", 0)] {
+        assert_eq!(
+            synod.run(&["indexed-map", "remove", "journal", key, "--if-version", &version]).await.code,
+            code
+        );
+    }
+    assert_eq!(synod.ok(&["indexed-map", "len", "journal"]).await, "1\n");
+}
+
+async fn semaphores(synod: &Synod) {
+    let script = format!(r#"{} semaphore check permits "$SYNOD_FENCE""#, binary().display());
+    assert_eq!(synod.ok(&["semaphore", "run", "permits", "--", "sh", "-c", &script]).await, "true\n");
+    assert_eq!(synod.run(&["semaphore", "check", "permits", "1"]).await.code, 4);
 }
 
 /// Types with keys on all partitions, types on one partition, and types that clients hold.

@@ -69,10 +69,20 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
+    /// Print the entry with the greatest index; exit code 3 if there is none.
+    Last {
+        /// Name of the indexed map.
+        name: String,
+        /// Print the last entry before this index.
+        #[arg(long, value_name = "INDEX")]
+        before: Option<u64>,
+    },
     /// Remove an entry, if it exists.
     Remove {
         #[command(flatten)]
         entry: EntryArguments,
+        #[command(flatten)]
+        condition: Condition,
     },
     /// Print the number of entries.
     Len {
@@ -163,9 +173,10 @@ struct Index {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
-            Self::Update { entry, .. } | Self::Get { entry, .. } | Self::Remove { entry } => &entry.name,
+            Self::Update { entry, .. } | Self::Get { entry, .. } | Self::Remove { entry, .. } => &entry.name,
             Self::Append { name, .. }
             | Self::List { name, .. }
+            | Self::Last { name, .. }
             | Self::Len { name }
             | Self::Clear { name }
             | Self::Configure { name, .. }
@@ -215,8 +226,17 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
         Verb::List { after, limit, .. } => {
             records::list(printing, map.entries(after), limit, Entry::from).await?;
         }
-        Verb::Remove { entry } => {
-            let removed = u64::from(map.remove(entry.id()?).await?.is_some());
+        Verb::Last { before, .. } => {
+            let found = map.last_before(before.unwrap_or(u64::MAX)).await?;
+            let entry = Entry::from(found.ok_or_else(|| Failure::not_found("there is no such entry"))?);
+            printer.table(&entry, std::slice::from_ref(&entry))?;
+        }
+        Verb::Remove { entry, condition } => {
+            let mut remove = map.remove(entry.id()?);
+            if let Some(version) = condition.if_version {
+                remove = remove.if_version(version);
+            }
+            let removed = u64::from(remove.await?.is_some());
             printer.result(&Cleared { removed }, "")?;
         }
         Verb::Configure { limits, .. } => map.configure(limits.into()).await?,

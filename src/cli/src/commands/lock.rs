@@ -158,6 +158,12 @@ struct Current {
     current: bool,
 }
 
+/// Prints the result of `check`, and returns its exit code.
+pub(super) fn print_current(current: bool, printing: Printing) -> Result<Exit, Failure> {
+    printing.printer().result(&Current { current }, &current.to_string())?;
+    Ok(if current { Exit::SUCCESS } else { Exit::CONDITION })
+}
+
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let Self { target, access, printing, verb } = self;
@@ -189,11 +195,7 @@ async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure
             let record = Status::from(&status);
             printer.table(&record, &record.rows())?;
         }
-        Verb::Check { fence, .. } => {
-            let current = lock.is_current(Fence(fence)).await?;
-            printer.result(&Current { current }, &current.to_string())?;
-            return Ok(if current { Exit::SUCCESS } else { Exit::CONDITION });
-        }
+        Verb::Check { fence, .. } => return print_current(lock.is_current(Fence(fence)).await?, printing),
         Verb::Release { fence, .. } => lock.force_release(Fence(fence)).await?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(lock.events()), printing, lock_events::report).await?;

@@ -7,7 +7,7 @@ use synod_client::semaphore::Options;
 use synod_client::{Fence, Group, Semaphore};
 
 use super::command_runner::Program;
-use super::lock::{Acquisition, Status};
+use super::lock::{Acquisition, Status, print_current};
 use super::lock_events;
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
@@ -64,6 +64,13 @@ enum Verb {
         /// Name of the semaphore.
         name: String,
     },
+    /// Print whether a fencing token is current: true, or false with exit code 4.
+    Check {
+        /// Name of the semaphore.
+        name: String,
+        /// Fencing token.
+        fence: u64,
+    },
     /// Force the release of the grant with this fencing token; exit code 4 if there is none.
     Release {
         /// Name of the semaphore.
@@ -93,6 +100,7 @@ impl Verb {
         match self {
             Self::Run { name, .. }
             | Self::Status { name }
+            | Self::Check { name, .. }
             | Self::Release { name, .. }
             | Self::Configure { name, .. }
             | Self::Watch { name, .. } => name,
@@ -140,6 +148,9 @@ async fn run(semaphore: Semaphore, verb: Verb, printing: Printing) -> Result<Exi
         Verb::Status { .. } => {
             let record = Status::from(&semaphore.status().await?);
             printing.printer().table(&record, &record.rows())?;
+        }
+        Verb::Check { fence, .. } => {
+            return print_current(semaphore.is_current(Fence(fence)).await?, printing);
         }
         Verb::Release { fence, .. } => semaphore.force_release(Fence(fence)).await?,
         Verb::Configure { limit, .. } => semaphore.configure(Options { limit }).await?,
