@@ -7,6 +7,8 @@ use synod_types::PrimitiveKind;
 
 use super::root;
 
+const COMMANDS: &str = "src/proto/proto/synod/primitive/v1/command.proto";
+
 /// The places where a primitive type needs a file, and what the file contains. `{}` is the name of the type.
 const LAYERS: [(&str, &str); 5] = [
     ("src/proto/proto/synod/{}/v1/{}.proto", "messages and service"),
@@ -18,7 +20,6 @@ const LAYERS: [(&str, &str); 5] = [
 
 /// The shared files that must mention a type although the compiler does not require it: the file, the text, and what it is.
 fn mentions(kind: PrimitiveKind, name: &str) -> Vec<(&'static str, String, &'static str)> {
-    const COMMANDS: &str = "src/proto/proto/synod/primitive/v1/command.proto";
     const SPEC: &str = "src/api/src/primitive/spec.rs";
     let mut mentions = vec![
         (COMMANDS, format!(" = {}01;", kind.number()), "an operation"),
@@ -30,11 +31,43 @@ fn mentions(kind: PrimitiveKind, name: &str) -> Vec<(&'static str, String, &'sta
         ("README.md", format!(" `{kind}`"), "its name in the table of primitives"),
         ("src/primitives/REFERENCE.md", format!("\n### {kind}\n"), "a section, from `cargo xtask reference`"),
     ];
-    if read(COMMANDS).contains(&format!("synod.{name}.v1.Options ")) {
+    if has_options(name) {
+        let name = name.replace("multimap", "multi_map");
         mentions.push((SPEC, format!("pub {name}: Option<"), "its options"));
         mentions.push(("src/operator/src/controller/options.rs", format!("spec.{name}"), "its options"));
     }
     mentions
+}
+
+fn has_options(name: &str) -> bool {
+    read(COMMANDS).contains(&format!("Options {name} = "))
+}
+
+/// The functions of the simulator that must list a type, with their files. `contents` is the place for a model of its contents.
+fn lists(kind: PrimitiveKind, name: &str, contents: &str) -> Vec<(&'static str, &'static str)> {
+    const OPERATIONS: &str = "src/testkit/src/sim/operations.rs";
+    let mut lists = Vec::new();
+    if MODELED.contains(&kind) {
+        lists.push(("reads_of_all", OPERATIONS));
+    }
+    if let Some(model) = file(contents) {
+        lists.push(("model_of", "src/testkit/src/sim/invariants/contents/mod.rs"));
+        if read(&model).contains("fn version_of(") {
+            lists.push(("has_versions", OPERATIONS));
+        }
+        // The simulator uses sketches only with their default size.
+        if has_options(name) && !matches!(kind, PrimitiveKind::HyperLogLog | PrimitiveKind::TopK) {
+            lists.push(("options", OPERATIONS));
+        }
+    }
+    lists
+}
+
+fn is_listed(kind: PrimitiveKind, function: &str, path: &str) -> bool {
+    let (text, variant) = (read(path), format!("Kind::{kind:?}"));
+    let (_, rest) = text.split_once(&format!("fn {function}(")).unwrap();
+    let (body, _) = rest.split_once("\n}").unwrap();
+    body.split([' ', ')', '\n']).any(|word| word.ends_with(&variant))
 }
 
 fn read(path: &str) -> String {
@@ -54,8 +87,12 @@ fn models(kind: PrimitiveKind, name: &str) -> [String; 2] {
     [format!("src/testkit/src/sim/invariants/contents/{name}"), of_histories]
 }
 
+fn file(path: &str) -> Option<String> {
+    ["", ".rs", "/mod.rs"].iter().map(|end| format!("{path}{end}")).find(|file| root().join(file).is_file())
+}
+
 fn exists(path: &str) -> bool {
-    ["", ".rs", "/mod.rs"].iter().any(|end| root().join(format!("{path}{end}")).is_file())
+    file(path).is_some()
 }
 
 #[test]
@@ -73,12 +110,12 @@ fn every_primitive_type_is_complete() {
         if !models.iter().any(|path| exists(path)) {
             missing.push(format!("{kind}: a model in {}", models.join(" or ")));
         }
-        if exists(&models[0]) {
-            let list = "src/testkit/src/sim/invariants/contents/mod.rs";
-            if !read(list).contains(&format!("PrimitiveKind::{kind:?} =>")) {
-                missing.push(format!("{kind}: its model in `model_of` in {list}"));
+        for (function, path) in lists(kind, &name, &models[0]) {
+            if !is_listed(kind, function, path) {
+                missing.push(format!("{kind}: an entry in `{function}` in {path}"));
             }
-        } else if kind != PrimitiveKind::Keyspace && !MODELED.contains(&kind) {
+        }
+        if !exists(&models[0]) && kind != PrimitiveKind::Keyspace && !MODELED.contains(&kind) {
             missing.push(format!("{kind}: an entry in `MODELED`, if it has a model for linearizability"));
         }
         for (path, text, content) in mentions(kind, &name) {

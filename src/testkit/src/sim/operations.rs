@@ -104,6 +104,7 @@ pub(super) fn reads_of_all(kind: PrimitiveKind, id: PrimitiveId) -> Vec<Query> {
             query(QueryOperation::StreamInfo(Default::default())),
             query(QueryOperation::StreamList(Default::default())),
         ],
+        PrimitiveKind::Bloom => vec![query(QueryOperation::BloomInfo(Default::default()))],
         PrimitiveKind::CountMin => vec![query(QueryOperation::CountMinQuery(Default::default()))],
         PrimitiveKind::TDigest => vec![query(QueryOperation::TDigestInfo(Default::default()))],
         // Without a model, nothing learns from the reads.
