@@ -29,6 +29,7 @@ pub fn make_plausible(mut sample: Operation) -> Operation {
         Operation::QueueMove(request) => {
             request.destination = format!("queue-{}", request.destination.len() % 2)
         }
+        Operation::StreamPurge(purge) if purge.from_sequence < 5 => purge.from_sequence = 0,
         Operation::ListTrim(trim) => trim.start /= 3,
         Operation::BloomMerge(merge) => merge.page.get_or_insert_default().options = None,
         _ => {}

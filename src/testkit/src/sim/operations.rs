@@ -5,7 +5,7 @@ use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::{CollectionOptions, Command, Create, Eviction, Options, Query, Scan};
 use synod_proto::samples::Draft;
-use synod_proto::{hash, map, queue, semaphore, set};
+use synod_proto::{bloom, hash, map, queue, semaphore, set};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::random::SeededRandom;
@@ -104,7 +104,11 @@ pub(super) fn reads_of_all(kind: PrimitiveKind, id: PrimitiveId) -> Vec<Query> {
             query(QueryOperation::StreamInfo(Default::default())),
             query(QueryOperation::StreamList(Default::default())),
         ],
-        PrimitiveKind::Bloom => vec![query(QueryOperation::BloomInfo(Default::default()))],
+        PrimitiveKind::Bloom => {
+            // The frequent items of the samples.
+            let items = ["", "0", "1", "2", "same"].map(bytes::Bytes::from).to_vec();
+            vec![query(QueryOperation::BloomContains(bloom::v1::ContainsRequest { primitive: None, items }))]
+        }
         PrimitiveKind::CountMin => vec![query(QueryOperation::CountMinQuery(Default::default()))],
         PrimitiveKind::TDigest => vec![query(QueryOperation::TDigestInfo(Default::default()))],
         // Without a model, nothing learns from the reads.
