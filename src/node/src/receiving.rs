@@ -140,6 +140,7 @@ impl HttpBody for Limited {
 #[cfg(test)]
 mod tests {
     use futures::{StreamExt as _, stream};
+    use prost::Message as _;
     use tokio::time::timeout;
     use tonic::{Code, Status};
 
@@ -156,6 +157,23 @@ mod tests {
         let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
         let frame = timeout(2 * TIMEOUT, frame).await.ok()?.unwrap();
         Some(frame.map_or_else(|error| Status::from_error(Box::new(error)).code(), |_| Code::Ok))
+    }
+
+    #[test]
+    fn list_of_streams_matches_the_services() {
+        let sets = [synod_proto::DESCRIPTORS, synod_proto::ETCD_DESCRIPTORS];
+        let files =
+            sets.into_iter().flat_map(|set| prost_types::FileDescriptorSet::decode(set).unwrap().file);
+        for service in files.flat_map(|file| file.service).filter(|service| service.name() != "Peer") {
+            for method in &service.method {
+                let path = format!(".{}/{}", service.name(), method.name());
+                assert_eq!(
+                    STREAMS.iter().any(|end| path.ends_with(end)),
+                    method.client_streaming(),
+                    "{path}"
+                );
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]
