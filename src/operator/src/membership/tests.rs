@@ -437,6 +437,7 @@ fn failed_and_missing_members_are_reported() {
             "nothing",
         ),
         ("removed earlier", "a=leader:1 b=follower:2 c=follower:3", "a1 b2", full, "c: discard c3"),
+        ("removed earlier, and the only successor", "a-=leader:1 c=follower:3", "a1", full, "c: discard c3"),
         (
             "removed earlier, known only to the leader",
             "a=leader:1 b=outdated:2 c=follower:3",
