@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::future::try_join_all;
 use synod_client::Result;
 use synod_client::admin::{BootstrapRequest, Member, ReplicaName};
-use synod_tests::running::{Host, Network, Register, address, binary, protocol};
+use synod_tests::running::{Host, Network, Register, address, protocol};
 use synod_types::{PartitionId, slot_count};
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
@@ -127,14 +127,13 @@ impl HostCluster {
         let address = address(node);
         let listen = |port: u16| format!("{address}:{port}");
         let log = std::fs::File::options().create(true).append(true).open(self.log(node)).unwrap();
-        let mut command = self.hosts[node].command(binary());
+        let (program, arguments) = crate::versions::program(self.options.arguments);
+        let mut command = self.hosts[node].command(&program);
         command.args(["node", "--exit-with-parent", "--name", &name(node), "--data-dir"]);
         command.arg(self.hosts[node].data_dir());
         command.args(["--protocol", &protocol().to_lowercase()]);
         command.args(["--client-listen", &listen(5678), "--peer-listen", &listen(5680)]);
-        command
-            .args(["--admin-listen", &listen(5681), "--metrics-listen", &listen(9090)])
-            .args(self.options.arguments);
+        command.args(["--admin-listen", &listen(5681), "--metrics-listen", &listen(9090)]).args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log).kill_on_drop(true);
         self.nodes[node] = Some(command.spawn().unwrap());
     }

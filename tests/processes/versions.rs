@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, ReplicaName};
+use synod_tests::running::binary;
 use synod_types::{FeatureLevel, PartitionId};
 
 use crate::agreement::Agreement;
@@ -82,6 +83,14 @@ fn f14_files_of_newer_version_are_rejected_and_kept() {
 /// Arguments that simulate the two versions. Only the new one knows the feature level that allows to decrement counters.
 const OLD: &[&str] = &["--simulated-version", "old"];
 const NEW: &[&str] = &["--simulated-version", "new"];
+
+/// The binary of a node, and its additional arguments. `make upgrade` replaces the simulated old version with another build.
+pub(crate) fn program(arguments: &'static [&'static str]) -> (PathBuf, &'static [&'static str]) {
+    match std::env::var_os("SYNOD_OLD_BINARY") {
+        Some(old) if arguments == OLD => (old.into(), &[]),
+        _ => (binary().to_owned(), arguments),
+    }
+}
 
 /// Raises the feature level of every partition, as the operator does when all members support it.
 async fn raise_feature_level(cluster: &HostCluster, level: FeatureLevel) {
