@@ -129,7 +129,7 @@ async fn lock_is_lost_and_not_granted_after_the_keys_were_deleted() {
 
 #[tokio::test]
 async fn lock_outlives_its_ttl_and_is_lost_before_another_client_gets_it() {
-    let (cluster, group) = Cluster::with_group(Shape { nodes: 1, ..Shape::default() }).await;
+    let (cluster, group) = Cluster::with_group(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
     let (other, ttl) = (cluster.direct_group().await.keyspace("config"), Duration::from_secs(5));
     let held = group.keyspace("config").lock("deploy", ttl).await.unwrap();
     tokio::time::timeout(ttl + ttl / 5, held.lost()).await.expect_err("the lease is renewed");
