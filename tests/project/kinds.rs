@@ -28,7 +28,7 @@ fn mentions(kind: PrimitiveKind, name: &str) -> Vec<(&'static str, String, &'sta
         ("src/client/src/lib.rs", format!("[`{kind:?}`]"), "the overview"),
         ("src/client/examples/tour.rs", format!("group.{name}("), "a step"),
         ("tests/access/rules.rs", format!("\"synod.{name}.v1."), "the permissions of its methods"),
-        ("README.md", format!(" `{kind}`"), "its name in the table of primitives"),
+        ("README.md", format!(" [{kind}]("), "its name in the table of primitives"),
         ("src/primitives/REFERENCE.md", format!("\n### {kind}\n"), "a section, from `cargo xtask reference`"),
     ];
     if has_options(name) {
