@@ -83,7 +83,7 @@ spec:
                     type: integer
                   errorsPerMillion:
                     default: 10000
-                    description: How many of a million items that were never added are reported as present, at most. 1 to 250000. Defaults to 10000, which is 1%.
+                    description: Maximum number of false positives per million checks. 1 to 250000. Defaults to 10000, which is 1%.
                     maximum: 250000
                     minimum: 1
                     type: integer
@@ -93,15 +93,25 @@ spec:
                 properties:
                   depth:
                     default: 7
-                    description: Rows. The probability of a greater error is 1 / 2^depth. 1 to 32. Defaults to 7.
+                    description: Number of rows. An estimate exceeds the error bound with a probability of 1 / 2^depth. 1 to 32. Defaults to 7.
                     maximum: 32
                     minimum: 1
                     type: integer
                   width:
                     default: 2000
-                    description: Cells in each row. An estimate is rarely too high by more than 2 / width of the sum of all counts. Width x depth is at most 262144. Defaults to 2000.
+                    description: Cells in each row. The error bound of an estimate is 2 / width of the sum of all counts. Width x depth is at most 262144. Defaults to 2000.
                     maximum: 262144
                     minimum: 1
+                    type: integer
+                type: object
+              counter:
+                description: Options of a `Counter`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of an element, or of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
+                    minimum: 0
                     type: integer
                 type: object
               deletionPolicy:
@@ -144,7 +154,7 @@ spec:
                         type: integer
                       policy:
                         default: LeastRecentlyUsed
-                        description: 'Which entries are evicted first: `LeastRecentlyUsed`, `LeastFrequentlyUsed` or `Oldest`, by the last write. Defaults to LeastRecentlyUsed.'
+                        description: 'Eviction policy: `LeastRecentlyUsed`, `LeastFrequentlyUsed` or `Oldest`, by the last write. Defaults to LeastRecentlyUsed.'
                         enum:
                         - LeastRecentlyUsed
                         - LeastFrequentlyUsed
@@ -152,12 +162,38 @@ spec:
                         type: string
                     type: object
                 type: object
+              hyperloglog:
+                description: Options of a `HyperLogLog`. They cannot change after the first item was added.
+                properties:
+                  precision:
+                    default: 14
+                    description: Base-2 logarithm of the size. 10 (1 KiB, standard error 3.3%) to 16 (64 KiB, 0.4%). Defaults to 14.
+                    maximum: 16
+                    minimum: 10
+                    type: integer
+                type: object
+              indexedMap:
+                description: Options of an `IndexedMap`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
+                    minimum: 0
+                    type: integer
+                  maxLen:
+                    default: 0
+                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
+                    maximum: 1000000000000
+                    minimum: 0
+                    type: integer
+                type: object
               keyspace:
                 description: Options of a `Keyspace`. Without this field, an existing keyspace keeps its options.
                 properties:
                   history:
                     default: 1
-                    description: How many versions of each key remain after a compaction. 1 to 64. Defaults to 1.
+                    description: Number of versions of each key that remain after a compaction. 1 to 64. Defaults to 1.
                     maximum: 64
                     minimum: 1
                     type: integer
@@ -200,13 +236,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -234,7 +270,7 @@ spec:
                         type: integer
                       policy:
                         default: LeastRecentlyUsed
-                        description: 'Which entries are evicted first: `LeastRecentlyUsed`, `LeastFrequentlyUsed` or `Oldest`, by the last write. Defaults to LeastRecentlyUsed.'
+                        description: 'Eviction policy: `LeastRecentlyUsed`, `LeastFrequentlyUsed` or `Oldest`, by the last write. Defaults to LeastRecentlyUsed.'
                         enum:
                         - LeastRecentlyUsed
                         - LeastFrequentlyUsed
@@ -247,13 +283,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -273,13 +309,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -313,6 +349,16 @@ spec:
                     default: 0
                     description: 'Number of permits that can be in use at once. Replaces the limits of clients. Defaults to 0: clients set the limit.'
                     maximum: 4294967296
+                    minimum: 0
+                    type: integer
+                type: object
+              set:
+                description: Options of a `Set`. Without this field, an existing primitive keeps its options.
+                properties:
+                  defaultTtlMs:
+                    default: 0
+                    description: 'TTL in milliseconds of an element, or of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.'
+                    maximum: 315360000000
                     minimum: 0
                     type: integer
                 type: object
@@ -387,7 +433,7 @@ spec:
                 properties:
                   compression:
                     default: 100
-                    description: Errors are inversely proportional to the compression, and the size is proportional to it. 20 to 500. Defaults to 100.
+                    description: Accuracy of the digest. Twice the value halves the errors and doubles the size. 20 to 500. Defaults to 100.
                     maximum: 500
                     minimum: 20
                     type: integer
@@ -397,13 +443,13 @@ spec:
                 properties:
                   decayPercent:
                     default: 90
-                    description: How well counts resist other items in the same cell. Another item decreases a count of n with a probability of (decayPercent / 100)^n. 50 to 95. Defaults to 90.
+                    description: Decay of counts. Another item in the same cell decreases a count of n with a probability of (decayPercent / 100)^n. 50 to 95. Defaults to 90.
                     maximum: 95
                     minimum: 50
                     type: integer
                   depth:
                     default: 4
-                    description: Rows. 1 to 16. Defaults to 4.
+                    description: Number of rows. 1 to 16. Defaults to 4.
                     maximum: 16
                     minimum: 1
                     type: integer
@@ -520,6 +566,18 @@ spec:
         - fieldPath: .spec.semaphore
           messageExpression: '''a %s has no semaphore options: remove them''.format([self.spec.kind])'
           rule: '!has(self.spec.semaphore) || self.spec.kind == ''Semaphore'''
+        - fieldPath: .spec.counter
+          messageExpression: '''a %s has no counter options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.counter) || self.spec.kind == ''Counter'''
+        - fieldPath: .spec.set
+          messageExpression: '''a %s has no set options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.set) || self.spec.kind == ''Set'''
+        - fieldPath: .spec.indexedMap
+          messageExpression: '''a %s has no indexedMap options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.indexedMap) || self.spec.kind == ''IndexedMap'''
+        - fieldPath: .spec.hyperloglog
+          messageExpression: '''a %s has no hyperloglog options: remove them''.format([self.spec.kind])'
+          rule: '!has(self.spec.hyperloglog) || self.spec.kind == ''HyperLogLog'''
         - fieldPath: .spec.objects
           messageExpression: '''a %s has no objects options: remove them''.format([self.spec.kind])'
           rule: '!has(self.spec.objects) || self.spec.kind == ''Objects'''
