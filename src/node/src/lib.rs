@@ -29,7 +29,6 @@ mod accept;
 mod access;
 mod audit;
 mod clock;
-mod coalesce;
 mod config;
 mod dialer;
 mod drain;

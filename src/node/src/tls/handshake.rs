@@ -21,7 +21,6 @@ use tonic::transport::server::Connected;
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
 use crate::accept::{Acceptor, Connection, reject};
-use crate::coalesce::Coalesced;
 use crate::metrics::Counter;
 
 /// Maximum duration of a handshake.
@@ -81,11 +80,7 @@ impl Handshaker {
             reject(connection).await;
             return None;
         }
-        if self.port != Port::Gateway {
-            return Some(connection);
-        }
-        let peer = connection.peer.clone();
-        Some(ServerConnection { transport: Transport::Coalesced(Box::new(Coalesced::new(connection))), peer })
+        Some(connection)
     }
 
     async fn secure(&self, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
@@ -224,7 +219,6 @@ pub(crate) struct ServerConnection {
 enum Transport {
     Plain(Connection),
     Secured(Box<server::TlsStream<Connection>>),
-    Coalesced(Box<Coalesced<ServerConnection>>),
 }
 
 /// Calls a method of the underlying stream.
@@ -233,7 +227,6 @@ macro_rules! carried {
         match &mut $connection.get_mut().transport {
             Transport::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Transport::Secured(stream) => Pin::new(stream).$method($($argument),*),
-            Transport::Coalesced(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }
@@ -265,7 +258,6 @@ impl AsyncWrite for ServerConnection {
         match &self.transport {
             Transport::Plain(stream) => stream.is_write_vectored(),
             Transport::Secured(stream) => stream.is_write_vectored(),
-            Transport::Coalesced(stream) => stream.is_write_vectored(),
         }
     }
 
