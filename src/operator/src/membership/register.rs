@@ -106,10 +106,10 @@ fn is_confirmed(current: &Configuration, observation: &Observation) -> bool {
         return leads || primary.last_term.get() < current.term;
     }
     // Only a backup, or a replica that the primary proposes as one, can have taken over.
+    let proposed = primary.proposal.iter().flat_map(|proposal| &proposal.members);
     leads
         && primary.configuration.as_deref() == Some(current)
-        && primary.proposal.is_none()
-        && current.members.iter().all(|member| replica(*member).is_some())
+        && current.members.iter().chain(proposed).all(|member| replica(*member).is_some())
 }
 
 /// The content of the register, in which every configuration that is older than in an `earlier` read is revoked. Pure.

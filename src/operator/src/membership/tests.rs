@@ -436,6 +436,8 @@ fn failed_and_missing_members_are_reported() {
             full,
             "nothing",
         ),
+        ("stalled learner", "a=leader:1 c=stalled:3", "a1 c3?", full, "stuck: c has stopped"),
+        ("stalled successor", "a-=leader:1 c=stalled:3", "a1 c3", full, "stuck: c has stopped"),
         ("removed earlier", "a=leader:1 b=follower:2 c=follower:3", "a1 b2", full, "c: discard c3"),
         ("removed earlier, and the only successor", "a-=leader:1 c=follower:3", "a1", full, "c: discard c3"),
         (
@@ -466,6 +468,8 @@ fn node_can_be_decommissioned_only_when_a_majority_knows_of_the_removal() {
         ("only the leader responds", "a=leader:1 b=down c-=down", "a1 b2", false),
         ("a majority knows", "a=leader:1 b=outdated:2 c-=outdated:3 d=follower:4", "a1 b2 d4", true),
         ("a learner does not count", "a=leader:1 b=outdated:2 c-=outdated:3 d=learner:4", "a1 b2 d4?", false),
+        ("it is still the primary", "a=restarted:1 c-=primary:3", "a1", false),
+        ("it is excluded", "a=primary:1 c-=excluded:3", "a1", true),
         ("no leader", "a=candidate:1 b=down c-=follower:3", "a1 b2", false),
     ] {
         assert_eq!(

@@ -160,7 +160,12 @@ pub fn can_decommission(
     node: &str,
 ) -> bool {
     match observation.leader() {
-        Some((_, leader)) => is_known_to_be_removed(observation, leader, |member| member.node == node),
+        Some((_, leader)) => {
+            // A rebuilt configuration can still rely on a removed member.
+            let mut configured = leader.configuration.iter().flat_map(|known| &known.members);
+            configured.all(|id| leader.members.iter().any(|member| member.id.get() == *id))
+                && is_known_to_be_removed(observation, leader, |member| member.node == node)
+        }
         None => bootstrap_configuration.is_none() && observation.running().next().is_none(),
     }
 }

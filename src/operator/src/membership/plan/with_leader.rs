@@ -79,7 +79,7 @@ impl WithLeader<'_> {
         };
         let learner = self.leader.members.iter().find(|member| !member.votes && !has_failed(member))?;
         if !has_caught_up(self.observation, self.leader, learner) {
-            return wait(self.why_behind(learner));
+            return self.report_failed().or_else(|| wait(self.why_behind(learner)));
         }
         if let Err(why) = check_promotion(self.observation, self.leader, learner.id) {
             return wait(format!("cannot promote the learner on {} yet: {why}", learner.node));
@@ -150,10 +150,10 @@ impl WithLeader<'_> {
             fits && has_caught_up(self.observation, self.leader, member)
         });
         let Some(successor) = candidates.max_by_key(|member| member.matched) else {
-            return wait(format!(
-                "cannot remove {} yet: it is the leader, and no remaining voter has caught up",
-                leader.node
-            ));
+            let why = "it is the leader, and no remaining voter has caught up";
+            return self
+                .report_failed()
+                .or_else(|| wait(format!("cannot remove {} yet: {why}", leader.node)));
         };
         let action = Action::TransferLeadership { leader: leader.node.clone(), to: successor.id };
         act(action, format!("transferring leadership from {}: the node is no longer needed", leader.node))

@@ -95,6 +95,11 @@ fn only_a_primary_that_remembers_its_backups_confirms_a_configuration() {
     assert!(is_confirmed(&alone, &pair(nodes, |_| {})[0]));
     let [adds] = pair(nodes, |b| b.proposal = Some(Box::new(configuration(6, 2, &[2, 1]))));
     assert!(!is_confirmed(&alone, &adds), "the new backup might have taken over");
+
+    let mut returns = observation("a=restarted:1 b=primary:2 c=down", "a1 b2 c3");
+    let Replica::Running(primary) = &mut returns.nodes[1].replica else { panic!("b runs") };
+    primary.proposal = Some(Box::new(configuration(6, 2, &[2, 1])));
+    assert!(is_confirmed(&alone, &returns), "the new backup responds, and has not taken over");
 }
 
 #[test]
