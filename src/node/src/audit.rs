@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
 
-use prost::Message as _;
 use synod_primitives::{key_of_query, keys_of, name_of};
+use synod_proto::decode_request;
 use synod_proto::primitive::v1::{Command, Query, Scan};
 use synod_proto::session::v1::{Propose, Request, reply, request, watch};
 use synod_replica::{ClientId, Tag};
@@ -58,18 +58,18 @@ impl Access {
         };
         match request.body.as_ref()? {
             request::Body::Propose(Propose { command, .. }) => {
-                let command = Command::decode(command.clone()).ok()?;
+                let command = decode_request::<Command>(command.clone()).ok()?.ok()?;
                 let operation = command.operation.as_ref()?;
                 access(variant(operation), command.primitive, &keys_of(operation))
             }
             _ if level < AuditLevel::All => None,
             request::Body::Query(query) => {
-                let query = Query::decode(query.query.clone()).ok()?;
+                let query = decode_request::<Query>(query.query.clone()).ok()?.ok()?;
                 let operation = query.operation.as_ref()?;
                 access(variant(operation), query.primitive, key_of_query(operation))
             }
             request::Body::Scan(scan) => {
-                let scan = Scan::decode(scan.scan.clone()).ok()?;
+                let scan = decode_request::<Scan>(scan.scan.clone()).ok()?.ok()?;
                 access(variant(scan.operation.as_ref()?), scan.primitive, "")
             }
             request::Body::Watch(watch) => {
@@ -185,10 +185,20 @@ impl Audit {
 
 #[cfg(test)]
 mod tests {
-    use synod_proto::map::v1::PutRequest;
+    use prost::Message as _;
+    use synod_proto::map::v1::{PutRequest, TransactRequest};
     use synod_proto::primitive::v1::command::Operation;
 
     use super::*;
+
+    #[test]
+    fn command_with_too_many_fields_is_not_decoded() {
+        let operations = vec![Default::default(); synod_proto::REQUEST_PARTS_MAX / 2 + 1];
+        let operation = Some(Operation::MapTransact(TransactRequest { primitive: None, operations }));
+        let command = Command { operation, ..Command::default() }.encode_to_vec().into();
+        let body = Some(request::Body::Propose(Propose { command, ..Propose::default() }));
+        assert!(Access::of(AuditLevel::Writes, &Request { tag: 3, body }).is_none());
+    }
 
     #[test]
     fn access_has_operation_and_key_but_no_value() {

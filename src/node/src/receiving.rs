@@ -36,11 +36,15 @@ const STREAMS: [&str; 5] =
 /// The total size of the incomplete requests of this process.
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
 
+/// The same for health checks and reflection, which need no credentials. It starts so that 8 MiB of small requests fit.
+static ANONYMOUS_TOTAL: AtomicUsize = AtomicUsize::new(2 * BYTES_MAX - (8 << 20));
+
 /// Applies the limits to the body of a call.
 pub(crate) fn limit(request: Request) -> Request {
     let path = request.uri().path();
     let is_stream = STREAMS.iter().any(|method| path.ends_with(*method));
-    request.map(|body| Body::new(Limited::new(body, is_stream, &TOTAL)))
+    let total = if path.starts_with("/grpc.") { &ANONYMOUS_TOTAL } else { &TOTAL };
+    request.map(|body| Body::new(Limited::new(body, is_stream, total)))
 }
 
 struct Limited {
@@ -157,6 +161,15 @@ mod tests {
         let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
         let frame = timeout(2 * TIMEOUT, frame).await.ok()?.unwrap();
         Some(frame.map_or_else(|error| Status::from_error(Box::new(error)).code(), |_| Code::Ok))
+    }
+
+    #[tokio::test]
+    async fn only_methods_with_credentials_can_start_large_requests() {
+        for (path, is_admitted) in [("/grpc.health.v1.Health/Check", false), ("/etcdserverpb.KV/Put", true)] {
+            let body = Body::from_stream(stream::iter([Ok::<_, Status>(vec![0_u8; SMALL_BYTES + 1])]));
+            let body = limit(Request::post(path).body(body).unwrap()).into_body();
+            assert_eq!(body.into_data_stream().next().await.unwrap().is_ok(), is_admitted, "{path}");
+        }
     }
 
     #[test]

@@ -40,7 +40,8 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Denies every request except a query for the outcome of a transaction, which returns neither keys nor values.
 pub(super) fn check_reads_outcome(request: &Request) -> Result<(), Error> {
     if let Some(request::Body::Query(SessionQuery { query, .. })) = &request.body
-        && let Ok(Query { operation: Some(Read::MapOutcome(_)), .. }) = Query::decode(query.clone())
+        && let Ok(Ok(Query { operation: Some(Read::MapOutcome(_)), .. })) =
+            synod_proto::decode_request(query.clone())
     {
         return Ok(());
     }
