@@ -245,7 +245,9 @@ impl ScriptedRun {
         for file in files.iter().filter(|file| selects(&file.to_string_lossy())) {
             let contents = disk.contents(file).unwrap_or_default();
             let Some(last) = contents.iter().rposition(|byte| *byte != 0) else { continue };
-            let flipped = disk.flip_bit(file, last as u64 / 2, 3);
+            // A zero can be padding between records, which is never read.
+            let offset = (last / 2..last).find(|offset| contents[*offset] != 0).unwrap_or(last);
+            let flipped = disk.flip_bit(file, offset as u64, 3);
             flipped.map_err(|error| Violation::new("damage", error.to_string()))?;
             damaged += 1;
         }
