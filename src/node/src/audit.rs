@@ -185,7 +185,6 @@ impl Audit {
 
 #[cfg(test)]
 mod tests {
-    use prost::Message as _;
     use synod_proto::map::v1::{PutRequest, TransactRequest};
     use synod_proto::primitive::v1::command::Operation;
 
