@@ -1,7 +1,7 @@
 //! Checks the dependencies between crates against a table.
 //!
 //! The test fails if a crate is missing in the table or has a dependency that the table does not allow. If you change
-//! the table, also update the diagram in the README, and give the reason in the commit.
+//! the table, give the reason in the commit.
 
 use std::collections::BTreeMap;
 use std::process::Command;

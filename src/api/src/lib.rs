@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - [`manifest::read`] accepts the same files as `kubectl apply`. [`manifest`] lists the few exceptions.
-//! - An option that is less safe than the default has a name that starts with `Unsafe`.
+//! - A durability that is less safe than the default has a name that starts with `Unsafe`.
 //! - Every list, string and number of a spec is bounded, so that the API server can estimate the cost of the rules.
 //!
 //! What must not go here: a client of the API server, async code, the behavior of the operator.

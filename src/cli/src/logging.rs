@@ -9,7 +9,7 @@ use tracing_subscriber::EnvFilter;
 #[group(skip)]
 pub(crate) struct Arguments {
     /// Log level, also per module, for example info,synod_node=debug. Levels: error, warn, info, debug, trace [default:
-    /// info for dev, node and operator, otherwise warn].
+    /// info for atomix, dev, node and operator, otherwise warn].
     #[arg(long, global = true, value_name = "FILTER", env = "SYNOD_LOG", help_heading = "Output options")]
     log: Option<String>,
 

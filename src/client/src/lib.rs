@@ -86,7 +86,7 @@
 //! changes. Waiting for a [`Lock`] or for [leadership](election::Candidacy::wait_until_leader) is not limited by this
 //! timeout.
 //!
-//! Every operation can be cancelled at any time by dropping its future:
+//! Every operation can be canceled at any time by dropping its future:
 //!
 //! - A write that was not sent yet is never sent.
 //! - A write that was already sent might be executed, and is not sent again. The same applies to a write that timed

@@ -175,7 +175,7 @@ fn delete(
     registry::delete(store, primitive)
 }
 
-/// Fires the first timer with a deadline of at most `until` (C6), and returns whether there was one. A timer changes
+/// Fires the first timer with a deadline of at most `until`, and returns whether there was one. A timer changes
 /// the state, so each needs an index of its own, like a command.
 ///
 /// The timer runs at the time of its deadline, or at `environment.now` if that is later: a timer that was postponed

@@ -357,7 +357,7 @@ impl<'a> Context<'a> {
         Ok(quota::check_disk_space(self.store, self.environment.limits, added_bytes)?)
     }
 
-    /// The version of items that this command writes (C5).
+    /// The version of items that this command writes.
     pub(crate) fn version(&self) -> Version {
         self.environment.index.into()
     }

@@ -268,7 +268,7 @@ pub(crate) fn parse_command(key: &[u8]) -> Option<(PrimitiveId, &[u8])> {
 }
 
 /// A timer: its deadline, and the command that set it. For one subkey, a primitive has at most one timer with the same
-/// deadline and index, so the key of a timer is unique. Timers fire in the order of their keys (C6: by deadline, then
+/// deadline and index, so the key of a timer is unique. Timers fire in the order of their keys (by deadline, then
 /// by creation).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timer {

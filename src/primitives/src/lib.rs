@@ -4,11 +4,11 @@
 //! contains the command's execution, limits, response and tests; its request message comes from `synod-proto`. All
 //! primitive types share the context in which a command runs and the [`keys`] under which state is stored.
 //!
-//! Invariants (rule numbers are those of the behavior reference, C1-C13):
-//! - Execution is deterministic (C12): the result depends only on the store, the command and the [`Environment`].
+//! Invariants:
+//! - Execution is deterministic: the result depends only on the store, the command and the [`Environment`].
 //! - A rejected command changes nothing. Commands validate first and write afterward.
-//! - Every change that a watcher can see is emitted in the order in which it was made (C7).
-//! - The version of an item is the index of the command that wrote it (C5).
+//! - Every change that a watcher can see is emitted in the order in which it was made.
+//! - The version of an item is the index of the command that wrote it.
 //! - Deleting a primitive removes everything that it stores. Fencing tokens and versions come from the index, so they
 //!   still never repeat.
 //!

@@ -2,7 +2,7 @@
 //!
 //! They also order the commands of a session that name the same lock request. A copy of an old command can arrive after
 //! a later one, for example an acquisition after its release. It must not take effect: its client no longer waits for
-//! it. Up to the sequence number that the session has acknowledged, the session itself rejects such copies (C2). So
+//! it. Up to the sequence number that the session has acknowledged, the session itself rejects such copies. So
 //! only later commands are recorded here, and memory depends on the number of requests in flight, not on their rate.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};

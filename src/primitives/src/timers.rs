@@ -1,4 +1,4 @@
-//! Timers: deadlines in log time, stored in the table `Timers` in the order in which they fire (C6).
+//! Timers: deadlines in log time, stored in the table `Timers` in the order in which they fire.
 
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{Index, LogTime, PrimitiveId};

@@ -51,7 +51,7 @@ pub enum ErrorCode {
     NotSupported = 17,
     /// The replica's data is damaged: the replica stops until it is replaced.
     Corrupt = 18,
-    /// The caller cancelled the request.
+    /// The caller canceled the request.
     Cancelled = 19,
     /// A bug in Synod.
     Internal = 20,

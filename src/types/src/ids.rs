@@ -48,7 +48,7 @@ number! {
 
 number! {
     /// The Raft identity of a replica. A replica that has lost its data gets a new ID, so that votes and
-    /// acknowledgements of the old member never count for the new one (raft-rs issue 571). 0 is never used.
+    /// acknowledgments of the old member never count for the new one (raft-rs issue 571). 0 is never used.
     MemberId, u64
 }
 

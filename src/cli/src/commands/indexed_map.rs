@@ -69,7 +69,7 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
-    /// Print the entry with the greatest index; exit code 3 if there is none.
+    /// Print the entry with the largest index; exit code 3 if there is none.
     Last {
         /// Name of the indexed map.
         name: String,

@@ -146,9 +146,9 @@ impl<C> Events<C> {
 
     /// Starts after the position of an earlier stream instead of now.
     ///
-    /// Awaiting then fails with [`ErrorCode::Compacted`] if the event history no longer contains this position. By
-    /// default, each partition keeps the last 100,000 changes, up to 16 MiB. In this case, read the current state and
-    /// subscribe without a cursor.
+    /// Awaiting then fails with [`ErrorCode::Compacted`] if the event history no longer contains this position. In
+    /// this case, read the current state and subscribe without a cursor. By default, each partition keeps at most
+    /// 1,000,000 changes and 128 MiB. It keeps changes older than 10 seconds only within the newest 16 MiB.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.after = Some(cursor);
         self

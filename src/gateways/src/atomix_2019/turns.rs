@@ -1,7 +1,7 @@
 //! The order in which the commands of a session start.
 //!
 //! A client numbers its commands, but they can arrive in another order: each has a goroutine of its own. A number is
-//! missing for good if the client has cancelled its command before it was sent.
+//! missing permanently if the client has canceled its command before it was sent.
 
 use std::collections::BTreeSet;
 use std::pin::pin;

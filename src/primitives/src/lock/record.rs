@@ -161,7 +161,7 @@ impl Lease {
         Timer { deadline: LogTime(self.deadline_ms), index: Index(self.index) }
     }
 
-    /// The end of the lease. A leader change restarts every lease with its full length (C6). The stored deadline is
+    /// The end of the lease. A leader change restarts every lease with its full length. The stored deadline is
     /// corrected when its timer fires.
     pub(super) fn end(self, environment: &Environment<'_>) -> LogTime {
         let restarted = environment.leader_since.plus_ms(self.length_ms);

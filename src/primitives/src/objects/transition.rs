@@ -115,7 +115,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         }
     }
 
-    /// Removes an upload if it is abandoned. While there was no leader, it could not make progress (C6).
+    /// Removes an upload if it is abandoned. While there was no leader, it could not make progress.
     fn check_progress(&mut self, upload_id: &str, mut upload: Upload) -> Outcome<()> {
         upload.timer = None;
         let since = upload.progress_ms.max(self.context.environment.leader_since.get());

@@ -29,7 +29,7 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
     let mut message = transition.expect_hidden(receipt)?;
     message.timer = None;
     transition.unhide(&message, receipt)?;
-    // A leader change restarts every visibility timeout (C6).
+    // A leader change restarts every visibility timeout.
     let restarted = transition.context.environment.leader_since.plus_ms(message.visibility_ms);
     if message.visibility_ms > 0 && restarted > transition.context.now() {
         let visibility_ms = message.visibility_ms;

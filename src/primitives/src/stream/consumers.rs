@@ -215,7 +215,7 @@ impl Transition<'_, '_> {
         }
     }
 
-    /// When the consumer is deleted if no client uses it. After a leader change, the full time starts again (C6).
+    /// When the consumer is deleted if no client uses it. After a leader change, the full time starts again.
     fn expiry_of(&self, consumer: &Consumer) -> Option<LogTime> {
         let used = LogTime(consumer.used_ms).max(self.context.environment.leader_since);
         consumer.options.inactive_ms.map(|inactive_ms| used.plus_ms(inactive_ms))

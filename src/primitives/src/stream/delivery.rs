@@ -93,7 +93,7 @@ impl Transition<'_, '_> {
         Ok(self.contents().delete(Record::Holder, &consumer.place(receipt))?)
     }
 
-    /// When a pending message can be delivered again. A leader change restarts every acknowledgment wait (C6).
+    /// When a pending message can be delivered again. A leader change restarts every acknowledgment wait.
     const fn due(&self, receipt: &Receipt, pending: &Pending) -> LogTime {
         let restarted = self.context.environment.leader_since.plus_ms(pending.wait_ms);
         if pending.wait_ms > 0 && restarted.get() > receipt.deadline.get() {

@@ -131,7 +131,7 @@ impl Machine {
         Ok(Ok(()))
     }
 
-    /// Executes a command at most once per session and sequence number (C2).
+    /// Executes a command at most once per session and sequence number.
     fn apply_command(
         &mut self,
         request_id: &RequestId,

@@ -1,4 +1,4 @@
-//! Sessions and exactly-once execution (C2), as replicated state.
+//! Sessions and exactly-once execution, as replicated state.
 //!
 //! Each session keeps the results of requests that it has not acknowledged, and a floor: the highest acknowledged
 //! sequence number. A request is

@@ -13,7 +13,7 @@ Operations:
   put KEY VALUE       Create or replace an entry
   insert KEY VALUE    Create an entry that must not exist
   update KEY VALUE    Replace an entry that must exist
-  remove KEY          Remove an entry
+  remove KEY          Remove an entry that must exist
   get KEY             Print a value, or an empty line if the key does not exist
   check KEY VERSION   Require this version; 0: the key must not exist
   if-version VERSION  Add a condition to the previous put, update or remove

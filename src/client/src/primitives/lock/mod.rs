@@ -1,7 +1,7 @@
 //! The lock: a read-write lock with fencing tokens.
 //!
 //! A lock service cannot prevent a paused client from acting after it has lost the lock. Each grant therefore has a
-//! fencing token that is greater than all earlier ones. The protected resource can remember the greatest token it has
+//! fencing token that is greater than all earlier ones. The protected resource can remember the largest token it has
 //! seen and reject requests with a smaller one.
 
 mod acquire;
@@ -36,7 +36,7 @@ handle! {
     ///
     /// While the group keeps its acknowledged writes, an exclusive lock is never granted to two clients at once. A
     /// paused client can still act after it has lost the lock. Pass the [fencing token](Guard::fence) to the protected
-    /// resource, so that the resource can reject tokens smaller than the greatest one it has seen.
+    /// resource, so that the resource can reject tokens smaller than the largest one it has seen.
     ///
     /// ```
     /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {

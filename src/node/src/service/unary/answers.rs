@@ -110,7 +110,7 @@ impl UnaryService {
         Ok(Response::new(chunks.boxed()))
     }
 
-    /// Watches a primitive: an acknowledgement, then every later change, with progress notices in between.
+    /// Watches a primitive: an acknowledgment, then every later change, with progress notices in between.
     pub(super) async fn events<R: PrimitiveRequest, A: Send + 'static>(
         &self,
         kind: PrimitiveKind,
@@ -180,7 +180,7 @@ pub(super) async fn outcome<T>(
     }
 }
 
-/// Starts a watch and waits for its acknowledgement.
+/// Starts a watch and waits for its acknowledgment.
 pub(crate) async fn watch(
     target: &Target,
     after_position: u64,
@@ -220,7 +220,7 @@ fn chunk<A: Message + Default>(reply: Reply) -> Result<(A, bool), Status> {
     }
 }
 
-/// Converts the output of one step of the replica: the acknowledgement, events, and the error that ends the watch.
+/// Converts the output of one step of the replica: the acknowledgment, events, and the error that ends the watch.
 fn collect_answers(outgoing: Outgoing, answers: &mut VecDeque<Result<Notice, Status>>) {
     let mut ends = None;
     for Reply { index, body, .. } in outgoing.replies {

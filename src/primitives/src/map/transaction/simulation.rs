@@ -321,7 +321,7 @@ async fn increment_twins(group: &Group, [one, other]: [&str; 2]) {
     let _ = group.transact(vec![put(one, &next, version), put(other, &next, 0)]).await;
 }
 
-/// Whoever has seen one half of a transaction must see the other.
+/// A client that has seen one half of a transaction must see the other.
 async fn compare_twins(group: &Group, [one, other]: [&str; 2]) {
     let first = number(group.get(one).await.as_ref());
     let second = number(group.get(other).await.as_ref());

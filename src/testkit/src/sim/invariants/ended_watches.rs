@@ -1,4 +1,4 @@
-//! A watch ends with COMPACTED only if the history has lost changes after its position, however slow its client is (C9).
+//! A watch ends with COMPACTED only if the history has lost changes after its position, however slow its client is.
 
 use std::collections::BTreeMap;
 

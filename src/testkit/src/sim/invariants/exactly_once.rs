@@ -1,5 +1,5 @@
 //! A request of a session is executed once, no matter how often it arrives, and every reply contains the result of that
-//! execution (C2; F9 in the list of faults).
+//! execution (F9 in the list of faults).
 
 use std::collections::BTreeMap;
 

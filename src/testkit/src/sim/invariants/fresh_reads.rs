@@ -1,6 +1,6 @@
 //! A linearizable read reflects everything that any member considered committed before the read reached the replica
 //! that serves it. This includes everything that was acknowledged to any client before the read was sent. A sequential
-//! read reflects at least what its client has seen (C5; Raft thesis §6.4; F6 in the list of faults: a deposed leader
+//! read reflects at least what its client has seen (Raft thesis §6.4; F6 in the list of faults: a deposed leader
 //! that does not know it).
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Term, commit index and applied index of a process never decrease (Raft §5.1 and figure 2), and neither does log time
-//! (C6). The indexes are ordered: applied ≤ commit ≤ last log entry.
+//! Term, commit index and applied index of a process never decrease (Raft §5.1 and figure 2), and neither does log time.
+//! The indexes are ordered: applied ≤ commit ≤ last log entry.
 
 use synod_types::{LogIndex, LogTime, MemberId, Term};
 

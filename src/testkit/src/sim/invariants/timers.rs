@@ -1,5 +1,5 @@
 //! Nothing expires early. A session does not expire before its timeout has passed since the last acknowledged
-//! keep-alive. Log time, which measures leases and TTLs, is no faster than the clock of a leader (C6.1, C6.4, C6.6; F11
+//! keep-alive. Log time, which measures leases and TTLs, is no faster than the clock of a leader (F11
 //! in the list of faults).
 
 use std::collections::BTreeMap;
