@@ -1,16 +1,35 @@
 //! The message about the failures that a group tolerates. Pure.
 
-use synod_api::ProtocolType;
+use synod_api::{Configuration, ProtocolType};
 
 use super::observe::ObservedPartition;
 use crate::membership::tolerated_failures;
 
-/// Describes the partition that tolerates the fewest failures.
-pub(super) fn describe(protocol: ProtocolType, observed: &[ObservedPartition]) -> String {
+/// Describes the partition that tolerates the fewest failures. `stored` is the register of a group with protocol `Log`.
+pub(super) fn describe(
+    protocol: ProtocolType,
+    stored: &[Configuration],
+    observed: &[ObservedPartition],
+) -> String {
     let tolerated = observed.iter().map(|partition| tolerated_failures(&partition.observation));
-    let Some((tolerated, partition)) = tolerated.zip(0_u32..).min() else { return String::new() };
+    describe_minimum(protocol, stored, tolerated)
+}
+
+fn describe_minimum(
+    protocol: ProtocolType,
+    stored: &[Configuration],
+    tolerated: impl Iterator<Item = Option<usize>>,
+) -> String {
+    let tolerated = tolerated.zip(0_u32..).map(|(tolerated, partition)| {
+        // There is no failover until a lost configuration is rebuilt.
+        let can_fail_over = protocol != ProtocolType::Log
+            || stored.iter().any(|it| it.partition == partition && !it.members.is_empty());
+        (tolerated.map(|replicas| if can_fail_over { replicas } else { 0 }), partition)
+    });
+    let Some((tolerated, partition)) = tolerated.min() else { return String::new() };
     let condition = match protocol {
-        ProtocolType::Log => ", while an operator and the API server are available",
+        // An operator that starts after the loss cannot verify the configuration.
+        ProtocolType::Log => ", while the API server is available and an operator runs without a restart",
         ProtocolType::Raft | ProtocolType::Paxos => "",
     };
     match tolerated {
@@ -18,5 +37,24 @@ pub(super) fn describe(protocol: ProtocolType, observed: &[ObservedPartition]) -
         Some(0) => format!("none: the loss of another replica can stop partition {partition}"),
         Some(1) => format!("the loss of 1 replica of each partition{condition}"),
         Some(replicas) => format!("the loss of {replicas} replicas of each partition{condition}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_group_needs_a_stored_configuration_and_an_operator_that_keeps_running() {
+        let message =
+            |stored: &[Configuration]| describe_minimum(ProtocolType::Log, stored, [Some(1)].into_iter());
+        assert_eq!(
+            message(&[Configuration { members: vec![1, 2], ..Configuration::default() }]),
+            "the loss of 1 replica of each partition, while the API server is available and an operator runs without \
+             a restart"
+        );
+        let none = "none: the loss of another replica can stop partition 0";
+        assert_eq!(message(&[]), none, "lost");
+        assert_eq!(message(&[Configuration::default()]), none, "revoked");
     }
 }

@@ -17,7 +17,7 @@ use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use super::pod_problem::pod_problem;
-use super::{Scope, fault_tolerance};
+use super::{Scope, fault_tolerance, registers};
 use crate::controller::{GroupView, PartitionView};
 use crate::membership::{CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems};
 use crate::message::{self, Problem};
@@ -59,7 +59,11 @@ impl Report<'_> {
             selector: labels::pod_selector(&self.scope.name),
             version: oldest(versions).cloned(),
             ca_pem: self.certificates.ca_pem.clone(),
-            fault_tolerance: fault_tolerance::describe(spec.protocol.protocol, self.observed),
+            fault_tolerance: fault_tolerance::describe(
+                spec.protocol.protocol,
+                registers::configurations(self.group),
+                self.observed,
+            ),
             configurations: before.configurations,
             partitions,
             ..PartitionGroupStatus::default()
