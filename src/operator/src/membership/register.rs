@@ -12,7 +12,8 @@
 //!
 //! 1. **Revoked**: until all voters respond, an outdated configuration is stored without members, and is not reported.
 //! 2. **Fence**: a configuration without members and primary, in a later term. A replica reports it when the term is on its
-//!    disk. From then on, it ignores every lost configuration that is still on its way.
+//!    disk. From then on, it ignores every lost configuration that is still on its way. The fence stops the primary, so it
+//!    waits until the primary has stepped down or no voter is far behind.
 //! 3. **Rebuilt**: when all voters report the fence, those with the most up-to-date log become the members.
 //!
 //! If the register can be restored from a backup, use [`Verified`].
@@ -29,7 +30,7 @@ use tokio::time::sleep;
 
 use super::nodes::{Nodes, within};
 use super::observation::{Node, Observation, Replica, Role, Running};
-use super::quorum::all_voters;
+use super::quorum::{CAUGHT_UP_ENTRIES, all_voters, lag};
 
 /// Interval of status requests. A failover waits for up to two of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -176,14 +177,28 @@ fn proposed(stored: &Configuration, observation: &Observation) -> Option<Configu
 }
 
 /// A fence after everything that the register has ever contained. `None` unless every voter responds, because any of them
-/// might have acknowledged writes alone.
+/// might have acknowledged writes alone. Also `None` while a working primary has a voter that is far behind.
 fn fence(partition: u32, stored: Option<&Configuration>, observation: &Observation) -> Option<Configuration> {
     all_voters(observation)?;
+    if primary_has_lagging_voter(observation) {
+        return None;
+    }
     let (term, epoch) = stored.map_or((0, 0), version);
     let epoch = epoch.max(observation.configuration()?.epoch).checked_add(1)?;
     let term = observation.running().map(|(_, replica)| replica.term.get()).fold(term, u64::max);
     // The next term might belong to a lost configuration that no replica has received yet.
     Some(Configuration { partition, epoch, term: term.checked_add(2)?, ..Configuration::default() })
+}
+
+/// Whether a primary leads without a voter that is far behind. The disk of that voter might hang. A fence would then stop the
+/// primary, and the voter would never report the fence.
+///
+/// This cannot prolong an outage, because a primary that cannot commit steps down.
+fn primary_has_lagging_voter(observation: &Observation) -> bool {
+    let Some((_, leader)) = observation.leader() else { return false };
+    // A replica in a later term ignores this primary, so it would never catch up.
+    let follows = |id| observation.running().any(|(_, it)| it.member == id && it.term <= leader.term);
+    leader.members.iter().any(|it| it.votes && follows(it.id) && lag(leader, it) > CAUGHT_UP_ENTRIES)
 }
 
 /// A configuration whose members have all acknowledged writes. `None` unless every voter reports the fence.

@@ -71,6 +71,28 @@ fn no_primary_is_selected_while_a_voter_can_receive_a_lost_configuration() {
 }
 
 #[test]
+fn fence_does_not_stop_a_primary_while_a_voter_is_far_behind() {
+    let (nodes, fence) = ("a=primary:1 b=excluded:2", fence_at(6, 4));
+    let mut lagging = [observation(nodes, "a1 b2~")];
+    assert_eq!(next(&[], &lagging), []);
+    assert_eq!(Verified::default().next(&[], &lagging), []);
+    let outdated = [configuration(4, 2, &[1, 2])];
+    assert_eq!(next(&outdated, &lagging), [revoked(&outdated[0])]);
+
+    for (what, nodes, members) in [
+        ("the voter has caught up", nodes, "a1 b2"),
+        ("a learner reports no fence", nodes, "a1 b2?~"),
+        ("the primary has stepped down", "a=restarted:1 b=excluded:2", "a1 b2~"),
+        ("the voter has no data", "a=primary:1 b=waiting:2", "a1 b2~"),
+    ] {
+        assert_eq!(next(&[], &[observation(nodes, members)]), fence, "{what}");
+    }
+    let Replica::Running(voter) = &mut lagging[0].nodes[1].replica else { panic!("b runs") };
+    voter.term = Term(4);
+    assert_eq!(next(&[], &lagging), fence_at(6, 6), "the voter ignores the primary");
+}
+
+#[test]
 fn failover_needs_a_configuration_that_this_process_has_verified() {
     let (stored, takeover) = ([configuration(5, 2, &[1, 2])], configuration(6, 3, &[2]));
     let failed = pair("a=down b=backup:2", |b| b.proposal = Some(Box::new(takeover.clone())));
