@@ -15,9 +15,14 @@ fn ids(group: &Value) -> BTreeSet<String> {
     members(group, 0).into_iter().map(|(id, _)| id).collect()
 }
 
-/// Creates a group that needs a majority. With protocol `Log`, it would need none.
+/// Creates a group that needs a majority. `Log` needs none, so Raft replaces it. `protocols.rs` tests its recovery.
 fn create_group(namespace: &Namespace) {
-    if protocol() == "Log" { namespace.apply_unchanged(SMALL) } else { namespace.apply(SMALL) }
+    if protocol() == "Log" {
+        println!("this test uses Raft instead of Log, because it needs a protocol with majorities");
+        namespace.apply_unchanged(&format!("{SMALL}  protocol: {{type: Raft}}\n"));
+    } else {
+        namespace.apply(SMALL);
+    }
 }
 
 /// Deletes the volumes and pods of members.

@@ -4,7 +4,8 @@
 //! The checkers of `synod-testkit` verify the recorded history: no acknowledged write is lost, every operation is
 //! executed once, no read is stale, watches receive every change once and in order, and a lock has only one holder.
 //!
-//! `SYNOD_TEST_PROTOCOL=log` or `paxos` runs the tests with that protocol instead of Raft.
+//! `SYNOD_TEST_PROTOCOL=log` or `paxos` runs the tests with that protocol instead of Raft. All groups here have three
+//! replicas, so Paxos uses majorities. `tests/dev/quorums.rs` and the simulator test other accept quorums.
 
 mod agreement;
 mod cluster;
