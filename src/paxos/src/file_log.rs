@@ -154,3 +154,37 @@ fn take_record<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     *rest = after;
     (crc32c(data) == checksum).then_some((number, data))
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+    use crate::message::{Request, Value};
+    use crate::{Acceptor, Id};
+
+    #[test]
+    fn acceptor_does_not_respond_after_a_failed_fsync() {
+        let request = |round, value| {
+            Request { ballot: Some(Id { round, server: 1 }), value, ..Request::default() }.encode_to_vec()
+        };
+        let promised = request(1, None);
+        for (what, failing) in [("promise", request(2, None)), ("vote", request(1, Some(Value::default())))] {
+            let directory = tempfile::tempdir().unwrap();
+            let open = || FileLog::open(&directory).unwrap();
+            let response = Acceptor::open(open()).unwrap().handle(&promised).unwrap();
+            assert!(response.is_some(), "{what}");
+
+            // This device accepts every write, but fails every sync.
+            let mut log = open();
+            log.file = Some(File::options().write(true).open("/dev/null").unwrap());
+            let mut acceptor = Acceptor::open(log).unwrap();
+            assert_eq!(acceptor.handle(&promised).unwrap(), response, "{what}: this needs no write");
+            for request in [&failing, &failing, &promised] {
+                assert!(acceptor.handle(request).is_err(), "{what}");
+            }
+            drop(acceptor);
+            assert_eq!(Acceptor::open(open()).unwrap().handle(&promised).unwrap(), response, "{what}");
+        }
+    }
+}
