@@ -16,7 +16,6 @@ spec:
   # A write is acknowledged when it is on the disks of a majority of the replicas. For Log and Paxos, see protocols.md.
   protocol:
     type: Raft
-  durability: Quorum
 
   # Each replica has a volume. The size can grow, but not shrink. `synod dev` uses a directory instead.
   storage:

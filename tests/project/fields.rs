@@ -76,9 +76,6 @@ const TESTS: [(&str, &str); 59] = [
     ("updatePolicy.type", "plan_replaces_no_pods_with_update_policy_on_delete"),
 ];
 
-/// The fields without a test, and the reason.
-const KNOWN_GAPS: [(&str, &str); 1] = [("durability", "only Quorum is accepted")];
-
 /// Adds the paths of the fields in a schema. The types of Kubernetes count as one field.
 fn add_fields(schema: &Value, path: &str, fields: &mut BTreeSet<String>) {
     let is_from_kubernetes = path.starts_with("pod.") || path == "security.clients";
@@ -116,8 +113,8 @@ fn every_field_of_a_group_has_a_test() {
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let mut fields = BTreeSet::new();
     add_fields(schema, "", &mut fields);
-    let listed: BTreeMap<_, _> = TESTS.into_iter().chain(KNOWN_GAPS).collect();
-    assert_eq!(listed.len(), TESTS.len() + KNOWN_GAPS.len(), "a field is listed twice");
+    let listed: BTreeMap<_, _> = TESTS.into_iter().collect();
+    assert_eq!(listed.len(), TESTS.len(), "a field is listed twice");
     let listed: BTreeSet<_> = listed.into_keys().map(str::to_owned).collect();
     assert_eq!(fields, listed, "add new fields to tests/project/fields.rs, with a test of their effect");
 

@@ -7,7 +7,6 @@
 //!
 //! Invariants:
 //! - [`manifest::read`] accepts the same files as `kubectl apply`. [`manifest`] lists the few exceptions.
-//! - A durability that is less safe than the default has a name that starts with `Unsafe`.
 //! - Every list, string and number of a spec is bounded, so that the API server can estimate the cost of the rules.
 //!
 //! What must not go here: a client of the API server, async code, the behavior of the operator.
@@ -31,10 +30,10 @@ mod validation;
 #[cfg(feature = "kubernetes")]
 pub use crd::crds;
 pub use partition_group::{
-    AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, Durability, EtcdSpec, LimitsSpec,
-    MEMBERS_MAX, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroupSpec, ProtocolOptions, ProtocolSpec,
-    ProtocolType, REPLICAS_MAX, RecoverySpec, SecuritySpec, StorageSpec, TlsSpec, TlsType, UpdatePolicy,
-    UpdateType, VolumePolicy,
+    AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, EtcdSpec, LimitsSpec, MEMBERS_MAX,
+    NetworkPolicyMode, PARTITIONS_MAX, PartitionGroupSpec, ProtocolOptions, ProtocolSpec, ProtocolType,
+    REPLICAS_MAX, RecoverySpec, SecuritySpec, StorageSpec, TlsSpec, TlsType, UpdatePolicy, UpdateType,
+    VolumePolicy,
 };
 #[cfg(feature = "kubernetes")]
 pub use partition_group::{

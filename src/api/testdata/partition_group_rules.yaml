@@ -161,14 +161,6 @@
       path: spec.protocol.paxos.electionTimeoutMs
       message: "1000 is too short: use at least 5 times heartbeatMs, which is 1005, so that a late heartbeat does not start an election"
 
-- rule: the durability is available
-  accepts:
-    - {spec: {partitions: 1, durability: Quorum}}
-  rejects:
-    - spec: {partitions: 1, durability: UnsafeMemory}
-      path: spec.durability
-      message: "durability UnsafeMemory is not available yet: use Quorum"
-
 - rule: the size of a volume is a quantity
   accepts:
     - {spec: {partitions: 1, storage: {size: 10Gi}}}

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{DeletionPolicy, Durability, PrimitiveKind, ProtocolType, StorageSpec, UpdateType};
+use crate::{DeletionPolicy, PrimitiveKind, ProtocolType, StorageSpec, UpdateType};
 
 fn problems(text: &str) -> Vec<String> {
     match read("f.yaml", text.as_bytes()) {
@@ -40,7 +40,6 @@ fn sample_group_has_documented_values() {
     assert_eq!((location.document, location.line), (Some(1), Some(1)));
     assert_eq!((group.spec.partitions, group.spec.replicas), (3, 3));
     assert_eq!(group.spec.protocol.protocol, ProtocolType::Raft);
-    assert_eq!(group.spec.durability, Durability::Quorum);
     assert_eq!(group.validate(), []);
 }
 
@@ -124,8 +123,8 @@ fn rejects_values_that_violate_the_schema() {
         ("replicas: [3]", "line 6: spec.replicas: invalid type: a list, expected an integer"),
         ("paused: yes", r#"line 6: spec.paused: invalid type: string "yes", expected true or false"#),
         (
-            "durability: quorum",
-            r#"line 6: spec.durability: "quorum" is not allowed: use Quorum or UnsafeMemory"#,
+            "updatePolicy: {type: rolling}",
+            r#"line 6: spec.updatePolicy.type: "rolling" is not allowed: use Rolling or OnDelete"#,
         ),
         ("storage: 10Gi", r#"line 6: spec.storage: invalid type: string "10Gi", expected a mapping"#),
         (
@@ -241,7 +240,7 @@ fn rejects_invalid_names_of_primitives() {
 fn reports_all_problems_in_the_order_of_the_file() {
     let text = format!(
         "{}---\nkind: Primitive\n---\n: : :\n---\n{}",
-        group("replicas: 4\npod:\n  env: [{name: SYNOD_X}]\nstorage: {size: ten}\ndurability: UnsafeMemory"),
+        group("replicas: 4\npod:\n  env: [{name: SYNOD_X}]\nstorage: {size: ten}"),
         group("replicas: 9")
     );
     let places: Vec<_> = read("f.yaml", text.as_bytes())
@@ -260,10 +259,9 @@ fn reports_all_problems_in_the_order_of_the_file() {
             place(1, 6, "spec.replicas"),
             place(1, 8, "spec.pod.env"),
             place(1, 9, "spec.storage.size"),
-            place(1, 10, "spec.durability"),
-            place(2, 12, "apiVersion"),
-            place(3, 14, ""),
-            place(4, 21, "spec.replicas"),
+            place(2, 11, "apiVersion"),
+            place(3, 13, ""),
+            place(4, 20, "spec.replicas"),
         ]
     );
 }

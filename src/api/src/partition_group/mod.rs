@@ -31,9 +31,7 @@ pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
 #[cfg(feature = "kubernetes")]
 pub use spec::PartitionGroup;
-pub use spec::{
-    Durability, MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType,
-};
+pub use spec::{MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType};
 #[cfg(feature = "kubernetes")]
 pub use status::{
     MemberRole, MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, StatusSummary,

@@ -142,10 +142,6 @@ pub(super) fn election_timeout_fits_heartbeats() -> Rule {
     .field_path(".electionTimeoutMs")
 }
 
-pub(super) fn durability_is_available() -> Rule {
-    rule_with("self == 'Quorum'", "durability %s is not available yet: use Quorum", &["self"])
-}
-
 pub(super) fn size_is_quantity() -> Rule {
     rule_with(
         is_size("self"),

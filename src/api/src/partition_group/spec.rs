@@ -4,9 +4,8 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "kubernetes")]
 use super::rules::{
-    durability_is_available, log_partitions_are_limited, member_count_is_limited, name_is_not_reserved,
-    name_is_valid_service_name, name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum,
-    voting_replicas_are_odd,
+    log_partitions_are_limited, member_count_is_limited, name_is_not_reserved, name_is_valid_service_name,
+    name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum, voting_replicas_are_odd,
 };
 use super::{Atomix2019Spec, EtcdSpec, LimitsSpec, ProtocolSpec, RecoverySpec, SecuritySpec, StorageSpec};
 #[cfg(feature = "kubernetes")]
@@ -87,13 +86,6 @@ pub const MEMBERS_MAX: u32 = 4_096;
         priority = 1
     ),
     printcolumn(
-        name = "Durability",
-        type_ = "string",
-        json_path = ".spec.durability",
-        description = "Where a write is stored before it is acknowledged",
-        priority = 1
-    ),
-    printcolumn(
         name = "Version",
         type_ = "string",
         json_path = ".status.version",
@@ -136,12 +128,6 @@ pub struct PartitionGroupSpec {
     /// Replication protocol of the partitions.
     #[serde(default)]
     pub protocol: ProtocolSpec,
-
-    /// Where a write is stored before it is acknowledged. Must be `Quorum`: on the disks of as many replicas as the
-    /// protocol requires, with Raft a majority. `UnsafeMemory` is not available yet. Defaults to Quorum.
-    #[serde(default)]
-    #[x_kube(validation = durability_is_available())]
-    pub durability: Durability,
 
     /// Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted`.
     #[serde(default)]
@@ -193,16 +179,6 @@ impl PartitionGroupSpec {
     pub fn limits(&self) -> synod_types::Limits {
         self.limits.clone().unwrap_or_default().resolve()
     }
-}
-
-/// Where a write is stored before it is acknowledged. Options weaker than the disks of a majority are named `Unsafe…`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum Durability {
-    /// On the disks of as many replicas as the protocol requires.
-    #[default]
-    Quorum,
-    /// In the memory of a majority of the replicas. A power failure of all of them can lose writes. Not available yet.
-    UnsafeMemory,
 }
 
 /// How the operator applies changes to running pods.

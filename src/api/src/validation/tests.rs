@@ -275,7 +275,7 @@ proptest! {
     fn check_accepts_or_rejects_any_value_in_any_field(
         fields in proptest::collection::btree_map(
             prop_oneof![
-                Just("partitions"), Just("replicas"), Just("protocol"), Just("durability"), Just("storage"),
+                Just("partitions"), Just("replicas"), Just("protocol"), Just("security"), Just("storage"),
                 Just("limits"), Just("pod"), Just("updatePolicy"), Just("paused"), Just("name"), Just("kind"),
                 Just("group"), Just("application"),
             ],

@@ -210,7 +210,7 @@ mod tests {
         let content = [Configuration { epoch: 3, ..Configuration::default() }];
         let group = DynamicObject::new("a", &ApiResource::erase::<PartitionGroup>(&()));
         assert!(decode(&group).unwrap().is_empty());
-        let group = group.data(json!({"spec": {"durability": 7}, "status": {"configurations": content}}));
+        let group = group.data(json!({"spec": {"replicas": "three"}, "status": {"configurations": content}}));
         assert_eq!(decode(&group).unwrap(), content);
     }
 }
