@@ -85,26 +85,72 @@ pub enum EvictionPolicy {
 #[cfg(feature = "kubernetes")]
 const LIMIT_MAX: u64 = 1_000_000_000_000;
 
-/// Options of a list, a multimap, an indexed map or objects.
+/// Options that differ only in their descriptions.
+macro_rules! collection_options {
+    ($($(#[$doc:meta])* $name:ident { $(#[$len:meta])* max_len, $(#[$ttl:meta])* default_ttl_ms, })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[serde(rename_all = "camelCase")]
+        pub struct $name {
+            $(#[$len])*
+            #[serde(default)]
+            #[schemars(range(max = LIMIT_MAX))]
+            pub max_len: u64,
+
+            $(#[$ttl])*
+            #[serde(default)]
+            #[schemars(range(max = 315_360_000_000_u64))]
+            pub default_ttl_ms: u64,
+        }
+    )*};
+}
+
+collection_options! {
+    /// Options of a list.
+    ListOptions {
+        /// Maximum number of values. Defaults to 0: no limit.
+        max_len,
+        /// TTL in milliseconds of a new list that has none of its own. Defaults to 0: no expiry.
+        default_ttl_ms,
+    }
+    /// Options of a multimap.
+    MultiMapOptions {
+        /// Maximum number of values of each key. Defaults to 0: no limit.
+        max_len,
+        /// TTL in milliseconds of a new key that has none of its own. Defaults to 0: no expiry.
+        default_ttl_ms,
+    }
+    /// Options of an indexed map.
+    IndexedMapOptions {
+        /// Maximum number of entries. Defaults to 0: no limit.
+        max_len,
+        /// TTL in milliseconds of a new entry that has none of its own. Defaults to 0: no expiry.
+        default_ttl_ms,
+    }
+    /// Options of an object store.
+    ObjectsOptions {
+        /// Maximum number of objects. Defaults to 0: no limit.
+        max_len,
+        /// TTL in milliseconds of a new object that has none of its own. Defaults to 0: no expiry.
+        default_ttl_ms,
+    }
+}
+
+/// Options of a counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct CollectionOptions {
-    /// Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.
-    #[serde(default)]
-    #[schemars(range(max = LIMIT_MAX))]
-    pub max_len: u64,
-
-    /// TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.
+pub struct CounterOptions {
+    /// TTL in milliseconds of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.
     #[serde(default)]
     #[schemars(range(max = 315_360_000_000_u64))]
     pub default_ttl_ms: u64,
 }
 
-/// Options of a counter or set.
+/// Options of a set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct TtlOptions {
-    /// TTL in milliseconds of an element, or of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.
+pub struct SetOptions {
+    /// TTL in milliseconds of an element that has none of its own. Defaults to 0: no expiry.
     #[serde(default)]
     #[schemars(range(max = 315_360_000_000_u64))]
     pub default_ttl_ms: u64,

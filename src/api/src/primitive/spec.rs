@@ -11,8 +11,9 @@ use super::rules::{
     kind_is_immutable, length_in_bytes_is_valid, name_is_immutable, options_are_of_kind,
 };
 use super::{
-    BloomOptions, CacheOptions, CollectionOptions, CountMinOptions, HyperLogLogOptions, KeyspaceOptions,
-    QueueOptions, SemaphoreOptions, StreamOptions, TDigestOptions, TopKOptions, TtlOptions,
+    BloomOptions, CacheOptions, CountMinOptions, CounterOptions, HyperLogLogOptions, IndexedMapOptions,
+    KeyspaceOptions, ListOptions, MultiMapOptions, ObjectsOptions, QueueOptions, SemaphoreOptions,
+    SetOptions, StreamOptions, TDigestOptions, TopKOptions,
 };
 use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
@@ -169,11 +170,11 @@ pub struct PrimitiveSpec {
 
     /// Options of a `MultiMap`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub multi_map: Option<CollectionOptions>,
+    pub multi_map: Option<MultiMapOptions>,
 
     /// Options of a `List`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub list: Option<CollectionOptions>,
+    pub list: Option<ListOptions>,
 
     /// Options of a `Queue`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -185,15 +186,15 @@ pub struct PrimitiveSpec {
 
     /// Options of a `Counter`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub counter: Option<TtlOptions>,
+    pub counter: Option<CounterOptions>,
 
     /// Options of a `Set`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub set: Option<TtlOptions>,
+    pub set: Option<SetOptions>,
 
     /// Options of an `IndexedMap`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub indexed_map: Option<CollectionOptions>,
+    pub indexed_map: Option<IndexedMapOptions>,
 
     /// Options of a `HyperLogLog`. They cannot change after the first item was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -201,7 +202,7 @@ pub struct PrimitiveSpec {
 
     /// Options of `Objects`. Without this field, an existing primitive keeps its options.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub objects: Option<CollectionOptions>,
+    pub objects: Option<ObjectsOptions>,
 }
 
 impl crate::Primitive {

@@ -34,14 +34,14 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
         }),
         spec.t_digest
             .map(|options| OfType::TDigest(t_digest::v1::Options { compression: options.compression })),
-        spec.multi_map.map(collection).map(OfType::Multimap),
-        spec.counter.map(ttl).map(OfType::Counter),
-        spec.set.map(ttl).map(OfType::Set),
-        spec.indexed_map.map(collection).map(OfType::IndexedMap),
+        spec.multi_map.map(|it| OfType::Multimap(collection(it.max_len, it.default_ttl_ms))),
+        spec.counter.map(|it| OfType::Counter(TtlOptions { default_ttl_ms: it.default_ttl_ms })),
+        spec.set.map(|it| OfType::Set(TtlOptions { default_ttl_ms: it.default_ttl_ms })),
+        spec.indexed_map.map(|it| OfType::IndexedMap(collection(it.max_len, it.default_ttl_ms))),
         spec.hyperloglog
             .map(|options| OfType::Hyperloglog(hyperloglog::v1::Options { precision: options.precision })),
-        spec.list.map(collection).map(OfType::List),
-        spec.objects.map(collection).map(OfType::Objects),
+        spec.list.map(|it| OfType::List(collection(it.max_len, it.default_ttl_ms))),
+        spec.objects.map(|it| OfType::Objects(collection(it.max_len, it.default_ttl_ms))),
         spec.queue.map(|synod_api::QueueOptions { max_len, default_ttl_ms, max_deliveries }| {
             OfType::Queue(queue::v1::Options { max_len, default_ttl_ms, max_deliveries })
         }),
@@ -50,12 +50,8 @@ pub fn options_of(primitive: &synod_api::Primitive) -> Option<Options> {
     options.into_iter().flatten().next().map(|options| Options { of_type: Some(options) })
 }
 
-const fn ttl(options: synod_api::TtlOptions) -> TtlOptions {
-    TtlOptions { default_ttl_ms: options.default_ttl_ms }
-}
-
-const fn collection(options: synod_api::CollectionOptions) -> CollectionOptions {
-    CollectionOptions { max_len: options.max_len, default_ttl_ms: options.default_ttl_ms }
+const fn collection(max_len: u64, default_ttl_ms: u64) -> CollectionOptions {
+    CollectionOptions { max_len, default_ttl_ms }
 }
 
 fn stream_options(options: &StreamOptions) -> stream::v1::Options {
