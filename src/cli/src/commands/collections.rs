@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
+use clap::Arg;
 use synod_client::list::{End, Options};
 
 use super::records::Value;
@@ -11,16 +12,26 @@ use crate::exit::Failure;
 use crate::input;
 use crate::output::{Encoding, Printing};
 
-/// The options of the primitive.
+/// The options of the primitive. Each command replaces their help with [`max_len_help`] and [`default_ttl_help`].
 #[derive(Clone, Copy, clap::Args)]
 #[group(skip)]
 pub(super) struct Limits {
-    /// Maximum number of values of a list or key, of entries, of messages, or of objects [default: no limit].
+    /// Maximum length [default: no limit].
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_len: Option<NonZeroU64>,
-    /// Time to live of a new list, key, entry, message or object that has none of its own [default: no expiry].
+    /// Default time to live [default: no expiry].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     pub(super) default_ttl: Option<Duration>,
+}
+
+/// Sets the help of `--max-len` for one type.
+pub(super) fn max_len_help(items: &'static str) -> impl FnOnce(Arg) -> Arg {
+    move |arg| arg.help(format!("Maximum number of {items} [default: no limit]"))
+}
+
+/// Sets the help of `--default-ttl` for one type.
+pub(super) fn default_ttl_help(item: &'static str) -> impl FnOnce(Arg) -> Arg {
+    move |arg| arg.help(format!("Time to live of a new {item} that has none of its own [default: no expiry]"))
 }
 
 impl From<Limits> for Options {

@@ -4,7 +4,7 @@ use serde::Serialize;
 use synod_client::IndexedMap;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
 
-use super::collections::Limits;
+use super::collections::{self, Limits};
 use super::records::{self, Cleared, Condition, Count, Show};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -95,6 +95,8 @@ enum Verb {
         name: String,
     },
     /// Create the indexed map with options, or replace its options.
+    #[command(mut_arg("max_len", collections::max_len_help("entries")))]
+    #[command(mut_arg("default_ttl", collections::default_ttl_help("entry")))]
     Configure {
         /// Name of the indexed map.
         name: String,

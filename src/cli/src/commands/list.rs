@@ -126,6 +126,8 @@ enum Verb {
         condition: Condition,
     },
     /// Create the list with options, or replace its options.
+    #[command(mut_arg("max_len", collections::max_len_help("values")))]
+    #[command(mut_arg("default_ttl", collections::default_ttl_help("list")))]
     Configure {
         /// Name of the list.
         name: String,

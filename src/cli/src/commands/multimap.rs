@@ -7,7 +7,7 @@ use serde::Serialize;
 use synod_client::MultiMap;
 use synod_client::multimap::Change;
 
-use super::collections::Limits;
+use super::collections::{self, Limits};
 use super::records::{self, Added, Cleared, Contained, Count, Text, Value};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
@@ -99,6 +99,8 @@ enum Verb {
         key: String,
     },
     /// Create the multimap with options, or replace its options.
+    #[command(mut_arg("max_len", collections::max_len_help("values of each key")))]
+    #[command(mut_arg("default_ttl", collections::default_ttl_help("key")))]
     Configure {
         /// Name of the multimap.
         name: String,

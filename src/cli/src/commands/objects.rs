@@ -11,7 +11,7 @@ use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
-use super::collections::Limits;
+use super::collections::{self, Limits};
 use super::records;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -85,6 +85,8 @@ enum Verb {
         condition: records::Condition,
     },
     /// Create the object store with options, or replace its options.
+    #[command(mut_arg("max_len", collections::max_len_help("objects")))]
+    #[command(mut_arg("default_ttl", collections::default_ttl_help("object")))]
     Configure {
         /// Name of the object store.
         name: String,

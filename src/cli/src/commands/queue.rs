@@ -122,6 +122,8 @@ enum Verb {
         route: Route,
     },
     /// Create the queue with options, or replace its options.
+    #[command(mut_arg("max_len", collections::max_len_help("messages")))]
+    #[command(mut_arg("default_ttl", collections::default_ttl_help("message")))]
     Configure {
         /// Name of the queue.
         name: String,
