@@ -38,7 +38,7 @@ fn summarize_within(bytes_max: usize, lead: &str, problems: &[Problem]) -> Strin
     let mut message = truncated(lead, bytes_max / 2);
     let mut left = problems.len();
     for clause in clauses(problems) {
-        let instructions = clause.next.map(|next| format!(": {next}")).unwrap_or_default();
+        let instructions = clause.next.map(with_separator).unwrap_or_default();
         let mut is_included = false;
         for problem in &clause.problems {
             let separator = if message.is_empty() { "" } else { "; " };
@@ -59,6 +59,12 @@ fn summarize_within(bytes_max: usize, lead: &str, problems: &[Problem]) -> Strin
         }
     }
     message + &more(left)
+}
+
+/// Instructions follow a colon. If they start with a capital letter, they are a new sentence.
+fn with_separator(next: &str) -> String {
+    let separator = if next.starts_with(char::is_uppercase) { '.' } else { ':' };
+    format!("{separator} {next}")
 }
 
 fn clauses(problems: &[Problem]) -> Vec<Clause<'_>> {
@@ -117,6 +123,7 @@ mod tests {
             ("", vec![], 100, ""),
             ("lead", vec![], 100, "lead"),
             ("", vec![full(0)], 100, "partition 0: full: add space"),
+            ("", vec![problem(0, "full", "Add space")], 100, "partition 0: full. Add space"),
             ("lead", vec![full(0)], 100, "lead; partition 0: full: add space"),
             ("lead phrase", vec![full(0)], 40, "lead phrase; partition 0: …: add space"),
             ("", vec![waits(0), waits(2)], 100, "partition 0: waits; partition 2: waits"),

@@ -215,14 +215,14 @@ fn without_a_leader() {
             "a=follower:1 b=waiting:8 c=uninitialized",
             "a1 b2 c3",
             "a1 b2 c3",
-            "stuck: the majority is permanently lost: 1 of 3",
+            "stuck: the majority is permanently lost. Only 1 of 3",
         ),
         (
             "the majority cannot use its data",
             "a=follower:1 b=failed:2 c=failed:3",
             "a1 b2 c3",
             "a1 b2 c3",
-            "stuck: the majority is permanently lost: 1 of 3 voters are available, but 2 are required; \
+            "stuck: the majority is permanently lost. Only 1 of 3 voters are available, but 2 are required; \
              b has failed: broken; also c; make the original",
         ),
         (

@@ -76,7 +76,7 @@ pub(super) struct PlanInputs {
 }
 
 /// How to recover if a majority has lost its data and a survivor is available.
-const RECOVER_FROM_SURVIVOR: &str = "or recover from the survivor and lose the writes that it does not have: set \
+const RECOVER_FROM_SURVIVOR: &str = "Or recover from the survivor and lose the writes that it does not have. For that, set \
                                      spec.recovery with the partition, its survivor and acceptDataLoss: \
                                      AcknowledgedWritesMayBeLost";
 
@@ -140,12 +140,12 @@ fn leaderless(
     match (step, most_up_to_date(observation)) {
         (Step::Stuck { problem, next }, Some((node, survivor))) => {
             let survivor = format!(
-                "survivor \"{}\" on {} has log entries up to {} of term {}, committed at least up to {}",
+                "The survivor \"{}\" on {} has log entries up to {} of term {}, committed at least up to {}",
                 survivor.member, node.name, survivor.last, survivor.last_term, survivor.commit
             );
             Step::Stuck {
-                problem: format!("{problem}; {survivor}"),
-                next: format!("{next}; {RECOVER_FROM_SURVIVOR}"),
+                problem: format!("{problem}. {survivor}"),
+                next: format!("To continue, {next}. {RECOVER_FROM_SURVIVOR}"),
             }
         }
         (step, _) => step,

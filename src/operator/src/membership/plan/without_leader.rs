@@ -187,8 +187,8 @@ impl WithoutLeader<'_> {
         }
         let lost = format!("the {quorum} is permanently lost");
         let problem = match all_failed(self.observation.nodes.iter()) {
-            None => format!("{lost}: {problem}; the others have lost their data"),
-            Some(failures) => format!("{lost}: {problem}; {failures}"),
+            None => format!("{lost}. Only {problem}. The others have lost their data"),
+            Some(failures) => format!("{lost}. Only {problem}; {failures}"),
         };
         Step::Stuck { problem, next: RECOVER.to_owned() }
     }
