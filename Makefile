@@ -48,7 +48,7 @@ failover: ## Measure how long writes fail after a leader is killed: make failove
 	cargo run --profile dist --package synod-tests --example failover -- $(or $(KILLS),21)
 
 sim: ## Replay one simulation with its event log: make sim SEED=42
-	SYNOD_SIM_SEED=$(SEED) SYNOD_SIM_TRACE=1 cargo test --profile dist --package synod-testkit --test sim -- --nocapture
+	SYNOD_SIM_SEED=$(SEED) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
 
 soak: ## Run many simulations: make soak SEEDS=100000
 	SYNOD_SIM_SEEDS=$(or $(SEEDS),100000) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
