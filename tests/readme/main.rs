@@ -1,11 +1,10 @@
-//! What the README tells people to type, typed: every command block runs against one group, from top to bottom.
+//! Runs the commands of the README in order, against one group.
 //!
-//! - In a `console` block the lines after `$ ` are commands, and the others are exactly what the command before prints.
-//! - In a `sh` block every line is a command.
-//! - A `bash` block is for a Kubernetes cluster: `tests/e2e/run` types what is in it.
-//! - What cargo would build for release is built for these tests already, in their own profile. The command that runs the
-//!   tests is not run by them.
-//! - The Rust program in it is an example of the client, which `cargo test` compiles.
+//! - In a `console` block, lines that start with `$ ` are commands. The other lines are their exact output.
+//! - In a `sh` block, every line is a command.
+//! - A `bash` block needs a Kubernetes cluster. `tests/e2e/run` runs it.
+//! - Commands with `cargo run --release` use the programs that were built for this test. `cargo test` is skipped.
+//! - The Rust program is an example of the client, so `cargo test` compiles it.
 
 use std::path::Path;
 use std::time::Duration;
