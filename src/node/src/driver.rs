@@ -1,5 +1,7 @@
 //! The task that owns one replica's core: processes its queue, runs the core and carries out the effects.
 
+mod measurements;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,12 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_primitives::UnfinishedTransaction;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
-use synod_protocol::{Message, Persist};
+use synod_protocol::Message;
 use synod_replica::{ClientId, Effect, Input, Replica, Status, Tag, wire};
 use synod_storage::state::Fault;
-use synod_types::{
-    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
-};
+use synod_types::{Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, StatePressure};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::audit::{Audit, AuditLevel, Source};
@@ -29,9 +29,6 @@ use crate::scans;
 use crate::snapshots;
 use crate::summary::Summary;
 use crate::writer::Writer;
-
-/// Interval for updating counts that are expensive to compute.
-const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of reply addresses to keep for senders that are not known as members yet.
 const UNKNOWN_SENDERS_MAX: usize = 16;
@@ -228,40 +225,6 @@ impl Worker {
             self.summary.send_modify(|summary| summary.has_caught_up = has_caught_up);
         }
         self.measure(begin);
-    }
-
-    /// Updates the metrics after a step.
-    fn measure(&mut self, begin: Monotonic) {
-        let (metrics, now) = (&self.context.metrics, SystemClock.now());
-        metrics.step_finished(now.since(begin));
-        metrics.observe(&self.replica, self.clients.len());
-        let applied = self.replica.machine().applied().log_index;
-        while let Some((_, arrived)) = self.unapplied.pop_front_if(|(index, _)| *index <= applied) {
-            metrics.committed(now.since(arrived));
-        }
-        if now >= self.next_count {
-            self.next_count = now + COUNT_INTERVAL;
-            let status = self.replica.status();
-            metrics.observe_counts(&status);
-            self.warn_of_pressure(&status);
-        }
-    }
-
-    /// Logs a warning each time the state comes closer to its limit.
-    fn warn_of_pressure(&mut self, Status { limits, state_bytes, .. }: &Status) {
-        let pressure = StatePressure::of(*state_bytes, limits);
-        let before = std::mem::replace(&mut self.state_pressure, pressure);
-        if let Some(warning) = pressure.warning(limits).filter(|_| pressure > before) {
-            tracing::warn!(replica = self.context.name, state_bytes, "{warning}: {REDUCE_STATE}");
-        }
-    }
-
-    /// Records when entries arrived. They replace earlier entries with the same indexes.
-    fn note_entries(&mut self, persist: &Persist) {
-        if let (Some(first), Some(last)) = (persist.entries.first(), persist.entries.last()) {
-            while self.unapplied.pop_back_if(|(index, _)| *index >= first.index).is_some() {}
-            self.unapplied.push_back((last.index, SystemClock.now()));
-        }
     }
 
     fn process(&mut self, mail: Mail) {
