@@ -3,6 +3,9 @@
 //! An access is logged when the replica answers it, with the index of the partition at that time. This is not the index of
 //! the write itself: several accesses can have the same one. If the client disconnects before that, the write is logged
 //! as unanswered, because it might still be executed.
+//!
+//! Only the tag links a reply to its request. So a request is rejected if its tag is in use: otherwise, a client could choose
+//! the result that is logged.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -11,10 +14,12 @@ use std::net::SocketAddr;
 use synod_primitives::{key_of_query, keys_of, name_of};
 use synod_proto::decode_request;
 use synod_proto::primitive::v1::{Command, Query, Scan};
-use synod_proto::session::v1::{Propose, Request, reply, request, watch};
+use synod_proto::session::v1::{Propose, Reply, Request, reply, request, watch};
 use synod_replica::{ClientId, Tag};
 use synod_storage::state::StateRead;
-use synod_types::{ErrorCode, Index, PrimitiveId};
+use synod_types::{Error, ErrorCode, Index, PrimitiveId};
+
+use crate::outbox::Outgoing;
 
 /// The target of the log messages, for filters.
 const TARGET: &str = "synod::audit";
@@ -100,12 +105,25 @@ fn variant(operation: &impl fmt::Debug) -> String {
     name.0
 }
 
+/// A request that can still get a reply.
+#[derive(Debug, PartialEq, Eq)]
+enum InFlight {
+    /// A request that is logged with its reply.
+    Access(Access),
+    /// A watch that has started. It gets another reply if it fails.
+    Watch,
+    /// A request that ends the watch with this tag.
+    Cancel(Tag),
+    /// Any other request.
+    Other,
+}
+
 /// The audit log of a replica.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     level: AuditLevel,
     sources: BTreeMap<ClientId, Source>,
-    unanswered: BTreeMap<(ClientId, Tag), Access>,
+    in_flight: BTreeMap<(ClientId, Tag), InFlight>,
 }
 
 impl Audit {
@@ -118,26 +136,39 @@ impl Audit {
     }
 
     /// Records the accesses of requests. A deletion can remove the name of its primitive, so the name is read before.
+    ///
+    /// Removes the requests whose tag is in use, and returns the replies to them.
     pub(crate) fn received(
         &mut self,
         replica: &str,
         client: ClientId,
-        requests: &[Request],
+        requests: &mut Vec<Request>,
         store: &dyn StateRead,
-    ) {
+    ) -> Option<Outgoing> {
         if self.level == AuditLevel::None {
-            return;
+            return None;
         }
-        for request in requests {
-            if let Some(access) = Access::of(self.level, request) {
-                let name = name_of(store, access.primitive);
-                // A client that reuses a tag must not hide an access.
-                if let Some(hidden) = self.unanswered.insert((client, request.tag), Access { name, ..access })
-                {
-                    self.log(replica, client, hidden, None, "unanswered");
+        let mut rejected = Vec::new();
+        requests.retain(|request| {
+            let tag = request.tag;
+            let access = Access::of(self.level, request);
+            let access = access.map(|access| Access { name: name_of(store, access.primitive), ..access });
+            if self.in_flight.contains_key(&(client, tag)) {
+                if let Some(access) = access {
+                    self.log(replica, client, access, None, ErrorCode::Invalid.as_str());
                 }
+                rejected.push(tag_in_use(tag));
+                return false;
             }
-        }
+            let in_flight = match (access, &request.body) {
+                (Some(access), _) => InFlight::Access(access),
+                (None, Some(request::Body::CancelWatch(cancel))) => InFlight::Cancel(cancel.watch),
+                (None, _) => InFlight::Other,
+            };
+            self.in_flight.insert((client, tag), in_flight);
+            true
+        });
+        if rejected.is_empty() { None } else { Some(Outgoing::of_replies(rejected)) }
     }
 
     /// Logs an access that is answered.
@@ -149,7 +180,17 @@ impl Audit {
         body: Option<&reply::Body>,
         store: &dyn StateRead,
     ) {
-        let Some(access) = self.unanswered.remove(&(client, tag)) else { return };
+        let Some(request) = self.in_flight.remove(&(client, tag)) else { return };
+        if matches!(body, Some(reply::Body::Watching(_))) {
+            self.in_flight.insert((client, tag), InFlight::Watch);
+        }
+        // A watch that has not started yet is not cancelled.
+        if let InFlight::Cancel(watch) = request
+            && self.in_flight.get(&(client, watch)) == Some(&InFlight::Watch)
+        {
+            self.in_flight.remove(&(client, watch));
+        }
+        let InFlight::Access(access) = request else { return };
         let result = match body {
             Some(reply::Body::Error(error)) => ErrorCode::from_number(error.code).as_str(),
             _ => "ok",
@@ -163,9 +204,11 @@ impl Audit {
     /// Logs the accesses of a client that is gone.
     pub(crate) fn disconnected(&mut self, replica: &str, client: ClientId) {
         let of_client = (client, Tag::MIN)..=(client, Tag::MAX);
-        let unanswered: Vec<_> = self.unanswered.extract_if(of_client, |_, _| true).collect();
-        for (_, access) in unanswered {
-            self.log(replica, client, access, None, "unanswered");
+        let unanswered: Vec<_> = self.in_flight.extract_if(of_client, |_, _| true).collect();
+        for (_, request) in unanswered {
+            if let InFlight::Access(access) = request {
+                self.log(replica, client, access, None, "unanswered");
+            }
         }
         self.sources.remove(&client);
     }
@@ -183,12 +226,65 @@ impl Audit {
     }
 }
 
+fn tag_in_use(tag: Tag) -> Reply {
+    let message = format!("tag {tag} is already used by another request: use a new tag");
+    Reply { tag, index: 0, body: Some(reply::Body::Error(Error::new(ErrorCode::Invalid, message).into())) }
+}
+
 #[cfg(test)]
 mod tests {
     use synod_proto::map::v1::{PutRequest, TransactRequest};
     use synod_proto::primitive::v1::command::Operation;
+    use synod_proto::session::v1::{CancelWatch, Watch, Watching};
+    use synod_storage::state::MemoryStore;
 
     use super::*;
+
+    fn put(tag: Tag, key: &str) -> Request {
+        let put = PutRequest { key: key.into(), value: "secret".into(), ..PutRequest::default() };
+        let command = Command { primitive: 7, operation: Some(Operation::MapPut(put)), ..Command::default() };
+        let propose = Propose { command: command.encode_to_vec().into(), ..Propose::default() };
+        Request { tag, body: Some(request::Body::Propose(propose)) }
+    }
+
+    /// Whether the request reaches the replica. If not, it gets a reply.
+    fn admits(audit: &mut Audit, request: Request) -> bool {
+        let mut requests = vec![request];
+        let rejected = audit.received("replica", 1, &mut requests, &MemoryStore::default());
+        assert_eq!(rejected.is_some(), requests.is_empty());
+        rejected.is_none()
+    }
+
+    fn answer(audit: &mut Audit, tag: Tag, body: Option<&reply::Body>) {
+        audit.answered("replica", (1, tag), Index(1), body, &MemoryStore::default());
+    }
+
+    #[test]
+    fn bug_request_cannot_share_its_tag_with_a_write() {
+        let (write, empty) = (put(5, "color"), Request { tag: 5, body: None });
+        for (first, second) in [(write.clone(), empty.clone()), (empty, write)] {
+            let mut audit = Audit::new(AuditLevel::Writes);
+            assert!(admits(&mut audit, first));
+            assert!(!admits(&mut audit, second.clone()));
+            answer(&mut audit, 5, None);
+            assert!(admits(&mut audit, second));
+        }
+    }
+
+    #[test]
+    fn tag_of_a_watch_is_in_use_until_the_watch_ends() {
+        let cancel = Request { tag: 6, body: Some(request::Body::CancelWatch(CancelWatch { watch: 5 })) };
+        let mut audit = Audit::new(AuditLevel::Writes);
+        assert!(admits(&mut audit, Request { tag: 5, body: Some(request::Body::Watch(Watch::default())) }));
+        // Too early: the watch starts afterwards.
+        assert!(admits(&mut audit, cancel.clone()));
+        answer(&mut audit, 6, None);
+        answer(&mut audit, 5, Some(&reply::Body::Watching(Watching::default())));
+        assert!(admits(&mut audit, cancel));
+        assert!(!admits(&mut audit, put(5, "color")));
+        answer(&mut audit, 6, None);
+        assert!(admits(&mut audit, put(5, "color")));
+    }
 
     #[test]
     fn command_with_too_many_fields_is_not_decoded() {
@@ -201,11 +297,7 @@ mod tests {
 
     #[test]
     fn access_has_operation_and_key_but_no_value() {
-        let put = PutRequest { key: "color".into(), value: "secret".into(), ..PutRequest::default() };
-        let command = Command { primitive: 7, operation: Some(Operation::MapPut(put)), ..Command::default() };
-        let propose = Propose { command: command.encode_to_vec().into(), ..Propose::default() };
-        let request = Request { tag: 3, body: Some(request::Body::Propose(propose)) };
-        let access = Access::of(AuditLevel::Writes, &request).unwrap();
+        let access = Access::of(AuditLevel::Writes, &put(3, "color")).unwrap();
         assert_eq!((access.operation.as_str(), access.key.as_str()), ("MapPut", "color"));
         assert!(!format!("{access:?}").contains("secret"));
     }

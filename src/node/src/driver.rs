@@ -241,9 +241,13 @@ impl Worker {
             }
             // The core would keep reads and watches of a client that is gone.
             Mail::Requests(client, ..) if !self.clients.contains_key(&client) => {}
-            Mail::Requests(client, requests, bytes) => {
+            Mail::Requests(client, mut requests, bytes) => {
                 self.context.metrics.requests(requests.len(), bytes);
-                self.audit.received(&self.context.name, client, &requests, self.replica.machine().store());
+                let store = self.replica.machine().store();
+                if let Some(rejected) = self.audit.received(&self.context.name, client, &mut requests, store)
+                {
+                    self.send_to_client(client, rejected);
+                }
                 for request in requests {
                     self.replica.handle(now, Input::Request(client, request));
                 }
