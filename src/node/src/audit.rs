@@ -24,6 +24,9 @@ use crate::outbox::Outgoing;
 /// The target of the log messages, for filters.
 const TARGET: &str = "synod::audit";
 
+/// Maximum size of the key in an entry, or of all keys of a transaction. The replica has not checked their size yet.
+const KEY_BYTES_MAX: usize = 16 << 10;
+
 /// What the audit log contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AuditLevel {
@@ -59,7 +62,7 @@ impl Access {
     /// The access of a request, if it has one at this level.
     fn of(level: AuditLevel, request: &Request) -> Option<Self> {
         let access = |operation, primitive, key: &str| {
-            Some(Self { operation, primitive: PrimitiveId(primitive), name: None, key: key.to_owned() })
+            Some(Self { operation, primitive: PrimitiveId(primitive), name: None, key: shortened(key) })
         };
         match request.body.as_ref()? {
             request::Body::Propose(Propose { command, .. }) => {
@@ -87,6 +90,15 @@ impl Access {
             _ => None,
         }
     }
+}
+
+/// The key, or its beginning and its size if it is too long.
+fn shortened(key: &str) -> String {
+    if key.len() <= KEY_BYTES_MAX {
+        return key.to_owned();
+    }
+    let beginning = key.get(..key.floor_char_boundary(KEY_BYTES_MAX)).unwrap_or_default();
+    format!("{beginning}... ({} bytes)", key.len())
 }
 
 /// The name of the variant of an enum. Its `Debug` output begins with the name.
@@ -300,5 +312,12 @@ mod tests {
         let access = Access::of(AuditLevel::Writes, &put(3, "color")).unwrap();
         assert_eq!((access.operation.as_str(), access.key.as_str()), ("MapPut", "color"));
         assert!(!format!("{access:?}").contains("secret"));
+    }
+
+    #[test]
+    fn bug_long_key_is_truncated() {
+        // The limit is in the middle of a character.
+        let access = Access::of(AuditLevel::Writes, &put(3, &"€".repeat(100_000))).unwrap();
+        assert_eq!(access.key, format!("{}... (300000 bytes)", "€".repeat(KEY_BYTES_MAX / 3)));
     }
 }
