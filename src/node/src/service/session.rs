@@ -69,11 +69,11 @@ impl Session for SessionService {
         caller.introduce(connection.client, &connection.replica);
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {
-            if let Err(error) =
+            if let Err(reason) =
                 connection.serve(first.requests, frames, caller, only_outcomes, &authenticator).await
             {
                 // The reason can be set only here.
-                let _ = connection.flow.end.set(error);
+                let _ = connection.flow.end.set(reason);
             }
             connection.close();
         });
@@ -135,7 +135,7 @@ struct FlowControl {
     /// Size of the sent replies that the replica does not know of yet.
     unreported_bytes: AtomicUsize,
     /// Why the node ends the stream, if not because of the replica.
-    end: OnceLock<Error>,
+    end: OnceLock<Status>,
 }
 
 impl Connection {
@@ -148,8 +148,10 @@ impl Connection {
     /// Passes requests to the replica until the stream ends.
     ///
     /// # Errors
-    /// The reason for the client if its grant has expired, or was replaced by an invalid one, or if it can only
-    /// read the outcomes of transactions and has sent another request.
+    /// The reason for the client:
+    /// - a frame was rejected
+    /// - its grant has expired, or was replaced by an invalid one
+    /// - it can only read the outcomes of transactions, and has sent another request
     async fn serve(
         &self,
         first: Vec<wire::Request>,
@@ -157,27 +159,31 @@ impl Connection {
         mut caller: Caller,
         only_outcomes: bool,
         authenticator: &Authenticator,
-    ) -> Result<(), Error> {
+    ) -> Result<(), Status> {
         let mut expired = Box::pin(caller.expired());
         let mut requests = first;
         loop {
             if only_outcomes {
-                requests.iter().try_for_each(check_reads_outcome)?;
+                requests.iter().try_for_each(check_reads_outcome).map_err(status)?;
             }
             let next = async {
                 if !self.requests(requests).await {
                     return None;
                 }
-                frames.next().await?.ok().filter(|frame| frame.hello.is_none())
+                frames.next().await
             };
             let next = tokio::select! {
                 biased;
-                error = &mut expired => return Err(error),
+                error = &mut expired => return Err(status(error)),
                 next = next => next,
             };
-            let Some(frame) = next else { return Ok(()) };
+            let Some(frame) = next.transpose()? else { return Ok(()) };
+            if frame.hello.is_some() {
+                let message = "only the first frame of a session stream can contain a hello";
+                return Err(status(Error::new(ErrorCode::Invalid, message)));
+            }
             if !frame.grant.is_empty() {
-                caller = authenticator.renew(&caller, frame.grant)?;
+                caller = authenticator.renew(&caller, frame.grant).map_err(status)?;
                 caller.introduce(self.client, &self.replica);
                 expired.set(caller.expired());
             }
@@ -291,7 +297,7 @@ impl ReplyStream {
         let end = async move {
             let gone =
                 || Status::unavailable("the replica has stopped or is shutting down: try another node");
-            Err(flow.end.get().cloned().map_or_else(gone, status))
+            Err(flow.end.get().cloned().unwrap_or_else(gone))
         };
         Self { frames: Box::pin(frames.chain(futures::stream::once(end))), connection }
     }

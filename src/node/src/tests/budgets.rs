@@ -120,3 +120,19 @@ async fn bug_frames_calls_and_commands_with_too_many_fields_are_rejected() {
     let reply = format!("{:?}", replies.message().await.unwrap());
     assert!(reply.contains("too many fields"), "{reply}");
 }
+
+#[tokio::test]
+async fn bug_stream_ends_with_the_reason_why_a_later_frame_is_rejected() {
+    let cluster = Cluster::of_partitions(1, 1).await;
+    let requests = vec![Request::default(); synod_proto::REQUEST_PARTS_MAX / 2 + 1];
+    for (frame, reason) in [
+        (ClientFrame { requests, ..Default::default() }, "too many fields"),
+        (ClientFrame { hello: Some(Hello::default()), ..Default::default() }, "only the first frame"),
+    ] {
+        let (frames, mut replies) = stream(&cluster, "test", Vec::new()).await.unwrap();
+        frames.send(frame).await.unwrap();
+        let error = replies.message().await.unwrap_err();
+        assert_eq!(code(&error), ErrorCode::Invalid, "{error}");
+        assert!(error.message().contains(reason), "{error}");
+    }
+}
