@@ -214,6 +214,22 @@ impl Caller {
         extensions.get().cloned().unwrap_or(Self::Connection(PeerIdentity::Missing))
     }
 
+    /// A user without permissions.
+    #[cfg(test)]
+    pub(crate) fn of_user(id: u64) -> Self {
+        let user = replica::Caller { id, name: String::new(), level: None, applications: BTreeMap::new() };
+        let (signed, group) = (Bytes::new(), String::new());
+        Self::Granted(Arc::new(Grant { signed, group, user: Arc::new(user), expires: Instant::now() }))
+    }
+
+    /// The ID of the user, if the sender has a grant.
+    pub(crate) fn user(&self) -> Option<u64> {
+        match self {
+            Self::Connection(_) => None,
+            Self::Granted(grant) => Some(grant.user.id),
+        }
+    }
+
     /// Checks that the sender can access a partition. Its replicas check the permissions of users.
     ///
     /// # Errors

@@ -246,7 +246,7 @@ impl Node {
         let of_node = self.tls.as_ref().filter(|_| tls.is_some());
         let authenticator = Authenticator::new(of_node, self.host.config().client_access);
         let limit = || MapRequestLayer::new(receiving::limit);
-        let layers = (limit(), InterceptorLayer::new(authenticator), MapResponseLayer::new(responses::hold));
+        let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
         let routes = authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()));
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
@@ -378,7 +378,8 @@ fn client_routes(
     let mut routes = RoutesBuilder::default();
     routes.add_service(session);
     add_services(&mut routes, &UnaryService::new(host));
-    let authenticated = routes.routes().into_axum_router().layer(InterceptorLayer::new(authenticator));
+    let limited = routes.routes().into_axum_router().layer(MapRequestLayer::new(receiving::limit));
+    let authenticated = limited.layer(InterceptorLayer::new(authenticator));
     let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
     // Everyone can use the services below. They contain no data.
     let mut routes = RoutesBuilder::from(authenticated);
@@ -393,7 +394,8 @@ fn client_routes(
         _ => tracing::error!("gRPC reflection is disabled: cannot read the service descriptors"),
     }
     let router = routes.routes().into_axum_router();
-    router.layer((MapRequestLayer::new(receiving::limit), MapResponseLayer::new(responses::hold))).into()
+    let limit = MapRequestLayer::new(receiving::limit_anonymous);
+    router.layer((limit, MapResponseLayer::new(responses::hold))).into()
 }
 
 fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {

@@ -1,7 +1,8 @@
 //! Memory for requests that have not arrived completely.
 //!
 //! A client can start thousands of large requests and finish none. So their total size and their duration are limited.
-//! Small requests can use twice the limit, so that clients with large ones do not stop the others.
+//! Small requests can use twice the limit, so that clients with large ones do not stop the others. For the same reason,
+//! a user with a grant can use only a share of the limit.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,10 +16,17 @@ use http_body::Frame;
 use synod_types::{Error, ErrorCode};
 use tokio::time::{Sleep, sleep};
 
+use crate::access::Caller;
 use crate::service::status;
 
 /// Maximum total size of incomplete requests.
 const BYTES_MAX: usize = 256 << 20;
+
+/// Maximum total size of the incomplete requests of one user.
+const USER_BYTES_MAX: usize = BYTES_MAX / 4;
+
+/// Number of counters for users.
+const SHARES: usize = 4_096;
 
 /// Maximum size of a small request.
 const SMALL_BYTES: usize = 16 << 10;
@@ -39,12 +47,26 @@ static TOTAL: AtomicUsize = AtomicUsize::new(0);
 /// The same for health checks and reflection, which need no credentials. It starts so that 8 MiB of small requests fit.
 static ANONYMOUS_TOTAL: AtomicUsize = AtomicUsize::new(2 * BYTES_MAX - (8 << 20));
 
-/// Applies the limits to the body of a call.
+/// The part of [`TOTAL`] of each user, by its ID, which is a hash. This needs no lock. Rarely, two users have the same counter.
+static USER_TOTALS: [AtomicUsize; SHARES] = [const { AtomicUsize::new(0) }; SHARES];
+
+/// Applies the limits to the body of a call. Must follow the authentication, if the call needs one.
 pub(crate) fn limit(request: Request) -> Request {
     let path = request.uri().path();
     let is_stream = STREAMS.iter().any(|method| path.ends_with(*method));
-    let total = if path.starts_with("/grpc.") { &ANONYMOUS_TOTAL } else { &TOTAL };
-    request.map(|body| Body::new(Limited::new(body, is_stream, total)))
+    let total = if is_anonymous(path) { &ANONYMOUS_TOTAL } else { &TOTAL };
+    let user = request.extensions().get::<Caller>().and_then(Caller::user);
+    let user_total = user.and_then(|id| USER_TOTALS.get(id as usize % SHARES));
+    request.map(|body| Body::new(Limited::new(body, is_stream, total, user_total)))
+}
+
+/// Applies the limits only to health checks and reflection.
+pub(crate) fn limit_anonymous(request: Request) -> Request {
+    if is_anonymous(request.uri().path()) { limit(request) } else { request }
+}
+
+fn is_anonymous(path: &str) -> bool {
+    path.starts_with("/grpc.")
 }
 
 struct Limited {
@@ -54,15 +76,21 @@ struct Limited {
     received: usize,
     /// The last four bytes of its header so far.
     length: u32,
-    /// What this body has added to `total`.
+    /// What this body has added to `total` and `user_total`.
     counted: usize,
     total: &'static AtomicUsize,
+    user_total: Option<&'static AtomicUsize>,
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl Limited {
-    const fn new(body: Body, is_stream: bool, total: &'static AtomicUsize) -> Self {
-        Self { body, is_stream, received: 0, length: 0, counted: 0, total, deadline: None }
+    const fn new(
+        body: Body,
+        is_stream: bool,
+        total: &'static AtomicUsize,
+        user_total: Option<&'static AtomicUsize>,
+    ) -> Self {
+        Self { body, is_stream, received: 0, length: 0, counted: 0, total, user_total, deadline: None }
     }
 
     /// Counts the next part of the body. Returns false if there is no memory for it.
@@ -76,8 +104,16 @@ impl Limited {
         }
         let added = self.received - self.counted;
         self.counted = self.received;
-        let max = if self.received <= SMALL_BYTES { 2 * BYTES_MAX } else { BYTES_MAX };
-        added == 0 || self.total.fetch_add(added, Ordering::Relaxed) + added <= max
+        if added == 0 {
+            return true;
+        }
+        let factor = if self.received <= SMALL_BYTES { 2 } else { 1 };
+        let add = |total: &AtomicUsize, max: usize| {
+            total.fetch_add(added, Ordering::Relaxed) + added <= factor * max
+        };
+        // Both counters must grow, because `release` subtracts from both.
+        let fits_share = self.user_total.is_none_or(|total| add(total, USER_BYTES_MAX));
+        add(self.total, BYTES_MAX) && fits_share
     }
 
     fn follow_messages(&mut self, mut data: &[u8]) {
@@ -99,6 +135,9 @@ impl Limited {
     fn release(&mut self) {
         if self.counted > 0 {
             self.total.fetch_sub(self.counted, Ordering::Relaxed);
+            if let Some(total) = self.user_total {
+                total.fetch_sub(self.counted, Ordering::Relaxed);
+            }
         }
         (self.received, self.counted, self.deadline) = (0, 0, None);
     }
@@ -153,7 +192,7 @@ mod tests {
     /// A body that never ends.
     fn stalled(data: &[u8], is_stream: bool, total: &'static AtomicUsize) -> Limited {
         let parts = stream::iter([Ok::<_, Status>(Bytes::copy_from_slice(data))]).chain(stream::pending());
-        Limited::new(Body::from_stream(parts), is_stream, total)
+        Limited::new(Body::from_stream(parts), is_stream, total, None)
     }
 
     /// `None` if the body keeps waiting.
@@ -170,6 +209,25 @@ mod tests {
             let body = limit(Request::post(path).body(body).unwrap()).into_body();
             assert_eq!(body.into_data_stream().next().await.unwrap().is_ok(), is_admitted, "{path}");
         }
+    }
+
+    /// The rest of an incomplete request of a user, if its first part is admitted.
+    async fn start(user: u64, bytes: usize) -> Option<axum::body::BodyDataStream> {
+        let body = Body::from_stream(stream::iter([Ok::<_, Status>(vec![0_u8; bytes])]));
+        let request = Request::post("/etcdserverpb.KV/Put").extension(Caller::of_user(user));
+        let mut parts = limit(request.body(body).unwrap()).into_body().into_data_stream();
+        let is_admitted = parts.next().await.unwrap().is_ok();
+        is_admitted.then_some(parts)
+    }
+
+    #[tokio::test]
+    async fn bug_one_user_cannot_take_the_memory_of_others() {
+        let whole_share = start(1, USER_BYTES_MAX).await.unwrap();
+        assert!(start(1, SMALL_BYTES + 1).await.is_none());
+        assert!(start(1, SMALL_BYTES).await.is_some());
+        assert!(start(2, SMALL_BYTES + 1).await.is_some());
+        drop(whole_share);
+        assert!(start(1, USER_BYTES_MAX).await.is_some());
     }
 
     #[test]
