@@ -9,6 +9,7 @@ mod lock;
 mod peers;
 mod ports;
 mod protocol;
+mod queue;
 mod recovery;
 mod replication;
 mod services;

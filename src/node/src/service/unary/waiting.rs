@@ -1,6 +1,7 @@
 //! Calls that wait for messages of a queue or stream.
 //!
-//! If a caller without a session disconnects, its request is withdrawn. A message that it has already got is delivered again.
+//! The request of a caller without a session is withdrawn if the caller disconnects, or if the outcome of the call is unknown.
+//! A message that the request has already got is delivered again.
 
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
@@ -46,7 +47,9 @@ impl UnaryService {
         let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
         let mut withdrawal = Withdrawal { target: target.clone(), withdraw };
         let reply = self.write_to(&target, id, operation).await;
-        let withdraw = withdrawal.withdraw.take();
+        // After an error with an unknown outcome, the request can still be committed, and then wait.
+        let is_uncertain = reply.as_ref().is_err_and(|error| error.may_have_happened);
+        let withdraw = withdrawal.withdraw.take_if(|_| !is_uncertain);
         let reply = reply?;
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
