@@ -353,7 +353,8 @@ impl Worker {
             Effect::Scan { client, tag, index, chunks } => {
                 self.log_access((client, tag), index, None);
                 if let Some(outbox) = self.clients.get(&client) {
-                    let reader = scans::Reader { outbox: outbox.clone(), tag, index, chunks };
+                    let metrics = self.context.metrics.clone();
+                    let reader = scans::Reader { outbox: outbox.clone(), tag, index, chunks, metrics };
                     self.context.runtime.spawn(reader.run());
                 }
             }

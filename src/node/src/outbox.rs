@@ -13,6 +13,8 @@ use synod_types::{Error, ErrorCode};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
+use crate::metrics::ReplicaMetrics;
+
 /// Maximum number of queued scan chunks per client.
 const CHUNKS: usize = 8;
 
@@ -111,7 +113,7 @@ impl Outbox {
 
     /// Waits until another scan chunk can be queued. Returns false if the client is gone, or if it does not read:
     /// then the scan has ended with an error.
-    pub(crate) async fn reserve_chunk(&self, tag: Tag) -> bool {
+    pub(crate) async fn reserve_chunk(&self, tag: Tag, metrics: &ReplicaMetrics) -> bool {
         match timeout(CHUNK_TIMEOUT, self.chunks.acquire()).await {
             Ok(Ok(permit)) => {
                 permit.forget();
@@ -119,6 +121,7 @@ impl Outbox {
             }
             Ok(Err(_)) => false,
             Err(_) => {
+                metrics.error(ErrorCode::ResourceExhausted.number());
                 let message = "the listing has waited 5 minutes for the client: start again, and read faster";
                 let body = Some(reply::Body::Error(Error::new(ErrorCode::ResourceExhausted, message).into()));
                 self.send(Outgoing::of_replies([Reply { tag, index: 0, body }]));
@@ -153,6 +156,7 @@ impl Drop for OutboxReceiver {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::Metrics;
 
     #[tokio::test]
     async fn take_returns_frames_of_limited_size_in_order() {
@@ -173,10 +177,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn bug_scan_ends_with_an_error_if_its_client_does_not_read() {
         let (outbox, mut receiver) = outbox();
+        let node = Metrics::new("node", "1");
+        let metrics = node.replica("group", 0);
         for _ in 0..CHUNKS {
-            assert!(outbox.reserve_chunk(7).await);
+            assert!(outbox.reserve_chunk(7, &metrics).await);
         }
-        assert_eq!(timeout(2 * CHUNK_TIMEOUT, outbox.reserve_chunk(7)).await, Ok(false));
+        assert_eq!(timeout(2 * CHUNK_TIMEOUT, outbox.reserve_chunk(7, &metrics)).await, Ok(false));
+        assert!(node.page().contains("code=\"RESOURCE_EXHAUSTED\"} 1"));
         drop(outbox);
         let replies = receiver.take().await.unwrap().replies;
         assert!(matches!(replies.as_slice(), [Reply { tag: 7, body: Some(reply::Body::Error(_)), .. }]));

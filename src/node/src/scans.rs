@@ -1,10 +1,13 @@
 //! Scans: read from a snapshot outside the core, no faster than the client receives the chunks.
 
+use std::sync::Arc;
+
 use synod_primitives::ScanChunks;
 use synod_proto::session::v1::{Chunk, Reply, reply};
 use synod_replica::Tag;
 use synod_types::{Error, ErrorCode, Index};
 
+use crate::metrics::ReplicaMetrics;
 use crate::outbox::{Outbox, Outgoing};
 
 /// A scan that is being read.
@@ -13,12 +16,13 @@ pub(crate) struct Reader {
     pub(crate) tag: Tag,
     pub(crate) index: Index,
     pub(crate) chunks: ScanChunks,
+    pub(crate) metrics: Arc<ReplicaMetrics>,
 }
 
 impl Reader {
     /// Sends all chunks, unless the client disconnects or stops reading.
     pub(crate) async fn run(mut self) {
-        while self.outbox.reserve_chunk(self.tag).await {
+        while self.outbox.reserve_chunk(self.tag, &self.metrics).await {
             let (body, is_last) = self.next();
             let reply = Reply { tag: self.tag, index: self.index.get(), body: Some(body) };
             let outgoing = Outgoing::of_replies([reply]);
