@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use prost::Message as _;
+use synod_proto::REQUEST_PARTS_MAX;
 use synod_proto::session::v1 as wire;
 use synod_proto::session::v1::request::Body;
 use synod_types::Monotonic;
@@ -13,6 +15,9 @@ pub(super) const IN_FLIGHT_MAX: usize = 4_096;
 /// A frame is complete when it has this many requests or this many bytes.
 pub(super) const FRAME_REQUESTS_MAX: usize = 1_024;
 const FRAME_BYTES_MAX: usize = 1 << 20;
+/// A frame takes no more watches at this size. A server limits the parts of a frame, and a watch can have as many parts as
+/// bytes. All other requests have only a few parts, because commands and queries are already encoded.
+const FRAME_WATCH_BYTES_MAX: usize = REQUEST_PARTS_MAX / 2;
 
 impl Pipeline {
     /// Whether [`Pipeline::next_frame`] has something to send.
@@ -39,14 +44,19 @@ impl Pipeline {
         if let Some((body, what)) = self.session.next_request(now, is_wanted, wants_to_end, &self.settings) {
             requests.push(self.tagged(body, what));
         }
-        while let Some((body, watch)) = self.watches.next_request(self.seen.load(Ordering::Acquire)) {
+        let mut bytes = 0;
+        while bytes < FRAME_WATCH_BYTES_MAX
+            && requests.len() < FRAME_REQUESTS_MAX
+            && let Some((body, watch)) = self.watches.next_request(self.seen.load(Ordering::Acquire))
+        {
             let what = watch.map_or(InFlight::CancelWatch, InFlight::Watch);
-            requests.push(self.tagged(body, what));
+            let request = self.tagged(body, what);
+            bytes += request.encoded_len();
+            requests.push(request);
             if let Some(watch) = watch {
                 self.watches.sent(watch, self.last_tag);
             }
         }
-        let mut bytes = 0;
         while bytes < FRAME_BYTES_MAX
             && requests.len() < FRAME_REQUESTS_MAX
             && self.in_flight.len() < IN_FLIGHT_MAX

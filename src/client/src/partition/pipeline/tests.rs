@@ -697,6 +697,32 @@ fn watch_receives_events_until_its_stream_is_lost() {
 }
 
 #[test]
+fn bug_many_watches_and_cancellations_are_split_into_frames() {
+    let frame_lengths = |client: &mut Client| -> Vec<usize> {
+        std::iter::repeat_with(|| client.send().len()).take_while(|length| *length > 0).collect()
+    };
+    let mut client = Client::connected();
+    let watches: Vec<_> = (0..=2 * FRAME_REQUESTS_MAX).map(|_| watch(&mut client, 1)).collect();
+    assert_eq!(frame_lengths(&mut client), [FRAME_REQUESTS_MAX, FRAME_REQUESTS_MAX, 1]);
+    for (id, _) in watches {
+        client.pipeline.cancel_watch(id);
+    }
+    assert_eq!(frame_lengths(&mut client), [FRAME_REQUESTS_MAX, FRAME_REQUESTS_MAX, 1]);
+}
+
+#[test]
+fn bug_watches_with_long_filters_are_split_into_frames() {
+    let mut client = Client::connected();
+    let (items, _received) = mpsc::channel(1);
+    for id in 1..=6 {
+        let filter = Some(wire::watch::Filter::Key(vec![b'k'; 60_000].into()));
+        let watch = wire::Watch { filter, ..Default::default() };
+        client.pipeline.watch(WatchRequest { id, watch, items: items.clone() });
+    }
+    assert_eq!([client.send().len(), client.send().len()], [4, 2]);
+}
+
+#[test]
 fn slow_watch_is_cancelled() {
     let mut client = Client::connected();
     let (_, mut items) = watch(&mut client, 2);
