@@ -27,6 +27,7 @@ use synod_types::{AccessLevel, Error, ErrorCode, PrimitiveId};
 use crate::event::ClientId;
 use crate::reads::Read;
 use crate::replica::Replica;
+use crate::usage::User;
 
 /// An authenticated user and its permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +88,11 @@ fn missing() -> Error {
 }
 
 impl Replica {
+    /// The user of a client.
+    pub(crate) fn user_of(&self, client: ClientId) -> User {
+        self.callers.get(&client).map(|caller| caller.id)
+    }
+
     /// Adds the user of the client and its restrictions to a proposal.
     ///
     /// # Errors

@@ -32,7 +32,7 @@ pub struct Options {
     /// Maximum total size of the writes that were not added to the log yet, in bytes.
     pub writes_queued_bytes_max: usize,
     /// Maximum number of reads that wait to be served. At most half of them can wait for an index. In addition, the same
-    /// number of keep-alives can wait, so that reads never end a session.
+    /// number of keep-alives can wait, so that reads never end a session. One user can use a quarter of each.
     pub reads_in_flight_max: usize,
     /// Maximum number of reads, and of keep-alives, that wait to be served for one client.
     pub client_reads_in_flight_max: usize,

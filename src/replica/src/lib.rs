@@ -46,6 +46,7 @@ mod requests;
 mod slow_disk;
 mod snapshots;
 mod state_check;
+mod usage;
 mod watches;
 pub mod wire;
 

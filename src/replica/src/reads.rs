@@ -11,6 +11,7 @@ use synod_protocol::ReadReady;
 use synod_types::{Index, LogIndex, SessionId};
 
 use crate::event::{ClientId, Tag};
+use crate::usage::{Usage, User};
 use crate::watches::Filter;
 
 /// Reads up to this encoded size are limited only by their number.
@@ -36,6 +37,7 @@ pub(crate) enum Read {
 #[derive(Debug)]
 pub(crate) struct Waiting {
     pub(crate) client: ClientId,
+    pub(crate) user: User,
     pub(crate) tag: Tag,
     /// The size of the query, scan or filter as it was received.
     pub(crate) bytes: usize,
@@ -45,37 +47,6 @@ pub(crate) struct Waiting {
 impl Waiting {
     const fn is_keep_alive(&self) -> bool {
         matches!(self.read, Read::KeepAlive(_))
-    }
-}
-
-/// The number or size of reads in flight, in total and by client.
-#[derive(Debug, Default)]
-struct Count {
-    total: usize,
-    clients: BTreeMap<ClientId, usize>,
-}
-
-impl Count {
-    fn add(&mut self, client: ClientId, amount: usize) {
-        self.total += amount;
-        *self.clients.entry(client).or_default() += amount;
-    }
-
-    fn remove(&mut self, client: ClientId, amount: usize) {
-        if let Entry::Occupied(mut of_client) = self.clients.entry(client) {
-            self.total -= amount;
-            *of_client.get_mut() -= amount;
-            if *of_client.get() == 0 {
-                of_client.remove();
-            }
-        }
-    }
-
-    /// Removes all reads of a client. Returns whether there were any.
-    fn remove_client(&mut self, client: ClientId) -> bool {
-        let removed = self.clients.remove(&client).unwrap_or_default();
-        self.total -= removed;
-        removed > 0
     }
 }
 
@@ -96,16 +67,15 @@ pub(crate) struct Reads {
     arrivals: u64,
     /// The last sequential read that had arrived when overdue reads were last taken.
     arrived_before: u64,
-    reads: Count,
-    keep_alives: Count,
-    large_bytes: Count,
+    reads: Usage,
+    keep_alives: Usage,
+    large_bytes: Usage,
 }
 
 impl Reads {
-    /// Number of waiting reads like this one, keep-alives or others: in total and of its client.
-    pub(crate) fn in_flight(&self, waiting: &Waiting) -> (usize, usize) {
-        let count = if waiting.is_keep_alive() { &self.keep_alives } else { &self.reads };
-        (count.total, count.clients.get(&waiting.client).copied().unwrap_or_default())
+    /// Number of waiting reads like this one: keep-alives or others.
+    pub(crate) fn in_flight(&self, waiting: &Waiting) -> &Usage {
+        if waiting.is_keep_alive() { &self.keep_alives } else { &self.reads }
     }
 
     /// Number of reads that wait for an index.
@@ -113,24 +83,27 @@ impl Reads {
         self.sequential.len()
     }
 
-    fn count_of(&mut self, waiting: &Waiting) -> &mut Count {
+    fn count_of(&mut self, waiting: &Waiting) -> &mut Usage {
         if waiting.is_keep_alive() { &mut self.keep_alives } else { &mut self.reads }
     }
 
-    /// Whether there is memory for this read. One client can use half of it, and so can all reads that wait for an index.
+    /// Whether there is memory for this read. One user can use a quarter of it, and one client half. Reads that wait for an
+    /// index are accepted only while half of it is free.
     pub(crate) fn fits(&self, waiting: &Waiting, waits_for_index: bool) -> bool {
         if waiting.bytes <= SMALL_BYTES {
             return true;
         }
-        let Count { total, clients } = &self.large_bytes;
-        let share = if waits_for_index { *total } else { clients.get(&waiting.client).copied().unwrap_or(0) };
-        share + waiting.bytes <= LARGE_BYTES_MAX / 2 && total + waiting.bytes <= LARGE_BYTES_MAX
+        let total = self.large_bytes.total();
+        let share = if waits_for_index { total } else { self.large_bytes.of_client(waiting.client) };
+        share + waiting.bytes <= LARGE_BYTES_MAX / 2
+            && total + waiting.bytes <= LARGE_BYTES_MAX
+            && !self.large_bytes.exceeds_share(waiting.user, waiting.bytes, LARGE_BYTES_MAX)
     }
 
     fn reserve(&mut self, waiting: &Waiting) {
-        self.count_of(waiting).add(waiting.client, 1);
+        self.count_of(waiting).add(waiting.client, waiting.user, 1);
         if waiting.bytes > SMALL_BYTES {
-            self.large_bytes.add(waiting.client, waiting.bytes);
+            self.large_bytes.add(waiting.client, waiting.user, waiting.bytes);
         }
     }
 

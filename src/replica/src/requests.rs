@@ -17,6 +17,7 @@ use crate::machine::check_open;
 use crate::proposals::Waiter;
 use crate::reads::{LARGE_BYTES_MAX, Read, Waiting};
 use crate::replica::{Replica, compacted};
+use crate::usage::user_share;
 use crate::watches::{Filter, Keys};
 
 /// Maximum size of an encoded read, in addition to its key.
@@ -28,7 +29,7 @@ const NAME_BYTES_MAX: u64 = 255;
 impl Replica {
     pub(crate) fn request(&mut self, client: ClientId, request: Request) {
         self.replies.connect(client);
-        let tag = request.tag;
+        let (user, tag) = (self.user_of(client), request.tag);
         let admitted = match request.body {
             Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose),
             Some(request::Body::Open(open)) => {
@@ -43,16 +44,17 @@ impl Replica {
             }
             Some(request::Body::KeepAlive(keep_alive)) => {
                 let read = Read::KeepAlive(SessionId(keep_alive.session_id));
-                self.queue_read(Consistency::Linearizable as i32, 0, Waiting { client, tag, bytes: 0, read })
+                let waiting = Waiting { client, user, tag, bytes: 0, read };
+                self.queue_read(Consistency::Linearizable as i32, 0, waiting)
             }
             Some(request::Body::Query(query)) => {
                 self.decode(query.query, "query").and_then(|(decoded, bytes)| {
-                    let waiting = Waiting { client, tag, bytes, read: Read::Query(Box::new(decoded)) };
+                    let waiting = Waiting { client, user, tag, bytes, read: Read::Query(Box::new(decoded)) };
                     self.queue_read(query.consistency, query.seen_index, waiting)
                 })
             }
             Some(request::Body::Scan(scan)) => self.decode(scan.scan, "scan").and_then(|(decoded, bytes)| {
-                let waiting = Waiting { client, tag, bytes, read: Read::Scan(Box::new(decoded)) };
+                let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
                 self.queue_read(scan.consistency, scan.seen_index, waiting)
             }),
             Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),
@@ -134,11 +136,14 @@ impl Replica {
 
     fn queue_read(&mut self, consistency: i32, seen_index: u64, waiting: Waiting) -> Result<(), Error> {
         let Options { reads_in_flight_max, client_reads_in_flight_max, .. } = self.options;
-        let (total, of_client) = self.reads.in_flight(&waiting);
-        if total >= reads_in_flight_max {
+        let in_flight = self.reads.in_flight(&waiting);
+        if in_flight.total() >= reads_in_flight_max {
             return Err(exhausted("reads", reads_in_flight_max));
         }
-        if of_client >= client_reads_in_flight_max {
+        if in_flight.exceeds_share(waiting.user, 1, reads_in_flight_max) {
+            return Err(exhausted("reads of this user", user_share(reads_in_flight_max)));
+        }
+        if in_flight.of_client(waiting.client) >= client_reads_in_flight_max {
             return Err(exhausted("reads of this client", client_reads_in_flight_max));
         }
         let seen = Index(seen_index);
@@ -188,6 +193,7 @@ impl Replica {
                 format!("tag {tag} is already used by another watch"),
             ));
         }
+        let user = self.user_of(client);
         if self.watches.weight() >= self.options.watches_max {
             return Err(exhausted("watches", self.options.watches_max));
         }
@@ -209,7 +215,7 @@ impl Replica {
         self.queue_read(
             Consistency::Sequential as i32,
             watch.seen_index,
-            Waiting { client, tag, bytes, read },
+            Waiting { client, user, tag, bytes, read },
         )
     }
 

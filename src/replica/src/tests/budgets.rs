@@ -1,6 +1,12 @@
 //! Budgets: no client can use up the memory or the capacity that others need.
 
+use std::sync::Arc;
+
+use synod_types::AccessLevel;
+
 use super::*;
+use crate::Caller;
+use crate::reads::LARGE_BYTES_MAX;
 
 const OTHER: ClientId = 11;
 
@@ -9,7 +15,40 @@ fn wait_for(counter: PrimitiveId, seen_index: u64) -> request::Body {
     get(counter, Consistency::Sequential, seen_index)
 }
 
+/// A linearizable read of a map.
+fn get_key(map: PrimitiveId, key: &str) -> request::Body {
+    let operation = Some(query::Operation::MapGet(map::GetRequest { key: key.into(), ..Default::default() }));
+    let query = Query { primitive: map.get(), operation, ..Default::default() };
+    request::Body::Query(synod_proto::session::v1::Query {
+        consistency: Consistency::Linearizable as i32,
+        seen_index: 0,
+        query: query.encode_to_vec().into(),
+    })
+}
+
+/// A partition that postpones the reads of a client after 1 unread reply, and a read of a long key.
+fn with_long_key(options: Options) -> (Partition, request::Body) {
+    let mut partition = Partition::with(Limits::default(), Options { client_reply_bytes_max: 1, ..options });
+    let (map, key) = (partition.create(PrimitiveKind::Map, "m"), "k".repeat(4_096));
+    partition.put(map, &key, "x");
+    partition.clients_read = false;
+    (partition, get_key(map, &key))
+}
+
 impl Partition {
+    /// Makes a client one of a user that can only read.
+    fn introduce(&mut self, client: ClientId, user: u64) {
+        let (level, applications) = (Some(AccessLevel::Read), BTreeMap::new());
+        let caller = Caller { id: user, name: format!("user-{user}"), level, applications };
+        self.input(Input::Caller(client, Arc::new(caller)));
+    }
+
+    /// Repeats a read until it is rejected.
+    fn fill(&mut self, client: ClientId, read: &request::Body) {
+        let is_rejected = |_| self.call_as(client, read.clone()) == Some(Err(ErrorCode::ResourceExhausted));
+        assert!((0..LARGE_BYTES_MAX / 4_096).any(is_rejected));
+    }
+
     /// Sends a request of another client and takes its reply.
     fn call_as(&mut self, client: ClientId, body: request::Body) -> Option<Result<reply::Body, ErrorCode>> {
         self.last_tag += 1;
@@ -148,4 +187,21 @@ fn reads_wait_until_client_has_taken_earlier_replies() {
     partition.clients_read = true;
     partition.input(Input::RepliesSent(CLIENT, first * (VALUE_BYTES + 100)));
     assert_eq!(served(&partition), 100, "the others follow as soon as the client takes the replies");
+}
+
+#[test]
+fn bug_unread_streams_of_one_user_do_not_block_reads_of_another() {
+    // The limit in bytes is reached first, then the limit on the number.
+    for reads_in_flight_max in [65_536, 8] {
+        let (mut partition, read) = with_long_key(Options { reads_in_flight_max, ..Options::default() });
+        for client in 20..24 {
+            partition.introduce(client, 1);
+            partition.fill(client, &read);
+        }
+        partition.introduce(OTHER, 2);
+        assert!(matches!(partition.call_as(OTHER, read.clone()), Some(Ok(_))));
+        partition.input(Input::Disconnected(20));
+        partition.introduce(24, 1);
+        assert!(matches!(partition.call_as(24, read), Some(Ok(_))), "reads of a closed stream do not count");
+    }
 }
