@@ -57,7 +57,8 @@ pub struct Options {
     pub log_tail_bytes: u64,
     /// Interval of progress notifications to watches without events.
     pub progress_interval: Duration,
-    /// How long a read waits for an index, at least. It ends with an error before twice this time has passed.
+    /// How long a read waits for an index, or for a client that takes no replies, at least. It ends with an error before
+    /// twice this time has passed.
     pub read_timeout: Duration,
     /// Interval at which the leader compares the states of the members.
     pub state_check_interval: Duration,

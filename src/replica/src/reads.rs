@@ -4,7 +4,7 @@
 //! Keep-alives are counted separately, so that no number of reads can end a session.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use synod_proto::primitive::v1::{Query, Scan};
 use synod_protocol::ReadReady;
@@ -63,6 +63,8 @@ pub(crate) struct Reads {
     sequential: BTreeMap<(Index, u64), Waiting>,
     /// Reads that could be served, except that their client must first receive earlier replies.
     postponed: BTreeMap<ClientId, VecDeque<Waiting>>,
+    /// The clients that had postponed reads when stalled reads were last taken, and have had none of them served since.
+    stalled: BTreeSet<ClientId>,
     last_context: u64,
     arrivals: u64,
     /// The last sequential read that had arrived when overdue reads were last taken.
@@ -153,8 +155,17 @@ impl Reads {
         if queue.get().is_empty() {
             queue.remove();
         }
+        self.stalled.remove(&client);
         self.release(&waiting);
         Some(waiting)
+    }
+
+    /// Takes the postponed reads of the clients that have made no progress since the previous call.
+    pub(crate) fn take_stalled(&mut self) -> Vec<Waiting> {
+        let stalled =
+            self.stalled.iter().filter_map(|client| self.postponed.remove(client)).flatten().collect();
+        self.stalled = self.postponed.keys().copied().collect();
+        self.taken(stalled)
     }
 
     /// Starts a confirmation for the reads that have arrived. Returns its context, or `None` if there are no reads.

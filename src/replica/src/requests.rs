@@ -241,8 +241,13 @@ impl Replica {
         Ok(())
     }
 
-    /// Ends the reads that have waited too long for an index: this replica is cut off, or the index does not exist.
+    /// Ends the reads that have waited too long for an index: this replica is cut off, or the index does not exist. Also
+    /// ends the postponed reads of clients that take no replies, because they use the capacity of other clients.
     pub(crate) fn end_overdue_reads(&mut self) {
+        for Waiting { client, tag, .. } in self.reads.take_stalled() {
+            let message = "too many replies are unread: read those of this client, then try again";
+            self.reject_request(client, tag, &Error::new(ErrorCode::ResourceExhausted, message));
+        }
         let applied = self.machine.applied().index;
         for (seen, Waiting { client, tag, .. }) in self.reads.take_overdue() {
             let message = format!(

@@ -205,3 +205,25 @@ fn bug_unread_streams_of_one_user_do_not_block_reads_of_another() {
         assert!(matches!(partition.call_as(24, read), Some(Ok(_))), "reads of a closed stream do not count");
     }
 }
+
+#[test]
+fn bug_postponed_reads_end_if_their_client_takes_no_replies() {
+    let (mut partition, read) = with_long_key(Options::default());
+    for client in 20..24 {
+        partition.fill(client, &read);
+    }
+    assert_eq!(partition.call_as(OTHER, read.clone()), Some(Err(ErrorCode::ResourceExhausted)));
+    partition.run(ms(11_000));
+    assert!(matches!(partition.call_as(OTHER, read), Some(Ok(_))));
+}
+
+#[test]
+fn postponed_reads_of_a_slow_client_do_not_end() {
+    let (mut partition, read) = with_long_key(Options::default());
+    let tags: Vec<_> = (0..5).map(|_| partition.send(read.clone())).collect();
+    for tag in tags {
+        assert!(matches!(partition.reply(tag), Some(Ok(_))));
+        partition.run(ms(4_000));
+        partition.input(Input::RepliesSent(CLIENT, 1 << 20));
+    }
+}
