@@ -42,7 +42,7 @@ pub struct Options {
     /// Maximum size of the replies to all clients that were not reported as sent, in bytes. At this size, only reads of
     /// clients that take their replies are served; at twice this size, all reads wait.
     pub reply_bytes_max: usize,
-    /// Maximum number of watches. Every 256 bytes of a filter count as one more.
+    /// Maximum number of watches. Every 256 bytes of a filter count as one more. One user can use a quarter.
     pub watches_max: usize,
     /// Maximum size of the commands in one log entry, in bytes.
     pub batch_bytes_max: usize,

@@ -194,8 +194,11 @@ impl Replica {
             ));
         }
         let user = self.user_of(client);
-        if self.watches.weight() >= self.options.watches_max {
+        if self.watches.weight().total() >= self.options.watches_max {
             return Err(exhausted("watches", self.options.watches_max));
+        }
+        if self.watches.weight().exceeds_share(user, 1, self.options.watches_max) {
+            return Err(exhausted("watches of this user", user_share(self.options.watches_max)));
         }
         let key_bytes_max = self.machine.configuration().limits.key_bytes.max(NAME_BYTES_MAX);
         if let Some(session::watch::Filter::Key(key) | session::watch::Filter::Prefix(key)) = &watch.filter {
@@ -312,7 +315,7 @@ impl Replica {
             return self.reply_error(client, tag, &compacted());
         }
         self.reply(client, tag, reply::Body::Watching(Watching { position: position.get() }));
-        self.watches.add((client, tag), filter, position);
+        self.watches.add((client, tag), self.user_of(client), filter, position);
     }
 }
 

@@ -14,6 +14,7 @@ use synod_types::{Position, PrimitiveId};
 
 use crate::event::{ClientId, Tag};
 use crate::machine::{History, Recorded};
+use crate::usage::{Usage, User};
 
 /// Maximum number of changes that watches read from the history in one turn, so that many watches that resume at the
 /// same time do not delay other requests.
@@ -48,6 +49,11 @@ impl Keys {
 }
 
 impl Filter {
+    /// What a watch with this filter counts toward the limit on watches.
+    const fn weight(&self) -> usize {
+        1 + self.keys.bytes() / FILTER_BYTES
+    }
+
     fn matches(&self, recorded: &Recorded) -> bool {
         self.primitive == recorded.primitive
             && match &self.keys {
@@ -101,8 +107,8 @@ struct ByKey {
 #[derive(Debug)]
 pub(crate) struct Watches {
     watches: BTreeMap<WatchId, Watch>,
-    /// The sum of what the filters count toward the limit on watches.
-    filter_weight: usize,
+    /// What the watches count toward their limit.
+    weight: Usage,
     index: BTreeMap<PrimitiveId, ByKey>,
     clients: BTreeMap<ClientId, Client>,
     /// Watches that are behind and whose client might have capacity.
@@ -116,7 +122,7 @@ impl Watches {
     pub(crate) fn new(seen: Position, bytes_in_flight_max: usize) -> Self {
         Self {
             watches: BTreeMap::new(),
-            filter_weight: 0,
+            weight: Usage::default(),
             index: BTreeMap::new(),
             clients: BTreeMap::new(),
             ready: BTreeSet::new(),
@@ -131,8 +137,8 @@ impl Watches {
     }
 
     /// Number of watches, where one with a long filter counts several times.
-    pub(crate) fn weight(&self) -> usize {
-        self.watches.len() + self.filter_weight
+    pub(crate) fn weight(&self) -> &Usage {
+        &self.weight
     }
 
     /// Whether this watch exists.
@@ -141,10 +147,10 @@ impl Watches {
     }
 
     /// Adds a watch for all changes after `position`, which the history must still contain.
-    pub(crate) fn add(&mut self, watch: WatchId, filter: Filter, position: Position) {
+    pub(crate) fn add(&mut self, watch: WatchId, user: User, filter: Filter, position: Position) {
         // Two requests with the same tag can have waited together.
         self.remove(watch);
-        self.filter_weight += filter.keys.bytes() / FILTER_BYTES;
+        self.weight.add(watch.0, user, filter.weight());
         self.index.entry(filter.primitive).or_default().insert(&filter.keys, watch);
         let behind = position < self.seen;
         let client = self.clients.entry(watch.0).or_default();
@@ -158,7 +164,7 @@ impl Watches {
     /// Ends a watch. Returns whether it existed.
     pub(crate) fn remove(&mut self, watch: WatchId) -> bool {
         let Some(removed) = self.watches.remove(&watch) else { return false };
-        self.filter_weight -= removed.filter.keys.bytes() / FILTER_BYTES;
+        self.weight.remove(watch.0, removed.filter.weight());
         let primitive = removed.filter.primitive;
         if let Some(by_key) = self.index.get_mut(&primitive) {
             by_key.remove(&removed.filter.keys, watch);

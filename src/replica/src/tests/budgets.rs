@@ -227,3 +227,19 @@ fn postponed_reads_of_a_slow_client_do_not_end() {
         partition.input(Input::RepliesSent(CLIENT, 1 << 20));
     }
 }
+
+#[test]
+fn bug_one_user_cannot_use_up_all_watches() {
+    let mut partition = Partition::with(Limits::default(), Options { watches_max: 8, ..Options::default() });
+    let primitive = partition.create(PrimitiveKind::Map, "m").get();
+    let watch = |partition: &mut Partition, client, user| {
+        partition.introduce(client, user);
+        let body = request::Body::Watch(Watch { primitive, ..Watch::default() });
+        partition.call_as(client, body).unwrap().map(drop)
+    };
+    assert_eq!([watch(&mut partition, 20, 1), watch(&mut partition, 21, 1)], [Ok(()), Ok(())]);
+    assert_eq!(watch(&mut partition, 22, 1), Err(ErrorCode::ResourceExhausted));
+    assert_eq!(watch(&mut partition, 23, 2), Ok(()));
+    partition.input(Input::Disconnected(20));
+    assert_eq!(watch(&mut partition, 22, 1), Ok(()));
+}
