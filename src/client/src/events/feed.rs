@@ -17,6 +17,9 @@ use crate::handle::Handle;
 use crate::partition::pipeline::WatchItem;
 use crate::partition::{Partition, WatchReceiver};
 
+/// After this many rejected attempts in a row, which take about half a second, a feed reports that it is stalled.
+const STALL_FAILURES: u32 = 5;
+
 /// Where a feed starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -35,6 +38,9 @@ pub(crate) enum FeedItem {
     Event(wire::Event),
     /// There are no more changes up to this position.
     Progress(Position),
+    /// The server rejects the watch, for example because it has too many. Repeated after each attempt, about once per
+    /// second. A caller that depends on a change must read the state instead.
+    Stalled,
 }
 
 /// Streams the changes of a primitive on one partition, and reconnects as needed.
@@ -120,6 +126,9 @@ impl ChangeFeed {
                 Some(Err(error)) => {
                     self.receiver = None;
                     self.failed(error).await?;
+                    if self.backoff.failures() >= STALL_FAILURES {
+                        return Ok(FeedItem::Stalled);
+                    }
                 }
                 None => self.receiver = None,
             }

@@ -39,9 +39,10 @@ pub struct EventStream<C> {
     partitions: SelectAll<BoxStream<'static, Item<C>>>,
     cursor: Cursor,
     has_failed: bool,
+    reports_stalls: bool,
 }
 
-/// An item of one partition: an event, or only its progress.
+/// An item of one partition: an event, only its progress, or neither if its feed is stalled.
 struct Item<C> {
     partition: PartitionId,
     position: Option<Position>,
@@ -52,6 +53,11 @@ impl<C> EventStream<C> {
     /// The position after the last item that this stream returned. Pass it to [`Events::after`] to continue from there.
     pub const fn cursor(&self) -> &Cursor {
         &self.cursor
+    }
+
+    /// Also returns [`ErrorCode::Compacted`] while the server rejects the watch, so that the caller polls the state.
+    pub(crate) fn reporting_stalls(self) -> Self {
+        Self { reports_stalls: true, ..self }
     }
 }
 
@@ -74,6 +80,10 @@ impl<C> Stream for EventStream<C> {
                 Poll::Ready(None) => return Poll::Ready(None),
                 Poll::Pending => return Poll::Pending,
             };
+            if self.reports_stalls && item.position.is_none() && item.event.is_none() {
+                let error = Error::new(ErrorCode::Compacted, "the watch was rejected: read the state");
+                return Poll::Ready(Some(Err(error)));
+            }
             if let Some(position) = item.position {
                 self.cursor.set(item.partition, position);
             }
@@ -116,7 +126,7 @@ async fn open<C: Send + 'static>(
         cursor.set(feed.partition().id(), position);
         partitions.push(items(feed, decode));
     }
-    Ok(EventStream { partitions, cursor, has_failed: false })
+    Ok(EventStream { partitions, cursor, has_failed: false, reports_stalls: false })
 }
 
 /// A pending subscription to the changes of a primitive. Awaiting it returns an [`EventStream`].
@@ -193,6 +203,7 @@ fn items<C: Send + 'static>(feed: ChangeFeed, decode: Decode<C>) -> BoxStream<'s
                 let change = event.event.and_then(decode);
                 (Some(position), change.map(|change| Ok(Event { partition, position, index, change })))
             }
+            Ok(FeedItem::Stalled) => (None, None),
             Err(error) => (None, Some(Err(error))),
         };
         Some((Item { partition, position, event }, feed))

@@ -124,7 +124,7 @@ impl<T: Listed, C> Watcher<T, C> {
                             return Ok(Watched::Changed(Event { partition, position, index, change }));
                         }
                     }
-                    Ok(FeedItem::Started(_) | FeedItem::Progress(_)) => {}
+                    Ok(FeedItem::Started(_) | FeedItem::Progress(_) | FeedItem::Stalled) => {}
                     Err(error) if error.code() == ErrorCode::Compacted => self.stage = Stage::Begin,
                     Err(error) => return Err(error),
                 },

@@ -216,6 +216,13 @@ impl Cluster {
         tokio::task::spawn_blocking(end).await.unwrap();
     }
 
+    /// Kills a node, and starts it with another configuration.
+    pub(super) async fn restart_with(&mut self, number: usize, adjust: fn(&mut Config)) {
+        self.kill(number).await;
+        self.shape.adjust = adjust;
+        self.start(number).await;
+    }
+
     pub(super) async fn start(&mut self, number: usize) {
         let TestNode { client_address, peer_address, .. } = self.nodes[number];
         let running = self.launch(number, client_address, peer_address).await;

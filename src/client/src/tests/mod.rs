@@ -21,3 +21,4 @@ mod streams;
 mod tls;
 mod tour;
 mod transactions;
+mod without_watches;

@@ -276,8 +276,8 @@ async fn until_removed(shared: &Shared, mut feed: ChangeFeed, mut known: Index) 
         let now = match feed.next().await {
             Ok(FeedItem::Event(event)) if event.index > known.get() => event.event.and_then(term),
             Ok(FeedItem::Event(_) | FeedItem::Progress(_)) => None,
-            // After a gap: the feed reports everything from now on, so read the current state.
-            Ok(FeedItem::Started(_)) => {
+            // After a gap, or without a watch, changes are missing. So read the current state.
+            Ok(FeedItem::Started(_) | FeedItem::Stalled) => {
                 let (now, index) = read_until_success(registration).await;
                 known = index;
                 Some(now)
@@ -297,7 +297,7 @@ async fn until_removed(shared: &Shared, mut feed: ChangeFeed, mut known: Index) 
     }
 }
 
-/// Waits until a change after which a candidate is not in the election, or until changes were missed.
+/// Waits until a change after which a candidate is not in the election, or until changes might have been missed.
 async fn until_left(feed: &mut ChangeFeed, candidate: &str) -> Result<()> {
     loop {
         match feed.next().await {
@@ -307,6 +307,7 @@ async fn until_left(feed: &mut ChangeFeed, candidate: &str) -> Result<()> {
                 }
             }
             Ok(FeedItem::Started(_) | FeedItem::Progress(_)) => {}
+            Ok(FeedItem::Stalled) => return Ok(()),
             Err(error) if error.code() == ErrorCode::Compacted => return Ok(()),
             Err(error) => return Err(error),
         }

@@ -52,7 +52,7 @@ impl Watch {
             }
             // Subscribe before reading, so that no revision is missed.
             if self.revisions.is_none() {
-                self.revisions = Some(self.keyspace.events().await?);
+                self.revisions = Some(self.keyspace.events().await?.reporting_stalls());
             }
             let is_last = self.read().await?;
             if is_last

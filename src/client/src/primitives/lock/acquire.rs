@@ -362,6 +362,7 @@ impl Attempt<'_> {
                     _ => {}
                 },
                 Ok(FeedItem::Started(_) | FeedItem::Progress(_)) => {}
+                Ok(FeedItem::Stalled) => return Ok(WaitOutcome::Unknown),
                 Err(error) if error.code() == ErrorCode::Compacted => return Ok(WaitOutcome::Unknown),
                 Err(error) => return Err(error),
             }

@@ -49,8 +49,8 @@ async fn until_revoked(grant: &Grant, feed: Option<Box<ChangeFeed>>) -> Loss {
     };
     loop {
         match Box::pin(feed.next()).await {
-            // The feed reports everything from now on. Ask the server for what happened before.
-            Ok(FeedItem::Started(_)) => {
+            // The feed reports everything from now on, or nothing. Ask the server for what happened before.
+            Ok(FeedItem::Started(_) | FeedItem::Stalled) => {
                 if !Box::pin(is_still_current(grant)).await {
                     return Loss::Forced;
                 }
