@@ -156,6 +156,19 @@ fn status_of_a_settled_group_is_ready_and_stable() {
 }
 
 #[test]
+fn group_is_degraded_if_the_leader_reports_different_states() {
+    let difference = "members 1 and 2 have different states after log entry 9";
+    let mut observed = observed(&[0, 1, 2], true, 0);
+    let Replica::Running(leader) = &mut observed.observation.nodes[0].replica else { panic!("no leader") };
+    leader.state_difference = difference.to_owned();
+    let settled = plan(Step::Nothing, Rollout::Nothing);
+    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    assert_eq!(status_and_reason(&status, "Degraded"), "True StatesDiffer");
+    let message = message(&status, "Degraded");
+    assert!(message.contains(difference) && message.contains("which data is right"), "{message}");
+}
+
+#[test]
 fn condition_warns_before_a_partition_is_full() {
     let mut observed = observed(&[0, 1, 2], true, 0);
     let settled = plan(Step::Nothing, Rollout::Nothing);
