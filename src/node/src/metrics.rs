@@ -373,3 +373,50 @@ impl ReplicaMetrics {
         SnapshotLabels { group, partition, operation: operation.as_str() }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use synod_primitives::Placement;
+    use synod_proto::types::v1::Member;
+    use synod_protocol::Start;
+    use synod_protocol::raft::{self, Raft};
+    use synod_replica::machine::Machine;
+    use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, History, Options};
+    use synod_storage::state::MemoryStore;
+    use synod_types::{Error, Limits, LogTime, MemberId, Monotonic, PartitionId, SlotTable};
+
+    use super::*;
+
+    fn status_of_new_replica() -> Status {
+        let (now, member) = (Monotonic::from_nanos(1), MemberId(1));
+        let configuration = Configuration {
+            group: "default/sample".into(),
+            limits: Limits::default(),
+            placement: Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() },
+            bootstrapped_at: LogTime(1_000_000),
+            feature_level: FIRST_LEVEL,
+        };
+        let members = vec![Member { id: member.get(), node: "node-0".into(), ..Member::default() }];
+        let bootstrap = BootstrapConfiguration { configuration, members, accept_quorum: 0 };
+        let mut store = MemoryStore::default();
+        bootstrap.write(&mut store).unwrap();
+        let start = Start { snapshot: bootstrap.metadata(), ..Start::default() };
+        let protocol = Box::new(Raft::new(now, member, raft::Options::default(), start).unwrap());
+        let machine = Machine::load(Box::new(store), History::default(), Features::default()).unwrap();
+        Replica::new(now, member, Options::default(), protocol, machine, bootstrap.metadata(), 0).status()
+    }
+
+    #[test]
+    fn states_differ_is_1_while_the_replica_reports_a_difference() {
+        let metrics = Metrics::new("node-0", "test");
+        let (replica, mut status) = (metrics.replica("default/sample", 0), status_of_new_replica());
+        let difference = Error::new(ErrorCode::Corrupt, "members 1 and 2 have different states");
+        for (difference, value) in [(Some(difference), " 1"), (None, " 0")] {
+            status.state_difference = difference;
+            replica.observe_counts(&status);
+            let page = metrics.page();
+            let line = page.lines().find(|line| line.starts_with("synod_replica_states_differ{")).unwrap();
+            assert!(line.ends_with(value), "{line}");
+        }
+    }
+}
