@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::Stream;
-use synod_client::stream::{Change, ConsumerInfo, Info, Message as StreamMessage, StartAt};
+use synod_client::stream::{Change, ConsumerInfo, Info, Message as StreamMessage, Purge, StartAt};
 
 use super::records::{self, Cleared};
 use super::stream_options::{ConsumerLimits, StreamOptions};
@@ -75,11 +75,12 @@ enum Verb {
     Purge {
         /// Name of the stream.
         name: String,
-        #[command(flatten)]
-        selection: Selection,
+        /// Only messages whose subject matches [default: all].
+        #[arg(long)]
+        filter: Option<String>,
         /// Remove only messages before this sequence number.
-        #[arg(long, value_name = "SEQUENCE", default_value_t = 0, hide_default_value = true)]
-        before: u64,
+        #[arg(long, value_name = "SEQUENCE")]
+        before: Option<u64>,
         /// Do not remove the last messages that match.
         #[arg(long, value_name = "NUMBER", default_value_t = 0, hide_default_value = true)]
         keep: u64,
@@ -278,8 +279,8 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             printer.table(&status, std::slice::from_ref(&status))?;
         }
         Verb::Configure { options, .. } => stream.configure((*options).into()).await?,
-        Verb::Purge { selection, before, keep, .. } => {
-            let removed = stream.purge().filter(selection.filter).before(before).keep(keep).await?;
+        Verb::Purge { filter, before, keep, .. } => {
+            let removed = purge(stream.purge().keep(keep), filter, before).await?;
             printer.result(&Cleared { removed }, "")?;
         }
         Verb::CreateConsumer { consumer, selection, new, limits, .. } => {
@@ -350,6 +351,17 @@ fn report(change: Change) -> Report<Record> {
         _ => ("deleted".to_owned(), Record::Deleted),
     };
     Report { text, record }
+}
+
+/// Applies the options that are set. An explicit 0 or empty text is not the same as no option.
+fn purge(mut request: Purge, filter: Option<String>, before: Option<u64>) -> Purge {
+    if let Some(filter) = filter {
+        request = request.filter(filter);
+    }
+    if let Some(before) = before {
+        request = request.before(before);
+    }
+    request
 }
 
 #[cfg(test)]

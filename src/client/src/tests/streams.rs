@@ -76,3 +76,13 @@ async fn messages_are_published_read_and_purged_in_batches() {
     }
     assert_eq!(log.purge().keep(5).await.unwrap(), 1_096, "in two steps");
 }
+
+#[tokio::test]
+async fn bug_purge_before_0_or_with_an_empty_filter_removes_nothing() {
+    let (_client, group) = group().await;
+    let log = group.stream("log");
+    log.publish("a", "x").await.unwrap();
+    assert_eq!(log.purge().before(0).await.unwrap(), 0);
+    assert_eq!(log.purge().filter("").await.unwrap_err().code(), ErrorCode::Invalid);
+    assert_eq!(log.purge().before(2).await.unwrap(), 1);
+}

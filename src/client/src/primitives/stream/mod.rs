@@ -235,7 +235,7 @@ impl Stream {
 
     /// Removes all messages, or some of them. Awaiting the result removes them, and returns their number.
     pub fn purge(&self) -> Purge {
-        Purge { handle: self.handle.clone(), request: wire::PurgeRequest::default() }
+        Purge { handle: self.handle.clone(), filter: None, request: wire::PurgeRequest::default() }
     }
 
     /// Creates a consumer, or changes its options. Awaiting the result returns the consumer.
@@ -303,19 +303,21 @@ impl Stream {
 #[must_use = "nothing is removed until it is awaited"]
 pub struct Purge {
     handle: Handle,
+    filter: Option<String>,
     request: wire::PurgeRequest,
 }
 
 impl Purge {
-    /// Removes only messages whose subject matches a filter.
+    /// Removes only messages whose subject matches a filter. An empty filter is invalid.
     pub fn filter(mut self, filter: impl Into<String>) -> Self {
-        self.request.filter = filter.into();
+        self.filter = Some(filter.into());
         self
     }
 
-    /// Removes only messages before a sequence number.
+    /// Removes only messages before a sequence number. The first message has the number 1, so 0 and 1 remove nothing.
     pub const fn before(mut self, sequence: u64) -> Self {
-        self.request.before_sequence = sequence;
+        // In the request, 0 means no bound.
+        self.request.before_sequence = if sequence == 0 { 1 } else { sequence };
         self
     }
 
@@ -332,7 +334,14 @@ impl IntoFuture for Purge {
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
-            let (Self { handle, mut request }, mut total) = (self, 0_u64);
+            let (Self { handle, filter, mut request }, mut total) = (self, 0_u64);
+            // In the request, an empty filter means all messages.
+            if filter.as_deref() == Some("") {
+                let message =
+                    "the filter is empty: name a subject, or omit the filter to remove all messages";
+                return Err(crate::Error::new(synod_types::ErrorCode::Invalid, message));
+            }
+            request.filter = filter.unwrap_or_default();
             loop {
                 let purge = Write::StreamPurge(request.clone());
                 let response: Option<wire::PurgeResponse> =
