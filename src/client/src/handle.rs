@@ -14,6 +14,8 @@
 //! primitive, the client creates it and sends the request again, as a new request. Such rare steps are boxed,
 //! which keeps the futures of all requests small.
 
+mod if_exists;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -173,32 +175,6 @@ impl Handle {
             executed = self.execute(&at, &command, scope, deadline).await;
         }
         executed
-    }
-
-    /// Executes a command that applies only to existing data. Returns `None` if the item or the primitive does not
-    /// exist. Creates nothing.
-    pub(crate) async fn write_if_exists<R: Message + Default>(
-        &self,
-        partition: PartitionId,
-        operation: Write,
-    ) -> Result<Option<R>> {
-        self.send_write_if_exists(partition, operation).await?.map(|answer| decode(answer.result)).transpose()
-    }
-
-    async fn send_write_if_exists(&self, partition: PartitionId, operation: Write) -> Result<Option<Answer>> {
-        let deadline = self.begin().await?;
-        let at = self.group.partition(partition)?;
-        let command = self.command(operation, None);
-        let answer = self.execute(&at, &command, SessionScope::Any, deadline).await;
-        if is_unknown(&answer) {
-            Box::pin(self.check(deadline)).await?;
-            if let Some(expected @ 1..) = self.if_version {
-                let message = format!("expected version {expected}, but found version 0");
-                return Err(Error::new(ErrorCode::Conflict, message));
-            }
-            return Ok(None);
-        }
-        found(answer)
     }
 
     /// Executes a command in the background, without a result.

@@ -5,6 +5,7 @@ mod collections;
 mod elections;
 mod events;
 mod exactly_once;
+mod fences;
 mod grants;
 mod keyspace;
 mod lock_all;

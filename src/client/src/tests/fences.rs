@@ -1,0 +1,56 @@
+//! Tests of writes with a fencing token.
+
+use synod_types::ErrorCode;
+
+use crate::queue::End;
+use crate::{Client, Fence, Result};
+
+#[track_caller]
+fn assert_outdated<T>(written: Result<T>) {
+    assert_eq!(written.err().map(|error| error.code()), Some(ErrorCode::NotHeld));
+}
+
+#[tokio::test]
+async fn bug_write_that_finds_nothing_records_its_token() {
+    let client = Client::embedded().partitions(3).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let lock = group.lock("l");
+
+    let [old, new] = [6, 7].map(|fence| group.queue("queue").if_fence_of(&lock, Fence(fence)));
+    assert_eq!(new.clear().await.unwrap(), 0);
+    assert_outdated(old.push(["a"]).await);
+
+    let [old, new] = [6, 7].map(|fence| group.value("value").if_fence_of(&lock, Fence(fence)));
+    new.delete().await.unwrap();
+    assert_outdated(old.set("a").await);
+
+    let [old, new] = [6, 7].map(|fence| group.set("set").if_fence_of(&lock, Fence(fence)));
+    assert_eq!(new.clear().await.unwrap(), 0);
+    for element in ["a", "b", "c", "d"] {
+        assert_outdated(old.add(element).await);
+    }
+
+    let [old, new] = [6, 7].map(|fence| group.map("map").if_fence_of(&lock, Fence(fence)));
+    old.put("a", "1").await.unwrap();
+    old.remove("a").await.unwrap();
+    assert!(new.existing().remove("a").await.unwrap().is_none());
+    assert_outdated(old.put("a", "2").await);
+
+    let missing = group.map("missing").if_fence_of(&lock, Fence(7)).existing();
+    assert_eq!(missing.remove("a").await.unwrap_err().code(), ErrorCode::NotFound);
+}
+
+#[tokio::test]
+async fn bug_configure_and_move_from_an_empty_queue_record_their_token() {
+    let client = Client::embedded().partitions(1).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let lock = group.lock("l");
+
+    let [old, new] = [6, 7].map(|fence| group.stream("stream").if_fence_of(&lock, Fence(fence)));
+    new.configure(crate::stream::Options::default()).await.unwrap();
+    assert_outdated(old.publish("a", "x").await);
+
+    let [old, new] = [6, 7].map(|fence| group.queue("from").if_fence_of(&lock, Fence(fence)));
+    assert_eq!(new.move_to("to", End::Back, End::Back).await.unwrap(), None);
+    assert_outdated(old.push(["a"]).await);
+}
