@@ -117,6 +117,7 @@ pub(crate) fn run(
     let mut cache = if is_cache { Cache::read(&*store, primitive)? } else { None };
     let before = cache.as_ref().map(Cache::size);
     let mut context = Context::new(store, environment, primitive, changes).with_cache(cache.as_mut());
+    context.guard = guard;
     let response = state_machine(kind).apply(&mut context, command);
     match response {
         Ok(_) => {

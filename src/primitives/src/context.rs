@@ -3,6 +3,7 @@
 use bytes::{Buf as _, Bytes};
 use prost::Message;
 use synod_proto::map::v1::Transaction;
+use synod_proto::primitive::v1::FenceGuard;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
@@ -229,6 +230,8 @@ pub(crate) struct Context<'a> {
     cache: Option<&'a mut Cache>,
     changes: &'a mut Vec<Change>,
     unfinished: Option<Transaction>,
+    /// The fencing token of the command. It is stored only after the command has succeeded.
+    pub(crate) guard: Option<FenceGuard>,
 }
 
 impl<'a> Context<'a> {
@@ -238,7 +241,16 @@ impl<'a> Context<'a> {
         primitive: PrimitiveId,
         changes: &'a mut Vec<Change>,
     ) -> Self {
-        Self { store, environment, primitive, records: primitive, cache: None, changes, unfinished: None }
+        Self {
+            store,
+            environment,
+            primitive,
+            records: primitive,
+            cache: None,
+            changes,
+            unfinished: None,
+            guard: None,
+        }
     }
 
     /// The same context for a cache. Store the state of the cache afterward.
@@ -261,21 +273,15 @@ impl<'a> Context<'a> {
             cache: self.cache.as_deref_mut(),
             changes: &mut *self.changes,
             unfinished: None,
+            guard: self.guard,
         }
     }
 
     /// The same access at the index of an earlier command: items that are written have the version of that command.
     pub(crate) fn at(&mut self, version: Version) -> Context<'_> {
         let environment = Environment { index: Index(version.get()), ..self.environment };
-        Context {
-            store: &mut *self.store,
-            environment,
-            primitive: self.primitive,
-            records: self.records,
-            cache: self.cache.as_deref_mut(),
-            changes: &mut *self.changes,
-            unfinished: None,
-        }
+        let records = self.records.get();
+        Context { environment, ..self.within(records) }
     }
 
     /// Removes all records of one kind whose subkeys start with `prefix`, however many there are. Later reads can still

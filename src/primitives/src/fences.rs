@@ -6,6 +6,8 @@
 //! of its own writes, and only those of writes that succeeded. A guarded primitive exists until it is deleted, because it must
 //! remember the tokens.
 //!
+//! A request that waits for messages keeps its token. If the token is outdated at its turn, the request ends without a message.
+//!
 //! Source: M. Kleppmann, "How to do distributed locking" (2016).
 //!
 //! Record `Fence`: the greatest token, by the ID of the lock.
@@ -28,6 +30,14 @@ fn key(primitive: PrimitiveId, lock: u64) -> Vec<u8> {
     keys::data(primitive, Record::Fence, &lock.to_be_bytes())
 }
 
+fn decode(stored: &[u8]) -> Outcome<u64> {
+    let fence = match stored.split_first() {
+        Some((&FORMAT, fence)) => fence.try_into().ok().map(u64::from_le_bytes),
+        _ => None,
+    };
+    fence.ok_or_else(|| Failure::unreadable("fencing token"))
+}
+
 /// Rejects a command whose fencing token is smaller than one that the primitive has seen.
 pub(crate) fn check(
     store: &dyn StateRead,
@@ -44,17 +54,23 @@ pub(crate) fn check(
             format!("the primitive is guarded by {LOCKS_MAX} locks already: use fewer locks for it");
         return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
     };
-    let seen = match seen.split_first() {
-        Some((&FORMAT, fence)) => fence.try_into().ok().map(u64::from_le_bytes),
-        _ => None,
-    };
-    let seen = seen.ok_or_else(|| Failure::unreadable("fencing token"))?;
+    let seen = decode(&seen)?;
     if guard.fence >= seen {
         return Ok(());
     }
     let message =
         format!("fencing token {} is outdated: the lock was granted again with token {seen}", guard.fence);
     Err(Failure::rejected(ErrorCode::NotHeld, message))
+}
+
+/// Whether the token of a waiting request is smaller than that of the running command or an earlier one.
+pub(crate) fn is_outdated(context: &Context<'_>, guard: Option<FenceGuard>) -> Outcome<bool> {
+    let Some(guard) = guard else { return Ok(false) };
+    if context.guard.is_some_and(|running| running.lock == guard.lock && running.fence > guard.fence) {
+        return Ok(true);
+    }
+    let Some(seen) = context.view().get(Record::Fence, &guard.lock.to_be_bytes())? else { return Ok(false) };
+    Ok(decode(&seen)? > guard.fence)
 }
 
 /// Remembers the fencing token of a command that was executed.

@@ -42,7 +42,7 @@
 //! | list | `Item` | none, while not empty | {tree, version} |
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
 //! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version} |
-//! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end} |
+//! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end, fence guard?} |
 //! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals} |
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |

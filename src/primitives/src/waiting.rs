@@ -5,6 +5,7 @@
 //!
 //! Records: `Queue`, the requests by place; `Request`, the place of each by its ID.
 
+use synod_proto::primitive::v1::FenceGuard;
 use synod_types::{ErrorCode, SessionId};
 
 use crate::context::{Context, Failure, Outcome, View, decode};
@@ -37,6 +38,9 @@ pub(crate) struct Waiter {
     /// Only for queues: whether messages are taken from the end.
     #[prost(bool, tag = "8")]
     pub(crate) back: bool,
+    /// The fencing token of the request.
+    #[prost(message, optional, tag = "9")]
+    pub(crate) guard: Option<FenceGuard>,
 }
 
 /// The request at a place.
@@ -94,6 +98,7 @@ pub(crate) fn join(
     max_wait_ms: u64,
 ) -> Outcome<()> {
     let place = [line, &context.environment.index.get().to_be_bytes()].concat();
+    waiter.guard = context.guard;
     waiter.wait = Some(context.set_timer(context.now().plus_ms(max_wait_ms), &place)?.into());
     context.add_ownership(SessionId(waiter.session), &place)?;
     context.put(Record::Request, waiter.request_id.as_bytes(), &place)?;

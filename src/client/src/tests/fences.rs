@@ -1,5 +1,7 @@
 //! Tests of writes with a fencing token.
 
+use std::time::Duration;
+
 use synod_types::ErrorCode;
 
 use crate::queue::End;
@@ -53,4 +55,18 @@ async fn bug_configure_and_move_from_an_empty_queue_record_their_token() {
     let [old, new] = [6, 7].map(|fence| group.queue("from").if_fence_of(&lock, Fence(fence)));
     assert_eq!(new.move_to("to", End::Back, End::Back).await.unwrap(), None);
     assert_outdated(old.push(["a"]).await);
+}
+
+#[tokio::test]
+async fn bug_waiting_receive_with_an_outdated_token_gets_no_message() {
+    let client = Client::embedded().partitions(1).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let [old, new] = [6, 7].map(|fence| group.queue("q").if_fence_of(&group.lock("l"), Fence(fence)));
+    let push = async {
+        while new.counts().await.unwrap().waiting == 0 {}
+        new.push(["a"]).await.unwrap();
+    };
+    let (received, ()) = tokio::join!(old.pop_wait(Duration::from_secs(60)), push);
+    assert_outdated(received);
+    assert_eq!(new.pop(5).await.unwrap(), ["a"]);
 }

@@ -10,7 +10,7 @@ use crate::context::{Context, Failure, Outcome};
 use crate::keys::Record;
 use crate::page::Page;
 use crate::waiting::Waiter;
-use crate::{deadlines, waiting};
+use crate::{deadlines, fences, waiting};
 
 /// Maximum number of receipts that one command assigns.
 const RECEIPTS_MAX: u64 = 1_024;
@@ -40,8 +40,14 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Returns the state of the queue afterward.
     pub(super) fn finish(mut self) -> Outcome<Header> {
-        while self.header.waiting > 0 && self.header.ready > 0 {
+        while self.header.waiting > 0 && self.header.ready > 0 && self.receipts + 1 < RECEIPTS_MAX {
             let Some((place, waiter)) = self.first_waiter()? else { break };
+            if fences::is_outdated(self.context, waiter.guard)? {
+                // This uses up a receipt, which bounds the work of the command.
+                self.receipts += 1;
+                self.give_up(place, waiter)?;
+                continue;
+            }
             let messages =
                 self.deliver(waiter.count, waiter.visibility_ms, waiter.max_deliveries, waiter.back)?;
             if messages.is_empty() {

@@ -12,6 +12,7 @@ use super::record::{self, Consumer, Pending, Receipt};
 use super::transition::{REQUEST_COST, Transition};
 use super::{CHANGES, DELIVERY, SERVICE, subject, timer_of};
 use crate::context::{Failure, Outcome, decode};
+use crate::fences;
 use crate::keys::{self, Record};
 use crate::page::Page;
 use crate::waiting::{self, Waiter};
@@ -236,6 +237,12 @@ impl Transition<'_, '_> {
         while consumer.waiting > 0 && self.budget > 0 {
             let first = waiting::first(&self.context.view(), &consumer.number.to_be_bytes())?;
             let Some((place, waiter)) = first else { break };
+            if fences::is_outdated(self.context, waiter.guard)? {
+                self.budget = self.budget.saturating_sub(REQUEST_COST);
+                consumer.waiting -= 1;
+                self.give_up(&place, &waiter)?;
+                continue;
+            }
             let deliveries = self.deliver(consumer, waiter.count)?;
             if deliveries.is_empty() {
                 break;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use synod_proto::primitive::v1::Delete;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Command, Delete, FenceGuard};
 use synod_proto::stream::v1::consumer_options::Start as StartAt;
 use synod_proto::stream::v1::event::Event as EventKind;
 use synod_proto::stream::v1::*;
@@ -360,6 +360,36 @@ fn removed_messages_do_not_count_toward_the_maximum_of_pending_ones() {
     stream.purge(PurgeRequest::default());
     stream.publish(&["a"; 3]).unwrap();
     assert_eq!(stream.fetched("c", 9), [5, 6]);
+}
+
+#[test]
+fn bug_waiting_fetch_with_an_outdated_token_gets_no_message() {
+    let send = |stream: &mut Stream, fence, operation| {
+        let (primitive, guard) = (stream.id.get(), Some(FenceGuard { lock: 1, fence }));
+        let command = Command { primitive, guard, operation: Some(operation), ..Default::default() };
+        stream.machine.apply_encoded(command).unwrap();
+    };
+    let fetch = |request_id: &str| {
+        let (request_id, consumer) = (request_id.to_owned(), "c".to_owned());
+        Operation::StreamFetch(FetchRequest {
+            request_id,
+            consumer,
+            max_wait_ms: Some(1_000),
+            ..Default::default()
+        })
+    };
+    let mut stream = Stream::new();
+    stream.consumer("c", options()).unwrap();
+    send(&mut stream, 6, fetch("first"));
+    send(&mut stream, 7, fetch("second"));
+    stream.publish(&["a"]).unwrap();
+    assert_eq!(stream.events(), [("first".to_owned(), vec![]), ("second".to_owned(), vec![1])]);
+
+    send(&mut stream, 7, fetch("third"));
+    let publish = PublishRequest { messages: vec![super::message("a")], ..Default::default() };
+    send(&mut stream, 8, Operation::StreamPublish(publish));
+    assert_eq!(stream.events(), [("third".to_owned(), vec![])], "the token of the running command counts");
+    assert_eq!(stream.fetched("c", 9), [2]);
 }
 
 #[test]
