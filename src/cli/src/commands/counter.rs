@@ -73,7 +73,7 @@ enum Verb {
     Configure {
         /// Name of the counter.
         name: String,
-        /// Time after a change from 0 until the value becomes 0 again [default: no expiry].
+        /// Time after a change from 0 until the value becomes 0 again; a running TTL does not restart [default: no expiry].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         default_ttl: Option<Duration>,
     },

@@ -30,6 +30,8 @@ impl Options {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TtlOptions {
     /// TTL of an element, or of a counter that changes from 0, unless it has its own. At most 10 years.
+    ///
+    /// The TTL of a counter keeps running if a write sets the counter to 0. The next change from 0 does not restart it.
     pub default_ttl: Option<Duration>,
 }
 
