@@ -125,15 +125,26 @@ impl Transition<'_, '_> {
 
     /// Forgets the pending messages that are no longer in the stream. It reads all pending messages, so the limits of the stream,
     /// which can remove a message with each new one, do not cause it.
+    ///
+    /// If an acknowledgment includes earlier messages, a removed message stays pending while its receipt covers a stored one.
     fn forget_removed(&mut self, consumer: &mut Consumer) -> Outcome<()> {
         consumer.removals = self.header.removals;
         let mut from = consumer.number.to_be_bytes().to_vec();
+        let (mut removed, mut first_stored) = (Vec::new(), u64::MAX);
         while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
             if self.log_view().get(Record::Item, &receipt.sequence.to_be_bytes())?.is_none() {
-                self.delete_pending(consumer, &receipt)?;
+                removed.push(receipt);
+            } else {
+                first_stored = first_stored.min(receipt.sequence);
             }
             self.budget = self.budget.saturating_sub(REQUEST_COST);
             from = [&subkey[..], b"\0"].concat();
+        }
+        let includes_earlier = consumer.options.acknowledgment() == Acknowledgment::All;
+        for receipt in removed {
+            if !includes_earlier || receipt.sequence < first_stored {
+                self.delete_pending(consumer, &receipt)?;
+            }
         }
         Ok(())
     }

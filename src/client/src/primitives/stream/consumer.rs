@@ -276,8 +276,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Acknowledges the message: the consumer does not deliver it again. Returns `false` if it was delivered again in the
-    /// meantime: then it will be, or was, processed a second time.
+    /// Acknowledges the message: the consumer does not deliver it again.
+    ///
+    /// Returns `false` if this delivery is no longer pending, and then acknowledges nothing:
+    /// - the message was delivered again, so it is processed a second time;
+    /// - the message was already acknowledged or rejected, or needs no acknowledgment;
+    /// - the message or the consumer was removed.
     ///
     /// # Errors
     /// See [`Error`].

@@ -304,6 +304,20 @@ fn acknowledgment_of_all_includes_earlier_messages() {
 }
 
 #[test]
+fn bug_acknowledgment_of_a_removed_message_includes_earlier_messages() {
+    let mut stream = Stream::new();
+    stream.publish(&["a"; 5]).unwrap();
+    let acknowledgment = Acknowledgment::All.into();
+    stream.consumer("c", ConsumerOptions { acknowledgment, max_pending: 5, ..options() }).unwrap();
+    let first = stream.fetch("c", 5);
+    assert!(stream.remove(1) && stream.remove(5));
+    assert!(stream.fetch("c", 5).is_empty());
+    assert_eq!(stream.acknowledge("c", &first[4..]), 4, "only message 1 is no longer pending");
+    stream.machine.advance_ms(100);
+    assert!(stream.fetch("c", 5).is_empty());
+}
+
+#[test]
 fn consumer_starts_where_its_options_say() {
     let mut stream = Stream::new();
     stream.publish(&["a", "b"]).unwrap();
