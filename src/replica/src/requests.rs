@@ -20,7 +20,7 @@ use crate::replica::{Replica, compacted};
 use crate::usage::user_share;
 use crate::watches::{Filter, Keys};
 
-/// Maximum size of an encoded read, in addition to its key.
+/// Maximum size of an encoded scan, in addition to its keys.
 const READ_OVERHEAD_BYTES: u64 = 1_024;
 
 /// Maximum length of the names by which watches can filter, such as the request IDs of a lock.
@@ -47,16 +47,17 @@ impl Replica {
                 let waiting = Waiting { client, user, tag, bytes: 0, read };
                 self.queue_read(Consistency::Linearizable as i32, 0, waiting)
             }
-            Some(request::Body::Query(query)) => {
-                self.decode(query.query, "query").and_then(|(decoded, bytes)| {
+            Some(request::Body::Query(query)) => decode(query.query, "query", self.query_bytes_max())
+                .and_then(|(decoded, bytes)| {
                     let waiting = Waiting { client, user, tag, bytes, read: Read::Query(Box::new(decoded)) };
                     self.queue_read(query.consistency, query.seen_index, waiting)
+                }),
+            Some(request::Body::Scan(scan)) => {
+                decode(scan.scan, "scan", self.scan_bytes_max()).and_then(|(decoded, bytes)| {
+                    let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
+                    self.queue_read(scan.consistency, scan.seen_index, waiting)
                 })
             }
-            Some(request::Body::Scan(scan)) => self.decode(scan.scan, "scan").and_then(|(decoded, bytes)| {
-                let waiting = Waiting { client, user, tag, bytes, read: Read::Scan(Box::new(decoded)) };
-                self.queue_read(scan.consistency, scan.seen_index, waiting)
-            }),
             Some(request::Body::Watch(watch)) => self.queue_watch(client, tag, watch),
             Some(request::Body::CancelWatch(cancel)) => {
                 self.watches.remove((client, cancel.watch));
@@ -169,21 +170,15 @@ impl Replica {
         Ok(())
     }
 
-    /// Decodes a read, and returns its size too. It contains at most the two keys of a range, and can wait in memory for a while.
-    fn decode<M: prost::Message + Default>(&self, bytes: Bytes, what: &str) -> Result<(M, usize), Error> {
-        let key_bytes = self.machine.configuration().limits.key_bytes;
-        check_length(what, bytes.len(), key_bytes.saturating_mul(2).saturating_add(READ_OVERHEAD_BYTES))?;
-        let bytes_received = bytes.len();
-        // From a slice, so that the fields are copies and do not keep the whole frame in memory.
-        let decoded = M::decode(&*bytes)
-            .map_err(|_| Error::new(ErrorCode::Invalid, format!("invalid {what}: cannot be decoded")))?;
-        // Decoding ignores unknown fields, such as a condition.
-        if decoded.encoded_len() == bytes_received {
-            return Ok((decoded, bytes_received));
-        }
-        let message =
-            format!("this version of Synod does not know a part of the {what}: update Synod on all replicas");
-        Err(Error::new(ErrorCode::NotSupported, message))
+    /// A scan contains at most the two keys of a range.
+    fn scan_bytes_max(&self) -> u64 {
+        self.machine.configuration().limits.key_bytes.saturating_mul(2).saturating_add(READ_OVERHEAD_BYTES)
+    }
+
+    /// A query can name as many items as a write, if it fits into the memory for the reads of one user.
+    fn query_bytes_max(&self) -> u64 {
+        let request_bytes = self.machine.configuration().limits.request_bytes;
+        request_bytes.min(user_share(LARGE_BYTES_MAX) as u64).max(self.scan_bytes_max())
     }
 
     fn queue_watch(&mut self, client: ClientId, tag: Tag, watch: session::Watch) -> Result<(), Error> {
@@ -322,6 +317,25 @@ impl Replica {
 /// Whether an ID is that of this primitive.
 fn is_hash_of(id: PrimitiveId, Create { application, kind, name, .. }: &Create) -> bool {
     PrimitiveKind::from_number(*kind).is_some_and(|kind| PrimitiveId::of(application, kind, name) == id)
+}
+
+/// Decodes a read, and returns its size too. It can wait in memory for a while.
+fn decode<M: prost::Message + Default>(bytes: Bytes, what: &str, max: u64) -> Result<(M, usize), Error> {
+    check_length(what, bytes.len(), max)?;
+    if bytes.len() > REQUEST_PARTS_MAX {
+        decode_request::<M>(bytes.clone()).map(drop)?;
+    }
+    let bytes_received = bytes.len();
+    // From a slice, so that the fields are copies and do not keep the whole frame in memory.
+    let decoded = M::decode(&*bytes)
+        .map_err(|_| Error::new(ErrorCode::Invalid, format!("invalid {what}: cannot be decoded")))?;
+    // Decoding ignores unknown fields, such as a condition.
+    if decoded.encoded_len() == bytes_received {
+        return Ok((decoded, bytes_received));
+    }
+    let message =
+        format!("this version of Synod does not know a part of the {what}: update Synod on all replicas");
+    Err(Error::new(ErrorCode::NotSupported, message))
 }
 
 fn check_length(what: &str, bytes: usize, max: u64) -> Result<(), Error> {

@@ -160,3 +160,21 @@ async fn top_k_merge_counts_items_that_the_other_list_does_not_show() {
     a.merge(&b).await.unwrap();
     assert_eq!(a.count("x").await.unwrap(), Some(190));
 }
+
+#[tokio::test]
+async fn bug_read_accepts_as_many_items_as_a_write() {
+    let client = Client::embedded().partitions(1).await.unwrap();
+    let group = client.default_group().await.unwrap();
+    let items = |count: u32, bytes: usize| (0..count).map(move |number| format!("{number:0bytes$}"));
+
+    let filter = group.bloom("filter");
+    filter.add(items(1_000, 500)).await.unwrap();
+    assert_eq!(filter.contains_each(items(1_000, 500)).await.unwrap(), [true; 1_000]);
+
+    let (a, b) = (group.top_k("a"), group.top_k("b"));
+    a.configure(top_k::Options { k: 100, ..Default::default() }).await.unwrap();
+    a.add(items(100, 200)).await.unwrap();
+    b.increment([("x", 1_000)]).await.unwrap();
+    a.merge(&b).await.unwrap();
+    assert_eq!(a.count("x").await.unwrap(), Some(1_000));
+}
