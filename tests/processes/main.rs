@@ -22,6 +22,7 @@ mod network;
 mod overload;
 mod pause;
 mod record;
+mod transactions;
 mod versions;
 mod view;
 mod watchers;
