@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build test lint doc generate dev image e2e scale nemesis upgrade failover sim soak fuzz mutants bench goclient ci
+.PHONY: help build test lint doc generate dev image e2e scale nemesis upgrade failover large sim soak fuzz mutants bench goclient ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 12
@@ -46,6 +46,10 @@ upgrade: ## Test a rolling upgrade and a rollback between two builds.
 failover: ## Measure how long writes fail after a leader is killed: make failover KILLS=21
 	cargo build --profile dist --package synod
 	cargo run --profile dist --package synod-tests --example failover -- $(or $(KILLS),21)
+
+large: ## Check the memory for an object of 1 GiB and for collections of 1,000,000 elements (needs 21 GiB of disk).
+	SYNOD_OBJECT_MIB=1024 cargo test --package synod-tests --test processes large_object -- --nocapture
+	SYNOD_ELEMENTS=1000000 cargo test --release --package synod-primitives collections_need -- --nocapture
 
 sim: ## Replay one simulation with its event log: make sim SEED=42
 	SYNOD_SIM_SEED=$(SEED) cargo test --profile dist --package synod-testkit --test sim -- --nocapture

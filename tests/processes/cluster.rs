@@ -77,6 +77,13 @@ impl Cluster {
     }
 }
 
+/// The maximum resident memory of a process since its start.
+pub(crate) fn peak_memory_kb(pid: Pid) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
 fn view(dev: &Dev) -> View {
     let state = dev.state();
     let address = |port: u16| format!("127.0.0.1:{port}");

@@ -16,6 +16,7 @@ mod history_checker;
 mod holders;
 mod host_cluster;
 mod kills;
+mod large_object;
 mod limits;
 mod load;
 mod network;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, peak_memory_kb};
 
 /// Number of concurrent writers in the surge, and its duration.
 const WRITERS: usize = 4_000;
@@ -20,12 +20,6 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum memory of a node. It is far below the size of all requests in the surge.
 const MEMORY_KB_MAX: u64 = 512 << 10;
-
-fn memory_kb(pid: rustix::process::Pid) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse().unwrap()
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn f17_group_recovers_quickly_from_overload() {
@@ -71,7 +65,7 @@ async fn f17_group_recovers_quickly_from_overload() {
     println!("{acknowledged} increments acknowledged, {unknown} unknown; {value} counted");
     assert!((acknowledged..=acknowledged + unknown).contains(&u64::try_from(value).unwrap()));
     for node in cluster.view.nodes() {
-        let memory_kb = memory_kb(cluster.pid(&node).unwrap());
+        let memory_kb = peak_memory_kb(cluster.pid(&node).unwrap());
         assert!(memory_kb < MEMORY_KB_MAX, "{node} had {memory_kb} kB in memory");
     }
     client.close().await;
