@@ -254,6 +254,9 @@ async fn keyspace_options(synod: &Synod) {
         let expected = json!({ "history": history, "maxAgeMs": max_age_ms });
         assert_eq!(listed[0]["options"]["keyspace"], expected, "{option}");
     }
+    let table = synod.ok(&["primitive", "get", "keyspace", "settings", "-a", "buckets"]).await;
+    let last_column: Vec<_> = table.lines().filter_map(|line| line.split_whitespace().next_back()).collect();
+    assert_eq!(last_column, ["OPTIONS", "history=3"], "{table}");
 }
 
 async fn indexed_maps(synod: &Synod) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use synod_proto::primitive::v1::command::Operation as Write;
+pub use synod_proto::primitive::v1::options::OfType as PrimitiveOptions;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Delete, DeleteResponse, Describe, DescribeResponse, Query};
 use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
@@ -15,7 +16,7 @@ use crate::handle::{Handle, decode};
 use crate::partition::Consistency;
 
 /// An existing primitive.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrimitiveDescription {
     /// The application that the primitive belongs to.
     pub application: String,
@@ -25,6 +26,8 @@ pub struct PrimitiveDescription {
     pub kind: PrimitiveKind,
     /// The partitions that hold data of the primitive, in ascending order.
     pub partitions: Vec<PartitionId>,
+    /// The options, with one variant for each primitive type. `None` if the primitive was never configured.
+    pub options: Option<PrimitiveOptions>,
 }
 
 impl Group {
@@ -66,12 +69,17 @@ impl Group {
                         name: primitive.name,
                         kind,
                         partitions: Vec::new(),
+                        options: None,
                     });
+                // A change of the options reaches the name partition first.
+                if partition == self.partition_of(description.name.as_bytes()) {
+                    description.options = primitive.options.and_then(|options| options.of_type);
+                }
                 description.partitions.push(partition);
             }
         }
         let mut found: Vec<_> = found.into_values().collect();
-        found.sort();
+        found.sort_by(|a, b| (&a.application, &a.name, a.kind).cmp(&(&b.application, &b.name, b.kind)));
         Ok(found)
     }
 

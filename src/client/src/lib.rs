@@ -161,7 +161,7 @@ mod tests;
 extern crate self as synod_client;
 
 pub use builder::ClientBuilder;
-pub use catalog::PrimitiveDescription;
+pub use catalog::{PrimitiveDescription, PrimitiveOptions};
 pub use client::Client;
 pub use credentials::Credentials;
 #[cfg(any(test, feature = "embedded"))]

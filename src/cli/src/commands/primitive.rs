@@ -1,6 +1,7 @@
 //! `synod primitive`.
 
 use serde::Serialize;
+use serde_json::Value;
 use synod_client::PrimitiveKind;
 use synod_client::controller::{self, Options, PrimitiveAddress};
 
@@ -31,7 +32,7 @@ enum Verb {
         #[arg(long, value_name = "KIND")]
         kind: Option<PrimitiveKind>,
     },
-    /// Print a primitive and its partitions; exit code 3 if it does not exist.
+    /// Print a primitive with its partitions and options; exit code 3 if it does not exist.
     Get {
         /// Type of the primitive, for example map.
         kind: PrimitiveKind,
@@ -79,12 +80,40 @@ impl From<controller::Primitive> for Primitive {
 }
 
 impl Row for Primitive {
-    const HEADERS: &'static [&'static str] = &["APPLICATION", "KIND", "NAME", "PARTITIONS"];
+    const HEADERS: &'static [&'static str] = &["APPLICATION", "KIND", "NAME", "PARTITIONS", "OPTIONS"];
 
     fn cells(&self) -> Vec<String> {
         let partitions: Vec<_> = self.partitions.iter().map(u32::to_string).collect();
         let shown = |text: &str| Encoding::default().text(text.as_bytes());
-        vec![shown(&self.application), self.kind.clone(), shown(&self.name), partitions.join(",")]
+        // The only field of the options is named after the primitive type.
+        let options = serde_json::to_value(&self.options).unwrap_or_default();
+        let of_type = options.as_object().and_then(|options| options.values().next());
+        let options = of_type.map(|options| settings("", options).join(" ")).unwrap_or_default();
+        vec![
+            shown(&self.application),
+            self.kind.clone(),
+            shown(&self.name),
+            partitions.join(","),
+            shown(&options),
+        ]
+    }
+}
+
+/// Returns `name=value` for each option that is set, with the names of the JSON output.
+fn settings(name: &str, value: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    match value {
+        Value::Object(fields) => {
+            let prefix = if name.is_empty() { String::new() } else { format!("{name}.") };
+            fields.iter().flat_map(|(field, value)| settings(&format!("{prefix}{field}"), value)).collect()
+        }
+        Value::Null | Value::Bool(false) => Vec::new(),
+        Value::Number(number) if number.as_u64() == Some(0) => Vec::new(),
+        Value::Array(items) if items.is_empty() => Vec::new(),
+        Value::Array(items) => {
+            vec![format!("{name}={}", items.iter().map(text).collect::<Vec<_>>().join(","))]
+        }
+        _ => vec![format!("{name}={}", text(value))],
     }
 }
 
@@ -130,5 +159,25 @@ impl Arguments {
             }
         }
         Ok(Exit::SUCCESS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn table_shows_only_options_that_are_set() {
+        let options = json!({
+            "eviction": { "maxBytes": 0, "maxEntries": 5, "policy": "Oldest" },
+            "filters": [],
+            "limit": null,
+            "rejectNew": false,
+            "subjects": ["eu.*", "us.*"],
+        });
+        let expected = ["eviction.maxEntries=5", "eviction.policy=Oldest", "subjects=eu.*,us.*"];
+        assert_eq!(settings("", &options), expected);
     }
 }

@@ -249,3 +249,15 @@ async fn sequential_reads_work_without_a_majority() {
         assert_eq!(sequential.get().await.unwrap(), 7);
     }
 }
+
+#[tokio::test]
+async fn description_has_the_options_of_a_primitive() {
+    let (_cluster, group) = three_partitions().await;
+    let tags = group.set("tags");
+    tags.add("red").await.unwrap();
+    assert_eq!(group.primitives(None).await.unwrap()[0].options, None);
+    tags.configure(crate::set::Options { default_ttl: Some(Duration::from_secs(60)) }).await.unwrap();
+    let options = group.primitives(None).await.unwrap().remove(0).options;
+    let Some(crate::PrimitiveOptions::Set(options)) = options else { panic!("no options of a set") };
+    assert_eq!(options.default_ttl_ms, 60_000);
+}
