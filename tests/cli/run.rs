@@ -1,4 +1,4 @@
-//! `lock run` and `election run`.
+//! `lock run`, `semaphore run` and `election run`.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -19,6 +19,22 @@ async fn command_runs_only_while_lock_or_leadership_is_held() {
     parent_killed(&synod).await;
     leadership(&synod).await;
     cut_off(synod).await;
+}
+
+#[tokio::test]
+async fn semaphore_run_holds_its_permits_while_the_command_runs() {
+    let synod = Synod::start(1, 1).await;
+    let binary = synod_tests::running::binary().to_str().unwrap();
+    let run = ["semaphore", "run", "uploads", "--limit", "3", "--permits"];
+    // The outer command holds 2 of 3 permits while the inner one runs.
+    for (permits, wait, code, out) in [("1", "60s", 42, "uploads\n"), ("2", "50ms", 4, "")] {
+        let inner = [permits, "--wait", wait, "--", "sh", "-c", "echo $SYNOD_SEMAPHORE; exit 42"];
+        let nested = [run.as_slice(), &["2", "--", binary], &run, &inner].concat();
+        let done = synod.run(&nested).await;
+        assert_eq!((done.code, done.out.as_str()), (code, out), "{permits}: {done:?}");
+        let status = synod.json(&["semaphore", "status", "uploads"]).await;
+        assert_eq!(status["holders"], serde_json::json!([]), "{permits}");
+    }
 }
 
 /// Waits until a command has written a line to the file, and returns the line.

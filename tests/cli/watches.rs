@@ -140,3 +140,14 @@ async fn watch_prints_changes_of_every_primitive_type() {
     assert_eq!(election.line().await, "term 0 leader -");
     election.interrupt().await;
 }
+
+#[tokio::test]
+async fn stream_watch_prints_published_messages() {
+    let synod = Synod::start(1, 1).await;
+    let (_, cursor) = cursor_after_changes(&synod).await;
+    synod.ok(&["primitive", "create", "stream", "orders"]).await;
+    let mut watch = Watch::start(&synod, &["stream", "watch", "orders", "--from", &cursor]);
+    synod.ok(&["stream", "publish", "orders", "eu.1", "a"]).await;
+    assert_eq!(watch.line().await, "published 1, last 1");
+    watch.interrupt().await;
+}
