@@ -7,6 +7,7 @@ use synod_proto::election::v1::election_client::ElectionClient;
 use synod_proto::map::v1 as map;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::map::v1::transact_request::{Operation, operation};
+use synod_proto::primitive::v1::Fence;
 use synod_proto::session::v1::OpenRequest;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::set::v1 as set;
@@ -175,6 +176,51 @@ async fn map_supports_conditional_writes_and_transactions() {
         assert_ne!(client.len(request).await.unwrap().into_inner().entries, 0, "{partition}");
     }
     assert!(client.transact(transact(Vec::new())).await.unwrap().into_inner().results.is_empty());
+}
+
+/// A reference to a primitive, with the fencing token of a lock.
+fn fenced(name: &str, lock: &str, fence: u64) -> Option<PrimitiveReference> {
+    Some(PrimitiveReference { if_fence: Some(Fence { lock: lock.into(), fence }), ..named(name).unwrap() })
+}
+
+#[tokio::test]
+async fn if_fence_rejects_outdated_tokens_through_every_node() {
+    let cluster = Cluster::of_partitions(3, 1).await;
+    let add = |lock: &str, fence| IncrementRequest { primitive: fenced("hits", lock, fence), delta: 1 };
+    let mut first = cluster.counter(0).await;
+    first.increment(add("deploy", 7)).await.unwrap();
+    for number in 0..3 {
+        let mut client = cluster.counter(number).await;
+        assert_eq!(code(&client.increment(add("deploy", 6)).await.unwrap_err()), ErrorCode::NotHeld);
+        client.increment(add("deploy", 7)).await.unwrap();
+    }
+    // Each lock has its own tokens.
+    first.increment(add("other", 1)).await.unwrap();
+    assert_eq!(code(&first.increment(add("", 7)).await.unwrap_err()), ErrorCode::Invalid);
+    assert_eq!(count(&mut first, "hits").await, 5);
+    cluster.assert_consistent().await;
+}
+
+#[tokio::test]
+async fn if_fence_applies_to_every_partition_of_a_transaction() {
+    let cluster = Cluster::of_partitions(1, 2).await;
+    let mut client = MapClient::new(cluster.channel(0).await);
+    let keys = [0, 1].map(|partition| {
+        (0..100).map(|number| format!("k{number}")).find(|key| partition_of(key, 2) == partition).unwrap()
+    });
+    let put = |key: &str| map::PutRequest { key: key.into(), value: "v".into(), ..Default::default() };
+    let part = |key: &str| Operation { number: 0, operation: Some(operation::Operation::Put(put(key))) };
+    let transact = |fence| map::TransactRequest {
+        primitive: fenced("users", "deploy", fence),
+        operations: vec![part(&keys[0]), part(&keys[1])],
+    };
+    // Only the second partition knows the newer token.
+    client.put(map::PutRequest { primitive: fenced("users", "deploy", 7), ..put(&keys[1]) }).await.unwrap();
+    assert_eq!(code(&client.transact(transact(6)).await.unwrap_err()), ErrorCode::NotHeld);
+    let get = || map::GetRequest { primitive: named("users"), key: keys[0].clone(), ..Default::default() };
+    assert_eq!(code(&client.get(get()).await.unwrap_err()), ErrorCode::NotFound);
+    client.transact(transact(7)).await.unwrap();
+    assert_eq!(client.get(get()).await.unwrap().into_inner().value, "v");
 }
 
 #[tokio::test]
