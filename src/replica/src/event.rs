@@ -40,7 +40,7 @@ pub struct Options {
     /// wait. At twice this size, its writes are rejected.
     pub client_reply_bytes_max: usize,
     /// Maximum size of the replies to all clients that were not reported as sent, in bytes. At this size, only reads of
-    /// clients that take their replies are served; at twice this size, all reads wait.
+    /// clients that take their replies are served; at twice this size, all reads wait. For one user, the sizes are halved.
     pub reply_bytes_max: usize,
     /// Maximum number of watches. Every 256 bytes of a filter count as one more. One user can use a quarter.
     pub watches_max: usize,

@@ -3,12 +3,14 @@
 //!
 //! A read is evaluated only while its client has capacity; until then it waits. When all clients together have used up
 //! the total, only those are served that take their replies. So clients that do not take them cannot stop the others.
+//! The same applies to the clients of one user at half of the total, because a user can open any number of them.
 
 use std::collections::BTreeMap;
 
 use synod_proto::session::v1::reply;
 
 use crate::event::ClientId;
+use crate::usage::{Usage, User};
 
 /// The size of the unsent replies of a client that takes them. A driver can report sent replies in steps of half of it.
 pub const SMALL_BYTES: usize = 128 << 10;
@@ -24,61 +26,65 @@ pub fn payload_bytes(body: &reply::Body) -> usize {
 /// Unsent replies by client.
 #[derive(Debug)]
 pub(crate) struct Replies {
-    unsent: BTreeMap<ClientId, usize>,
+    unsent: BTreeMap<ClientId, (User, usize)>,
     /// What clients have beyond [`SMALL_BYTES`] each: sent replies can be reported late.
-    total: usize,
+    excess: Usage,
     client_max: usize,
     total_max: usize,
 }
 
 impl Replies {
-    pub(crate) const fn new(client_max: usize, total_max: usize) -> Self {
-        Self { unsent: BTreeMap::new(), total: 0, client_max, total_max }
+    pub(crate) fn new(client_max: usize, total_max: usize) -> Self {
+        Self { unsent: BTreeMap::new(), excess: Usage::default(), client_max, total_max }
     }
 
     /// Starts to count the replies to a client that sends a request.
-    pub(crate) fn connect(&mut self, client: ClientId) {
-        self.unsent.entry(client).or_default();
+    pub(crate) fn connect(&mut self, client: ClientId, user: User) {
+        self.unsent.entry(client).or_insert((user, 0));
     }
 
     /// Forgets a client: the driver has dropped its replies.
     pub(crate) fn disconnect(&mut self, client: ClientId) {
-        self.total -= excess(self.unsent.remove(&client).unwrap_or_default());
+        self.unsent.remove(&client);
+        self.excess.remove_client(client);
     }
 
     /// Counts a reply. The driver drops replies to clients that are gone.
     pub(crate) fn add(&mut self, client: ClientId, bytes: usize) {
-        if let Some(unsent) = self.unsent.get_mut(&client) {
-            self.total += excess(*unsent + bytes) - excess(*unsent);
-            *unsent += bytes;
+        let Some((user, unsent)) = self.unsent.get_mut(&client) else { return };
+        let added = excess(*unsent + bytes) - excess(*unsent);
+        *unsent += bytes;
+        if added > 0 {
+            self.excess.add(client, *user, added);
         }
     }
 
     /// Records that replies of this size were sent.
     pub(crate) fn sent(&mut self, client: ClientId, bytes: usize) {
-        if let Some(unsent) = self.unsent.get_mut(&client) {
-            let left = unsent.saturating_sub(bytes);
-            self.total -= excess(*unsent) - excess(left);
-            *unsent = left;
-        }
+        let Some((_, unsent)) = self.unsent.get_mut(&client) else { return };
+        let left = unsent.saturating_sub(bytes);
+        self.excess.remove(client, excess(*unsent) - excess(left));
+        *unsent = left;
     }
 
     /// Whether a read of this client can be evaluated now.
     pub(crate) fn has_capacity(&self, client: ClientId) -> bool {
-        let max = match self.total {
-            total if total < self.total_max => self.client_max,
-            total if total < self.total_max.saturating_mul(2) => self.client_max.min(SMALL_BYTES),
+        let (user, unsent) = self.of(client);
+        let max = match self.excess.total().max(2 * self.excess.of_user(user)) {
+            used if used < self.total_max => self.client_max,
+            used if used < self.total_max.saturating_mul(2) => self.client_max.min(SMALL_BYTES),
             _ => 0,
         };
-        self.of(client) < max
+        unsent < max
     }
 
     /// Whether the results of a client's writes have used much more than its capacity, so that it must first take them.
     pub(crate) fn is_exceeded(&self, client: ClientId) -> bool {
-        self.of(client) >= self.client_max.saturating_mul(2)
+        let (_, unsent) = self.of(client);
+        unsent >= self.client_max.saturating_mul(2)
     }
 
-    fn of(&self, client: ClientId) -> usize {
+    fn of(&self, client: ClientId) -> (User, usize) {
         self.unsent.get(&client).copied().unwrap_or_default()
     }
 }
@@ -96,13 +102,13 @@ mod tests {
         let (client_max, total_max) = (4 * SMALL_BYTES, 16 * SMALL_BYTES);
         let mut replies = Replies::new(client_max, total_max);
         for client in 0..10 {
-            replies.connect(client);
+            replies.connect(client, None);
             while replies.has_capacity(client) {
                 replies.add(client, SMALL_BYTES);
             }
         }
-        assert!((total_max..2 * total_max).contains(&replies.total), "{}", replies.total);
-        replies.connect(10);
+        assert!((total_max..2 * total_max).contains(&replies.excess.total()), "{}", replies.excess.total());
+        replies.connect(10, None);
         for _ in 0..100 {
             assert!(replies.has_capacity(10), "this client takes its replies");
             replies.add(10, SMALL_BYTES);
@@ -110,25 +116,41 @@ mod tests {
             replies.sent(10, SMALL_BYTES);
         }
         for client in 11..1_000 {
-            replies.connect(client);
+            replies.connect(client, None);
             replies.add(client, SMALL_BYTES / 2);
         }
         assert!(replies.has_capacity(999), "replies that are not reported yet stop no other client");
         for client in 0..1_000 {
             replies.disconnect(client);
         }
-        assert_eq!(replies.total, 0);
+        assert_eq!(replies.excess.total(), 0);
+    }
+
+    #[test]
+    fn bug_many_clients_of_one_user_do_not_stop_another_user() {
+        let mut replies = Replies::new(4 * SMALL_BYTES, 16 * SMALL_BYTES);
+        for client in 0..100 {
+            replies.connect(client, Some(1));
+            while replies.has_capacity(client) {
+                replies.add(client, 2 * SMALL_BYTES);
+            }
+        }
+        replies.connect(100, Some(2));
+        assert!(replies.has_capacity(100));
+        assert!(!replies.has_capacity(99));
+        (0..99).for_each(|client| replies.disconnect(client));
+        assert!(replies.has_capacity(99));
     }
 
     #[test]
     fn reply_to_client_that_is_gone_does_not_count() {
         let mut replies = Replies::new(100, 1_000);
-        replies.connect(1);
+        replies.connect(1, None);
         replies.add(1, 100);
         assert!(!replies.has_capacity(1) && !replies.is_exceeded(1));
         replies.disconnect(1);
         replies.add(1, 100);
         replies.sent(1, 100);
-        assert_eq!((replies.total, replies.unsent.len()), (0, 0));
+        assert_eq!((replies.excess.total(), replies.unsent.len()), (0, 0));
     }
 }

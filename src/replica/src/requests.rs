@@ -28,8 +28,8 @@ const NAME_BYTES_MAX: u64 = 255;
 
 impl Replica {
     pub(crate) fn request(&mut self, client: ClientId, request: Request) {
-        self.replies.connect(client);
         let (user, tag) = (self.user_of(client), request.tag);
+        self.replies.connect(client, user);
         let admitted = match request.body {
             Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose),
             Some(request::Body::Open(open)) => {

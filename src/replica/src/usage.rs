@@ -33,11 +33,14 @@ impl Usage {
         self.clients.get(&client).map_or(0, |(_, amount)| *amount)
     }
 
+    /// The usage of all clients of a user, or 0 without a user.
+    pub(crate) fn of_user(&self, user: User) -> usize {
+        user.and_then(|user| self.users.get(&user)).copied().unwrap_or_default()
+    }
+
     /// Whether a user would exceed its share of `limit` with this additional amount.
     pub(crate) fn exceeds_share(&self, user: User, amount: usize, limit: usize) -> bool {
-        user.is_some_and(|user| {
-            self.users.get(&user).copied().unwrap_or_default() + amount > user_share(limit)
-        })
+        user.is_some() && self.of_user(user) + amount > user_share(limit)
     }
 
     /// Adds an amount. A client counts toward the same user until its usage is 0 again.
