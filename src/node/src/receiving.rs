@@ -5,6 +5,7 @@
 //! a user with a grant can use only a share of the limit.
 
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use synod_types::{Error, ErrorCode};
 use tokio::time::{Sleep, sleep};
 
 use crate::access::Caller;
+use crate::metrics::Counter;
 use crate::service::status;
 
 /// Maximum total size of incomplete requests.
@@ -49,6 +51,9 @@ static ANONYMOUS_TOTAL: AtomicUsize = AtomicUsize::new(2 * BYTES_MAX - (8 << 20)
 
 /// The part of [`TOTAL`] of each user, by its ID, which is a hash. This needs no lock. Rarely, two users have the same counter.
 static USER_TOTALS: [AtomicUsize; SHARES] = [const { AtomicUsize::new(0) }; SHARES];
+
+/// The number of requests that this process has rejected while they were incomplete.
+pub(crate) static REJECTED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// Applies the limits to the body of a call. Must follow the authentication, if the call needs one.
 pub(crate) fn limit(request: Request) -> Request {
@@ -172,6 +177,7 @@ impl HttpBody for Limited {
             }
             other => return other,
         };
+        REJECTED.inc();
         Poll::Ready(Some(Err(axum::Error::new(status(Error::new(ErrorCode::ResourceExhausted, message))))))
     }
 
@@ -250,7 +256,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn bug_incomplete_requests_are_limited_in_size_and_time() {
         static USED: AtomicUsize = AtomicUsize::new(BYTES_MAX - 20_000);
-        let large = vec![1; 20_000];
+        let (large, rejected_before) = (vec![1; 20_000], REJECTED.get());
         for is_stream in [false, true] {
             let mut first = stalled(&large, is_stream, &USED);
             assert_eq!(next(&mut first).await, Some(Code::Ok));
@@ -259,6 +265,7 @@ mod tests {
             assert_eq!(next(&mut first).await, Some(Code::ResourceExhausted));
         }
         assert_eq!(USED.load(Ordering::Relaxed), BYTES_MAX - 20_000);
+        assert!(REJECTED.get() >= rejected_before + 4, "other tests can add more");
     }
 
     #[tokio::test(start_paused = true)]

@@ -9,13 +9,14 @@ use tokio::net::TcpStream;
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 32] = [
+const NAMES: [&str; 33] = [
     "synod_node_build",
     "synod_node_connections",
     "synod_node_handshake_failures",
     "synod_node_peer_connection_failures",
     "synod_node_peer_connections",
     "synod_node_peer_messages_dropped",
+    "synod_node_rejected_incomplete_requests",
     "synod_node_resident_memory_bytes",
     "synod_replica_applied_index",
     "synod_replica_applied_log_index",
