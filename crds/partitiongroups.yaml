@@ -46,11 +46,6 @@ spec:
       name: Protocol
       priority: 1
       type: string
-    - description: Where a write is stored before it is acknowledged
-      jsonPath: .spec.durability
-      name: Durability
-      priority: 1
-      type: string
     - description: Version of Synod that the members run
       jsonPath: .status.version
       name: Version
@@ -72,16 +67,6 @@ spec:
               atomix2019:
                 description: 'The protocol of Atomix clients of 2019, for existing programs. These clients use neither encryption nor authentication: every pod that can connect has access to all data. Replicas restart when this changes. Disabled by default.'
                 type: object
-              durability:
-                default: Quorum
-                description: 'Where a write is stored before it is acknowledged. Must be `Quorum`: on the disks of as many replicas as the protocol requires, with Raft a majority. `UnsafeMemory` is not available yet. Defaults to Quorum.'
-                enum:
-                - Quorum
-                - UnsafeMemory
-                type: string
-                x-kubernetes-validations:
-                - messageExpression: '''durability %s is not available yet: use Quorum''.format([self])'
-                  rule: self == 'Quorum'
               etcd:
                 description: The API of etcd v3, for existing programs. Disabled by default.
                 properties:

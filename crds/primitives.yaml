@@ -109,7 +109,7 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of an element, or of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
@@ -177,13 +177,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new entry that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of entries. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -236,13 +236,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new list that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of values. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -283,13 +283,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new key that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of values of each key. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -309,13 +309,13 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of a new list, key, entry or object that has none of its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of a new object that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
                   maxLen:
                     default: 0
-                    description: 'Maximum number of values of a list or of one key of a multimap, of entries, or of objects. Defaults to 0: no limit.'
+                    description: 'Maximum number of objects. Defaults to 0: no limit.'
                     maximum: 1000000000000
                     minimum: 0
                     type: integer
@@ -357,7 +357,7 @@ spec:
                 properties:
                   defaultTtlMs:
                     default: 0
-                    description: 'TTL in milliseconds of an element, or of a counter that changes from 0, unless it has its own. Defaults to 0: no expiry.'
+                    description: 'TTL in milliseconds of an element that has none of its own. Defaults to 0: no expiry.'
                     maximum: 315360000000
                     minimum: 0
                     type: integer
