@@ -19,7 +19,9 @@ use super::plan::{Plan, Rollout};
 use super::pod_problem::pod_problem;
 use super::{Scope, fault_tolerance, registers};
 use crate::controller::{GroupView, PartitionView};
-use crate::membership::{CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems};
+use crate::membership::{
+    CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
+};
 use crate::message::{self, Problem};
 
 /// The inputs for the status.
@@ -212,6 +214,8 @@ impl Report<'_> {
             reasons::NO_QUORUM
         } else if nodes.any(|node| matches!(node.replica, Replica::Failed { .. } | Replica::Stalled { .. })) {
             reasons::MEMBERS_FAILED
+        } else if !self.problems_of(state_difference).is_empty() {
+            reasons::STATES_DIFFER
         } else if self.pod_problem(partitions).is_some() {
             reasons::PODS_BLOCKED
         } else if !self.problems_of(snapshot_problems).is_empty() {

@@ -20,7 +20,8 @@ impl Report<'_> {
         problems: &[Problem],
         partitions: &[PartitionStatus],
     ) -> Vec<NewCondition> {
-        let differences = self.problems_of(state_difference);
+        let mut differences = self.problems_of(state_difference);
+        differences.retain(|difference| !problems.contains(difference));
         let snapshot_problems = self.problems_of(snapshot_problems);
         // Pod problems come first, then snapshot problems.
         let lead = self.pod_problem(partitions).unwrap_or_default();
@@ -103,15 +104,15 @@ impl Report<'_> {
             (Some(error), _) => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::CANNOT_WRITE, truncated(error))
             }
-            _ if !is_ready && all_have_leaders(partitions) => {
-                NewCondition::new(conditions::DEGRADED, true, reason, message)
-            }
             _ if !differences.is_empty() => NewCondition::new(
                 conditions::DEGRADED,
                 true,
                 reasons::STATES_DIFFER,
                 summarize("", &differences),
             ),
+            _ if !is_ready && all_have_leaders(partitions) => {
+                NewCondition::new(conditions::DEGRADED, true, reason, message)
+            }
             (_, Some(problem)) => NewCondition::new(
                 conditions::DEGRADED,
                 true,

@@ -164,6 +164,8 @@ fn group_is_degraded_if_the_leader_reports_different_states() {
     let settled = plan(Step::Nothing, Rollout::Nothing);
     let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
     assert_eq!(status_and_reason(&status, "Degraded"), "True StatesDiffer");
+    assert_eq!(status_and_reason(&status, "Ready"), "False StatesDiffer");
+    assert_eq!(message(&status, "Ready").matches(difference).count(), 1);
     let message = message(&status, "Degraded");
     assert!(message.contains(difference) && message.contains("which data is right"), "{message}");
 }
