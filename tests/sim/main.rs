@@ -57,7 +57,10 @@ fn invariants_hold_during_random_faults() {
     println!("{summary}");
     summary.assert_no_violation();
     if seeds >= SEEDS {
-        assert_eq!(missing(&summary), Vec::<&str>::new(), "these faults were never injected");
+        // With Log, a damaged backup could become the only member with all data, so the simulator damages no files.
+        let is_log = requested_protocol() == ProtocolKind::Log;
+        let excluded = if is_log { vec!["bit flip", "truncation"] } else { Vec::new() };
+        assert_eq!(missing(&summary), excluded, "these faults were never injected");
     }
 }
 

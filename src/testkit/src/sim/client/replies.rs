@@ -15,6 +15,7 @@ use crate::oracle::expiry::{self, Refresh};
 use crate::oracle::session::{Answered, Kind};
 use crate::sim::history::SessionEnd;
 use crate::sim::invariants::{Check, Violation};
+use crate::sim::plan::Fault;
 use crate::sim::workload::ClientRequest;
 use crate::sim::world::{Event, Incoming, World, clock_bound};
 
@@ -234,6 +235,10 @@ impl World {
         }
         let retried = pending.sent > 1;
         let is_exhausted = matches!(answer, Err(error) if error.code() == ErrorCode::ResourceExhausted);
+        // The network can deliver a write again after the feature level was raised.
+        let can_succeed_later = pending.request_id.is_some()
+            && self.plan.has(Fault::LateDuplicate)
+            && matches!(answer, Err(error) if error.code() == ErrorCode::NotSupported);
         let output = pending.input.as_ref().map(|input| {
             let output = |result| wire::answer(input, result).map_err(|error| error.to_string());
             match Completion::of(answer.cloned(), retried) {
@@ -241,6 +246,7 @@ impl World {
                 _ if is_exhausted => output(Err(ErrorCode::ResourceExhausted)).map(Some),
                 Completion::Returned(result) => output(result).map(Some),
                 Completion::Unknown => Ok(None),
+                Completion::NotExecuted if can_succeed_later => Ok(None),
                 Completion::NotExecuted => Err(String::new()),
             }
         });
