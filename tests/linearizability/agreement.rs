@@ -3,10 +3,11 @@
 
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::samples::SeededRandom;
-use synod_testkit::linearizability::models::primitives::{Input, MODELED, Output, PrimitivesModel};
+use synod_testkit::linearizability::models::primitives::{Input, Output, PrimitivesModel};
 use synod_testkit::linearizability::models::register::{self, RegisterModel};
 use synod_testkit::linearizability::models::{ClockBound, EntryAnswer, map};
 use synod_testkit::linearizability::{Budget, Operation, check};
+use synod_testkit::sim::kinds::modeled;
 use synod_types::{Index, PrimitiveKind};
 
 use crate::assertions::at;
@@ -61,7 +62,7 @@ fn compare(kind: PrimitiveKind, mix: Mix, seeds: u64) -> Tally {
 
 #[test]
 fn checker_agrees_with_brute_force_search() {
-    for kind in MODELED {
+    for kind in modeled() {
         let tally = compare(kind, Mix { ends: false, joins: false, keys: 2 }, 250);
         println!("{kind}: {tally:?}");
         // Estimates hide many faults.

@@ -1,8 +1,9 @@
 //! Injects faults into the product's state machines and verifies that the checker detects them.
 
 use synod_testkit::linearizability::models::ClockBound;
-use synod_testkit::linearizability::models::primitives::{MODELED, PrimitivesModel};
+use synod_testkit::linearizability::models::primitives::PrimitivesModel;
 use synod_testkit::linearizability::{Budget, check};
+use synod_testkit::sim::kinds::modeled;
 use synod_types::PrimitiveKind;
 
 use crate::recorder::{Fault, Plan, record};
@@ -24,7 +25,7 @@ fn detected(kind: PrimitiveKind, fault: Fault) -> u64 {
 fn every_injected_fault_is_detected_for_every_primitive_type() {
     for fault in Fault::ALL {
         let mut line = format!("{fault:?}:");
-        for kind in MODELED {
+        for kind in modeled() {
             let detected = detected(kind, fault);
             line += &format!(" {kind} {detected}");
             let least = match (fault, kind) {

@@ -2,8 +2,9 @@
 //! This also compares the models with the state machines.
 
 use synod_testkit::linearizability::models::ClockBound;
-use synod_testkit::linearizability::models::primitives::{MODELED, PrimitivesModel};
+use synod_testkit::linearizability::models::primitives::PrimitivesModel;
 use synod_testkit::linearizability::{Budget, check};
+use synod_testkit::sim::kinds::modeled;
 use synod_types::PrimitiveKind;
 
 use crate::recorder::{Plan, record};
@@ -28,14 +29,14 @@ fn plan(kind: PrimitiveKind) -> Plan {
 
 #[test]
 fn generated_histories_are_linearizable() {
-    for kind in MODELED {
+    for kind in modeled() {
         accept_all(plan(kind));
     }
 }
 
 #[test]
 fn lost_responses_are_linearizable() {
-    for kind in MODELED {
+    for kind in modeled() {
         accept_all(Plan { unanswered_one_in: 12, ..plan(kind) });
     }
 }

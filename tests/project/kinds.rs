@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use synod_testkit::linearizability::models::primitives::MODELED;
+use synod_testkit::sim::kinds::{modeled, profile};
 use synod_types::PrimitiveKind;
 
 use super::root;
@@ -43,31 +43,23 @@ fn has_options(name: &str) -> bool {
     read(COMMANDS).contains(&format!("Options {name} = "))
 }
 
-/// The functions of the simulator that must list a type, with their files. `contents` is the place for a model of its contents.
-fn lists(kind: PrimitiveKind, name: &str, contents: &str) -> Vec<(&'static str, &'static str)> {
-    const OPERATIONS: &str = "src/testkit/src/sim/operations.rs";
-    let mut lists = Vec::new();
-    if MODELED.contains(&kind) {
-        lists.push(("reads_of_all", OPERATIONS));
-    }
-    if let Some(model) = file(contents) {
-        lists.push(("model_of", "src/testkit/src/sim/invariants/contents/mod.rs"));
-        if read(&model).contains("fn version_of(") {
-            lists.push(("has_versions", OPERATIONS));
-        }
-        // The simulator uses sketches only with their default size.
-        if has_options(name) && !matches!(kind, PrimitiveKind::HyperLogLog | PrimitiveKind::TopK) {
-            lists.push(("options", OPERATIONS));
-        }
-    }
-    lists
-}
-
-fn is_listed(kind: PrimitiveKind, function: &str, path: &str) -> bool {
-    let (text, variant) = (read(path), format!("Kind::{kind:?}"));
-    let (_, rest) = text.split_once(&format!("fn {function}(")).unwrap();
-    let (body, _) = rest.split_once("\n}").unwrap();
-    body.split([' ', ')', '\n']).any(|word| word.ends_with(&variant))
+/// The parts that the profile of a type lacks. `contents` is the place for a model of its contents.
+fn missing_in_profile(kind: PrimitiveKind, name: &str, contents: &str) -> Vec<&'static str> {
+    let Some(model) = file(contents) else {
+        let is_checked = kind == PrimitiveKind::Keyspace || modeled().any(|other| other == kind);
+        return if is_checked { Vec::new() } else { vec!["`of_histories`"] };
+    };
+    let profile = profile(kind);
+    // The simulator uses sketches only with their default size.
+    let needs_options =
+        has_options(name) && !matches!(kind, PrimitiveKind::HyperLogLog | PrimitiveKind::TopK);
+    let has_own_options = profile.options.as_ref().and_then(|options| options.kind()) == Some(kind);
+    let parts = [
+        ("`checked_by`", !profile.has_contents_model()),
+        ("`with_versions`", read(&model).contains("fn version_of(") && !profile.has_versions),
+        ("`with_options`", needs_options && !has_own_options),
+    ];
+    parts.into_iter().filter_map(|(part, is_missing)| is_missing.then_some(part)).collect()
 }
 
 fn read(path: &str) -> String {
@@ -110,13 +102,8 @@ fn every_primitive_type_is_complete() {
         if !models.iter().any(|path| exists(path)) {
             missing.push(format!("{kind}: a model in {}", models.join(" or ")));
         }
-        for (function, path) in lists(kind, &name, &models[0]) {
-            if !is_listed(kind, function, path) {
-                missing.push(format!("{kind}: an entry in `{function}` in {path}"));
-            }
-        }
-        if !exists(&models[0]) && kind != PrimitiveKind::Keyspace && !MODELED.contains(&kind) {
-            missing.push(format!("{kind}: an entry in `MODELED`, if it has a model for linearizability"));
+        for part in missing_in_profile(kind, &name, &models[0]) {
+            missing.push(format!("{kind}: {part} in its profile, see src/testkit/src/sim/kinds.rs"));
         }
         for (path, text, content) in mentions(kind, &name) {
             if !read(path).contains(&text) {

@@ -37,6 +37,7 @@ mod history;
 mod history_checker;
 mod invariant_checker;
 mod invariants;
+pub mod kinds;
 mod library_client;
 mod lifecycle;
 mod nemesis;

@@ -1,13 +1,12 @@
 //! Requests to the primitives of the simulation.
 
 use synod_proto::primitive::v1::command::Operation;
-use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::primitive::v1::{CollectionOptions, Command, Create, Eviction, Options, Query, Scan};
+use synod_proto::primitive::v1::{Command, Create, Options, Query, Scan};
 use synod_proto::samples::Draft;
-use synod_proto::{bloom, hash, map, queue, semaphore, set};
 use synod_types::{PrimitiveId, PrimitiveKind};
 
+use super::kinds::profile;
 use super::random::SeededRandom;
 use super::workload::{APPLICATION, ClientRequest, primitive};
 
@@ -26,7 +25,7 @@ impl ClientRequest {
             Draft::Command(operation) => {
                 let first_use = (!kind.is_keyed()).then(|| creation(kind, name));
                 let operation = Some(operation);
-                let expected_version = (has_versions(kind) && random.one_in(8)).then_some(0);
+                let expected_version = (profile(kind).has_versions && random.one_in(8)).then_some(0);
                 Self::Command(Command { primitive, first_use, guard: None, expected_version, operation })
             }
             Draft::Query(operation) => {
@@ -41,36 +40,13 @@ impl ClientRequest {
     }
 }
 
-/// Whether commands can have an expected version, and the model of the type knows it.
-pub(super) const fn has_versions(kind: PrimitiveKind) -> bool {
-    use PrimitiveKind as Kind;
-    matches!(kind, Kind::List | Kind::MultiMap | Kind::Queue | Kind::Objects | Kind::HyperLogLog | Kind::TopK)
-}
-
 pub(super) fn creation(kind: PrimitiveKind, name: String) -> Create {
     Create { application: APPLICATION.to_owned(), kind: kind.number(), name, options: None }
 }
 
-/// Limits that the workload reaches. Hashes are caches with fewer entries than keys.
-fn options(kind: PrimitiveKind) -> Option<Options> {
-    let (eviction, default_ttl_ms) = (Some(Eviction { max_entries: 2, ..Eviction::default() }), 2_000);
-    let of_type = match kind {
-        PrimitiveKind::Hash => OfType::Hash(hash::v1::Options { eviction }),
-        PrimitiveKind::IndexedMap => OfType::IndexedMap(CollectionOptions { max_len: 3, default_ttl_ms }),
-        PrimitiveKind::List => OfType::List(CollectionOptions { max_len: 6, default_ttl_ms }),
-        PrimitiveKind::MultiMap => OfType::Multimap(CollectionOptions { max_len: 3, default_ttl_ms }),
-        PrimitiveKind::Objects => OfType::Objects(CollectionOptions { max_len: 3, default_ttl_ms }),
-        PrimitiveKind::Queue => {
-            OfType::Queue(queue::v1::Options { max_len: 6, default_ttl_ms, max_deliveries: 2 })
-        }
-        PrimitiveKind::Semaphore => OfType::Semaphore(semaphore::v1::Options { limit: 3 }),
-        _ => return None,
-    };
-    Some(Options { of_type: Some(of_type) })
-}
-
 pub(super) fn create(kind: PrimitiveKind, name: String) -> Operation {
-    Operation::Create(Create { options: options(kind), ..creation(kind, name) })
+    let options = profile(kind).options.map(|of_type| Options { of_type: Some(of_type) });
+    Operation::Create(Create { options, ..creation(kind, name) })
 }
 
 /// A cheap read of an existing primitive.
@@ -83,35 +59,8 @@ pub(super) fn cheap_read() -> Query {
     }
 }
 
-/// Reads that together cover the whole state of a primitive.
+/// Reads that together cover the whole state of a primitive. Empty if the linearizability checker has no model for it.
 pub(super) fn reads_of_all(kind: PrimitiveKind, id: PrimitiveId) -> Vec<Query> {
     let query = |operation| Query { primitive: id.get(), operation: Some(operation), ..Default::default() };
-    let of_keys = |read: &dyn Fn(String) -> QueryOperation| {
-        KEYS.iter().map(|key| query(read((*key).to_owned()))).collect::<Vec<_>>()
-    };
-    match kind {
-        PrimitiveKind::Counter => vec![query(QueryOperation::CounterGet(Default::default()))],
-        PrimitiveKind::Value => vec![query(QueryOperation::ValueGet(Default::default()))],
-        PrimitiveKind::Lock => vec![query(QueryOperation::LockGet(Default::default()))],
-        PrimitiveKind::Election => vec![query(QueryOperation::ElectionGet(Default::default()))],
-        PrimitiveKind::Map => {
-            of_keys(&|key| QueryOperation::MapGet(map::v1::GetRequest { key, ..Default::default() }))
-        }
-        PrimitiveKind::Set => of_keys(&|element| {
-            QueryOperation::SetContains(set::v1::ContainsRequest { element, ..Default::default() })
-        }),
-        PrimitiveKind::Stream => vec![
-            query(QueryOperation::StreamInfo(Default::default())),
-            query(QueryOperation::StreamList(Default::default())),
-        ],
-        PrimitiveKind::Bloom => {
-            // The frequent items of the samples.
-            let items = ["", "0", "1", "2", "same"].map(bytes::Bytes::from).to_vec();
-            vec![query(QueryOperation::BloomContains(bloom::v1::ContainsRequest { primitive: None, items }))]
-        }
-        PrimitiveKind::CountMin => vec![query(QueryOperation::CountMinQuery(Default::default()))],
-        PrimitiveKind::TDigest => vec![query(QueryOperation::TDigestInfo(Default::default()))],
-        // Without a model, nothing learns from the reads.
-        _ => Vec::new(),
-    }
+    profile(kind).reads.into_iter().flat_map(|reads| reads()).map(query).collect()
 }

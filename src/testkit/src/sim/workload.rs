@@ -8,6 +8,7 @@ use synod_proto::primitive::v1::{Command, Query, Scan};
 use synod_proto::samples::{Draft, Mix, Samples};
 use synod_types::{Limits, PrimitiveId, PrimitiveKind, SessionId};
 
+use super::kinds::profile;
 use super::operations::{KEYS, create, reads_of_all};
 use super::random::SeededRandom;
 use crate::linearizability::models::primitives::Output;
@@ -163,13 +164,7 @@ impl Workload {
             return Some(self.request_to_deleted(random, session, kind));
         }
         Some(match self.request(random, session, kind) {
-            ClientRequest::Command(command)
-                if random.one_in(8)
-                    && !matches!(
-                        kind,
-                        PrimitiveKind::Lock | PrimitiveKind::Election | PrimitiveKind::Semaphore
-                    ) =>
-            {
+            ClientRequest::Command(command) if random.one_in(8) && !profile(kind).needs_session => {
                 ClientRequest::WithoutSession(command)
             }
             request => request,

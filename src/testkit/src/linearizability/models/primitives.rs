@@ -1,11 +1,11 @@
 //! A combined model for histories with all primitive types that have a model.
 
-use synod_types::{PrimitiveId, PrimitiveKind};
+use synod_types::PrimitiveId;
 
 use super::{Answer, ClockBound, ItemKey, counter, election, lock, map, set, sketch, stream, value};
 use crate::linearizability::model::{Call, FingerprintChange, Model, Scope};
 
-/// Declares the enums for all primitive types and the dispatch between them.
+/// Declares the model and the enums for all primitive types and the dispatch between them.
 macro_rules! primitive_types {
     ($($(#[$doc:meta])* $kind:ident: $module:ident, $model:ident, $output:ty, $key:ty;)*) => {
         /// An action on a primitive.
@@ -32,6 +32,12 @@ macro_rules! primitive_types {
             /// No operation has taken effect yet.
             Initial,
             $($(#[$doc])* $kind(<$module::$model as Model>::State),)*
+        }
+
+        /// The models of these types.
+        #[derive(Clone, Copy, Debug, Default)]
+        pub struct PrimitivesModel {
+            $($module: $module::$model,)*
         }
 
         impl Model for PrimitivesModel {
@@ -148,33 +154,6 @@ impl Output {
             _ => None,
         }
     }
-}
-
-/// The primitive types that have a model.
-pub const MODELED: [PrimitiveKind; 10] = [
-    PrimitiveKind::Counter,
-    PrimitiveKind::Value,
-    PrimitiveKind::Map,
-    PrimitiveKind::Set,
-    PrimitiveKind::Lock,
-    PrimitiveKind::Election,
-    PrimitiveKind::Stream,
-    PrimitiveKind::Bloom,
-    PrimitiveKind::CountMin,
-    PrimitiveKind::TDigest,
-];
-
-/// The models of these types.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct PrimitivesModel {
-    counter: counter::CounterModel,
-    value: value::ValueModel,
-    map: map::MapModel,
-    set: set::SetModel,
-    lock: lock::LockModel,
-    election: election::ElectionModel,
-    stream: stream::StreamModel,
-    sketch: sketch::SketchModel,
 }
 
 impl PrimitivesModel {

@@ -4,12 +4,19 @@ use std::collections::BTreeMap;
 
 use synod_proto::hash::v1::event::Event as HashEvent;
 use synod_proto::hash::v1::{self as wire, Field};
-use synod_proto::primitive::v1::LenResponse;
+use synod_proto::primitive::v1::{Eviction, LenResponse};
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, require, same};
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, require, same};
+use crate::sim::kinds::Profile;
+
+/// Hashes are caches with fewer entries than keys.
+pub(in crate::sim) fn profile() -> Profile {
+    let eviction = Some(Eviction { max_entries: 2, ..Eviction::default() });
+    checked_by::<Hash>().with_options(OfType::Hash(wire::Options { eviction }))
+}
 
 #[derive(Default)]
-pub(super) struct Hash(BTreeMap<String, Key>);
+struct Hash(BTreeMap<String, Key>);
 
 #[derive(Default)]
 struct Key {

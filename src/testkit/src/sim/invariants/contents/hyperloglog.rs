@@ -7,10 +7,15 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_proto::hyperloglog::v1 as wire;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, require, same};
+use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, checked_by, require, same};
+use crate::sim::kinds::Profile;
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<HyperLogLog>().with_versions()
+}
 
 #[derive(Default)]
-pub(super) struct HyperLogLog {
+struct HyperLogLog {
     items: BTreeSet<Bytes>,
     deadline_ms: Option<u64>,
     version: u64,

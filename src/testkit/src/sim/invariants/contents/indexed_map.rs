@@ -5,10 +5,15 @@ use std::collections::BTreeMap;
 use synod_proto::indexed_map::v1::event::{Event as MapEvent, Removed};
 use synod_proto::indexed_map::v1::{self as wire, Entry};
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, require, same};
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, require, same};
+use crate::sim::kinds::{Profile, collection};
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<IndexedMap>().with_options(OfType::IndexedMap(collection(3)))
+}
 
 #[derive(Default)]
-pub(super) struct IndexedMap {
+struct IndexedMap {
     /// The entries and their deadlines.
     entries: BTreeMap<u64, (Entry, Option<u64>)>,
     last_index: u64,

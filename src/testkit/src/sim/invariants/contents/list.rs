@@ -5,10 +5,18 @@ use synod_proto::list::v1::{
     ClearResponse, GetResponse, InsertResponse, RemoveResponse, SetResponse, TrimResponse, event,
 };
 
-use super::{Done, Event, Model, MoveRequest, Read, State, Verdict, Write, check_due, require, same};
+use super::{
+    Done, Event, Model, MoveRequest, OfType, Read, State, Verdict, Write, check_due, checked_by, require,
+    same,
+};
+use crate::sim::kinds::{Profile, collection};
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<List>().with_versions().with_options(OfType::List(collection(6)))
+}
 
 #[derive(Default)]
-pub(super) struct List {
+struct List {
     values: Vec<Bytes>,
     changed_at: u64,
     /// The earliest time at which the values can expire.

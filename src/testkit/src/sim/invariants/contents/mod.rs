@@ -5,15 +5,15 @@
 //!
 //! Models execute only commands that succeeded. They do not check the reason of a rejection, only that it changes nothing.
 
-mod hash;
-mod hyperloglog;
-mod indexed_map;
-mod list;
-mod multimap;
-mod objects;
-mod queue;
-mod semaphore;
-mod top_k;
+pub(in crate::sim) mod hash;
+pub(in crate::sim) mod hyperloglog;
+pub(in crate::sim) mod indexed_map;
+pub(in crate::sim) mod list;
+pub(in crate::sim) mod multimap;
+pub(in crate::sim) mod objects;
+pub(in crate::sim) mod queue;
+pub(in crate::sim) mod semaphore;
+pub(in crate::sim) mod top_k;
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +37,7 @@ use synod_types::{Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};
+use crate::sim::kinds::{Profile, profile};
 use crate::sim::workload::APPLICATION;
 
 /// The error describes a difference from the model.
@@ -71,19 +72,16 @@ trait Model {
     fn compare(&mut self, state: &State<'_>) -> Verdict;
 }
 
+/// Creates the model of an empty primitive.
+pub(in crate::sim) struct NewModel(fn() -> Box<dyn Model>);
+
+/// The profile of a type with this model.
+fn checked_by<M: Model + Default + 'static>() -> Profile {
+    Profile { contents: Some(NewModel(|| Box::new(M::default()))), ..Profile::default() }
+}
+
 fn model_of(kind: PrimitiveKind) -> Option<Box<dyn Model>> {
-    Some(match kind {
-        PrimitiveKind::Hash => Box::<hash::Hash>::default(),
-        PrimitiveKind::HyperLogLog => Box::<hyperloglog::HyperLogLog>::default(),
-        PrimitiveKind::IndexedMap => Box::<indexed_map::IndexedMap>::default(),
-        PrimitiveKind::List => Box::<list::List>::default(),
-        PrimitiveKind::MultiMap => Box::<multimap::MultiMap>::default(),
-        PrimitiveKind::Objects => Box::<objects::Objects>::default(),
-        PrimitiveKind::Queue => Box::<queue::Queue>::default(),
-        PrimitiveKind::Semaphore => Box::<semaphore::Semaphore>::default(),
-        PrimitiveKind::TopK => Box::<top_k::TopK>::default(),
-        _ => return None,
-    })
+    profile(kind).contents.map(|NewModel(new)| new())
 }
 
 /// The execution of a command.

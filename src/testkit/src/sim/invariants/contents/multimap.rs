@@ -7,10 +7,15 @@ use synod_proto::multimap::v1::{
 };
 use synod_proto::primitive::v1::LenResponse;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, same};
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, same};
+use crate::sim::kinds::{Profile, collection};
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<MultiMap>().with_versions().with_options(OfType::Multimap(collection(3)))
+}
 
 #[derive(Default)]
-pub(super) struct MultiMap(BTreeMap<String, Key>);
+struct MultiMap(BTreeMap<String, Key>);
 
 #[derive(Default)]
 struct Key {

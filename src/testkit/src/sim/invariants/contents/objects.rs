@@ -7,10 +7,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_proto::objects::v1 as wire;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, same};
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, same};
+use crate::sim::kinds::{Profile, collection};
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<Objects>().with_versions().with_options(OfType::Objects(collection(3)))
+}
 
 #[derive(Default)]
-pub(super) struct Objects {
+struct Objects {
     uploads: BTreeMap<String, Vec<Bytes>>,
     objects: BTreeMap<String, (wire::Object, Vec<Bytes>)>,
     deadlines_ms: BTreeMap<String, Option<u64>>,

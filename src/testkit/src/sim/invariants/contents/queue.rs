@@ -7,10 +7,19 @@ use bytes::Bytes;
 use synod_proto::queue::v1 as wire;
 use synod_proto::queue::v1::event::Event as QueueEvent;
 
-use super::{Done, Event, Model, MoveRequest, OfType, Read, State, Verdict, Write, check_due, require, same};
+use super::{
+    Done, Event, Model, MoveRequest, OfType, Read, State, Verdict, Write, check_due, checked_by, require,
+    same,
+};
+use crate::sim::kinds::Profile;
+
+pub(in crate::sim) fn profile() -> Profile {
+    let options = wire::Options { max_len: 6, default_ttl_ms: 2_000, max_deliveries: 2 };
+    checked_by::<Queue>().with_versions().with_options(OfType::Queue(options))
+}
 
 #[derive(Default)]
-pub(super) struct Queue {
+struct Queue {
     /// The number of messages, with hidden ones and dead letters.
     messages: u64,
     /// The values that were pushed and not popped.

@@ -5,12 +5,18 @@
 use std::collections::BTreeMap;
 
 use synod_proto::lock::v1::GetResponse;
+use synod_proto::semaphore::v1::Options;
 
-use super::{Done, Model, OfType, Read, State, Verdict, Write, require};
+use super::{Done, Model, OfType, Read, State, Verdict, Write, checked_by, require};
+use crate::sim::kinds::Profile;
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<Semaphore>().in_session().with_options(OfType::Semaphore(Options { limit: 3 }))
+}
 
 /// The greatest limit with which each current request was sent.
 #[derive(Default)]
-pub(super) struct Semaphore(BTreeMap<String, u64>);
+struct Semaphore(BTreeMap<String, u64>);
 
 impl Model for Semaphore {
     fn apply(&mut self, command: Write, done: &Done) -> Verdict {

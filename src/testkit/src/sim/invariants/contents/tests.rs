@@ -6,7 +6,7 @@ use synod_storage::state::MemoryStore;
 use synod_types::{Limits, LogTime, PartitionId, Position, Sequence, SessionId, SlotTable};
 
 use super::*;
-use crate::sim::operations::{create, creation, has_versions};
+use crate::sim::operations::{create, creation};
 use crate::sim::random::SeededRandom;
 use crate::sim::workload::primitive;
 
@@ -42,7 +42,7 @@ fn run(kind: PrimitiveKind, has_options: bool, hides_commands: bool) -> Verdict 
         if !fire_timer(&mut store, at(index), now, &mut changes, &mut Vec::new()).unwrap() {
             let sample = samples.command(kind, index, &mut |bound| random.below(bound)).unwrap();
             let mut sent = next.take().unwrap_or_else(|| command(make_plausible(sample)));
-            if index > 3 && has_versions(kind) && random.one_in(8) {
+            if index > 3 && profile(kind).has_versions && random.one_in(8) {
                 sent.expected_version = random.pick(&[0, index - 1, index - 2, index - 3]);
             }
             let response = apply(&mut store, at(index), sent.clone(), &mut changes).unwrap().ok();

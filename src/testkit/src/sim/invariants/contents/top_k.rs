@@ -6,13 +6,18 @@ use std::iter::repeat;
 use bytes::Bytes;
 use synod_proto::top_k::v1 as wire;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, require, same};
+use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, checked_by, require, same};
+use crate::sim::kinds::Profile;
+
+pub(in crate::sim) fn profile() -> Profile {
+    checked_by::<TopK>().with_versions()
+}
 
 /// The default length of the list.
 const K: usize = 10;
 
 #[derive(Default)]
-pub(super) struct TopK {
+struct TopK {
     counts: BTreeMap<Bytes, u32>,
     deadline_ms: Option<u64>,
     version: u64,
