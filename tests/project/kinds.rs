@@ -31,8 +31,15 @@ fn mentions(kind: PrimitiveKind, name: &str) -> Vec<(&'static str, String, &'sta
         ("README.md", format!(" [{kind}]("), "its name in the table of primitives"),
         ("src/primitives/REFERENCE.md", format!("\n### {kind}\n"), "a section, from `cargo xtask reference`"),
     ];
+    if read(COMMANDS).contains(&format!("CollectionOptions {name} = ")) {
+        let variant = format!("OfType::{kind:?}(").replace("MultiMap", "Multimap");
+        for path in ["src/primitives/src/options.rs", "src/testkit/src/sim/invariants/contents/mod.rs"] {
+            mentions.push((path, variant.clone(), "its maximum length and default TTL"));
+        }
+    }
     if has_options(name) {
         let name = name.replace("multimap", "multi_map");
+        mentions.push((SPEC, format!(", \"{kind:?}\")"), "the rule `options_are_of_kind`"));
         mentions.push((SPEC, format!("pub {name}: Option<"), "its options"));
         mentions.push(("src/operator/src/controller/options.rs", format!("spec.{name}"), "its options"));
     }

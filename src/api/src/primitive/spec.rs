@@ -5,15 +5,11 @@ use synod_types::DEFAULT_APPLICATION;
 
 #[cfg(feature = "kubernetes")]
 use super::PrimitiveStatus;
+use super::options::*;
 #[cfg(feature = "kubernetes")]
 use super::rules::{
     application_is_immutable, group_is_immutable, group_name_is_valid, has_no_control_characters,
     kind_is_immutable, length_in_bytes_is_valid, name_is_immutable, options_are_of_kind,
-};
-use super::{
-    BloomOptions, CacheOptions, CountMinOptions, CounterOptions, HyperLogLogOptions, IndexedMapOptions,
-    KeyspaceOptions, ListOptions, MultiMapOptions, ObjectsOptions, QueueOptions, SemaphoreOptions,
-    SetOptions, StreamOptions, TDigestOptions, TopKOptions,
 };
 use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
