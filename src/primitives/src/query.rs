@@ -55,12 +55,36 @@ mod tests {
     use synod_proto::primitive::v1::Scan;
     use synod_proto::primitive::v1::command::Operation as Write;
     use synod_proto::primitive::v1::scan::Operation as Listing;
+    use synod_proto::samples::typical;
     use synod_storage::state::{StateStore as _, Table};
-    use synod_types::{ErrorCode, PrimitiveKind};
+    use synod_types::{ErrorCode, PrimitiveKind, SessionId};
 
     use super::*;
     use crate::keys::{self, Record};
     use crate::testing::Machine;
+
+    /// Otherwise, the benchmarks measure errors or misses.
+    #[test]
+    fn typical_reads_of_every_type_find_data() {
+        for kind in PrimitiveKind::ALL {
+            let mut machine = Machine::new();
+            machine.session = SessionId(1);
+            let id = machine.create(kind, "p");
+            let read = |machine: &Machine, number| {
+                let operation = Some(typical::read(kind, number));
+                let asked = Query { primitive: id.get(), must_exist: true, operation };
+                query(&machine.store, machine.environment(), &asked).unwrap().map_err(|error| error.code())
+            };
+            let empty = [0, 1, 2].map(|number| (number, read(&machine, number)));
+            for write in typical::writes_before_reads(kind, 3) {
+                assert_eq!(machine.apply::<()>(id, write), Ok(()), "{kind}");
+            }
+            for (number, empty) in empty {
+                let found = read(&machine, number);
+                assert!(found.is_ok() && found != empty, "{kind} {number}: {found:?}");
+            }
+        }
+    }
 
     #[test]
     fn missing_primitive_is_read_as_empty_unless_it_must_exist() {

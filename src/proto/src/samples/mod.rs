@@ -2,7 +2,7 @@
 //!
 //! - [`Samples::request`]: random requests with few keys, so that they conflict.
 //! - [`Samples::command`] and [`Samples::query`]: any operation with any fields, from the descriptors of its messages.
-//! - [`typical`]: writes that succeed.
+//! - [`typical`]: writes and reads that succeed.
 //!
 //! A type needs a file here only if its tests depend on more valid requests than the descriptors give.
 
