@@ -24,6 +24,7 @@ use synod_types::PrimitiveKind;
 pub use self::descriptors::Random;
 pub use self::plausible::{follow_up, make_plausible};
 pub use self::random::SeededRandom;
+use crate::primitive::v1::FenceGuard;
 use crate::primitive::v1::command::Operation;
 use crate::primitive::v1::query::Operation as QueryOperation;
 use crate::primitive::v1::scan::Operation as ScanOperation;
@@ -98,6 +99,7 @@ pub struct Samples {
     /// The number of lock requests, used for their IDs.
     acquisitions: u64,
     values: u64,
+    guards: u64,
 }
 
 impl Samples {
@@ -143,6 +145,12 @@ impl Samples {
         }
         let describe = || QueryOperation::Describe(Default::default());
         Draft::Query(self.query(kind, index, &mut number).unwrap_or_else(describe))
+    }
+
+    /// A fence guard of one of two locks. The tokens grow slowly, so they are often equal to earlier ones, or outdated.
+    pub fn guard(&mut self, random: &mut SeededRandom) -> FenceGuard {
+        self.guards += 1;
+        FenceGuard { lock: random.below(2), fence: self.guards / 8 + random.below(4) }
     }
 
     fn key(&self, random: &mut SeededRandom) -> String {

@@ -17,6 +17,7 @@ use super::invariants::durable_commit;
 use super::invariants::election_safety::ElectionSafety;
 use super::invariants::ended_watches::EndedWatches;
 use super::invariants::exactly_once::Writes;
+use super::invariants::fences::Fences;
 use super::invariants::fresh_reads::FreshReads;
 use super::invariants::holders::Holders;
 use super::invariants::keyspace_watches::KeyspaceWatcher;
@@ -44,6 +45,7 @@ pub(super) struct InvariantChecker {
     leases: Leases,
     timers: Timers,
     holders: Holders,
+    pub(super) fences: Fences,
     contents: Contents,
     keyspace_watchers: Vec<KeyspaceWatcher>,
     ended_watches: EndedWatches,
@@ -83,6 +85,7 @@ impl InvariantChecker {
             leases: Leases::default(),
             timers: Timers::new(clock),
             holders: Holders::default(),
+            fences: Fences::default(),
             contents: Contents::default(),
             keyspace_watchers: KeyspaceWatcher::all(),
             ended_watches: EndedWatches::default(),
@@ -206,6 +209,7 @@ impl InvariantChecker {
             for (_, change) in committed.changes.unwrap_or_default() {
                 holders.check(change)?;
             }
+            self.fences.check(&committed)?;
             self.contents.check(committed_log, &committed)?;
             for watcher in &mut self.keyspace_watchers {
                 watcher.check(committed_log.machine(), &committed)?;

@@ -140,7 +140,9 @@ impl World {
         }
         // Every primitive is registered until it is deleted.
         let registered = machine.store().keys(Table::Registry, KeyRange::all()).count() as u64;
-        let keys = machine.store().len() - registered - self.keys_of_others()?;
+        // Fencing tokens stay as long.
+        let tokens = self.checker.fences.guarded().filter(|id| is_short_lived(*id)).count() as u64;
+        let keys = (machine.store().len() - registered - self.keys_of_others()?).saturating_sub(tokens);
         Ok((keys > KEYS_MAX).then(|| format!("the state has {keys} keys")))
     }
 

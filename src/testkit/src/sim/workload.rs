@@ -161,14 +161,26 @@ impl Workload {
         }
         let kind = random.pick(&PrimitiveKind::ALL)?;
         if random.one_in(12) {
-            return Some(self.request_to_deleted(random, session, kind));
+            let request = self.request_to_deleted(random, session, kind);
+            return Some(self.guarded(random, request));
         }
-        Some(match self.request(random, session, kind) {
+        let request = self.request(random, session, kind);
+        Some(match self.guarded(random, request) {
             ClientRequest::Command(command) if random.one_in(8) && !profile(kind).needs_session => {
                 ClientRequest::WithoutSession(command)
             }
             request => request,
         })
+    }
+
+    /// Adds a fence guard to some writes. A guarded primitive never disappears, so those that can get fewer guards.
+    fn guarded(&mut self, random: &mut SeededRandom, mut request: ClientRequest) -> ClientRequest {
+        if let ClientRequest::Command(command) | ClientRequest::Deleted(command) = &mut request
+            && random.one_in(if is_restricted(PrimitiveId(command.primitive)) { 16 } else { 4 })
+        {
+            command.guard = Some(self.samples.guard(random));
+        }
+        request
     }
 
     /// A random request to a primitive of this type.

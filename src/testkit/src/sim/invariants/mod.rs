@@ -20,6 +20,7 @@
 //! | [`ended_watches`] | a watch ends only if it has missed changes |
 //! | [`keyspace_watches`] | the changes of a keyspace have the watch guarantees of etcd |
 //! | [`holders`] | locks and elections have compatible holders, according to their events |
+//! | [`fences`] | a write with an outdated fencing token is rejected, and no other |
 //! | [`contents`] | collections, queues, semaphores, objects and sketches match simple models |
 //! | [`timers`] | nothing expires early, and log time is no faster than real time |
 //!
@@ -35,6 +36,7 @@ pub(super) mod election_safety;
 pub(super) mod ended_watches;
 pub(super) mod exactly_once;
 pub(super) mod failed_sync;
+pub(super) mod fences;
 pub(super) mod fresh_reads;
 pub(super) mod holders;
 pub(super) mod keyspace_watches;
