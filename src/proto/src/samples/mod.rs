@@ -15,6 +15,7 @@ mod map;
 mod plausible;
 pub mod random;
 mod set;
+mod stream;
 pub mod typical;
 mod value;
 

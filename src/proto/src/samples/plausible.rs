@@ -65,7 +65,7 @@ pub fn follow_up(command: &Command, response: &Bytes) -> Option<Command> {
                 ..Default::default()
             })
         }
-        _ => return None,
+        operation => super::stream::follow_up(operation, response)?,
     };
     Some(Command { operation: Some(operation), expected_version: None, ..command.clone() })
 }

@@ -28,7 +28,7 @@ pub fn profile(kind: PrimitiveKind) -> Profile {
         Kind::Semaphore => contents::semaphore::profile(),
         // Its model is a recording of etcd, in `tests/etcd`.
         Kind::Keyspace => Profile::default(),
-        Kind::Stream => Profile::of_histories(stream_reads),
+        Kind::Stream => Profile { reads: Some(stream_reads), ..contents::stream::profile() },
         Kind::Bloom => Profile::of_histories(bloom_reads),
         Kind::HyperLogLog => contents::hyperloglog::profile(),
         Kind::CountMin => Profile::of_histories(|| vec![Read::CountMinQuery(Default::default())]),

@@ -3,7 +3,9 @@
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::{Command, Create, Options, Query, Scan};
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::samples::Draft;
+use synod_proto::stream;
 use synod_types::{PrimitiveId, PrimitiveKind};
 
 use super::kinds::profile;
@@ -44,8 +46,28 @@ pub(super) fn creation(kind: PrimitiveKind, name: String) -> Create {
     Create { application: APPLICATION.to_owned(), kind: kind.number(), name, options: None }
 }
 
+/// The streams that remove messages. Only the model of their contents covers them, because the linearizability checker would have
+/// to guess what waiting requests have received.
+pub(super) const RETAINING_STREAMS: [&str; 3] = ["limits", "work-queue", "interest"];
+
+/// The options of one of the [`RETAINING_STREAMS`].
+fn retention(name: &str) -> Option<OfType> {
+    use stream::v1::{Options, Retention};
+    let of = |retention: Retention, max_messages: u64| Options {
+        retention: retention.into(),
+        max_messages,
+        ..Options::default()
+    };
+    Some(OfType::Stream(match name {
+        "limits" => Options { max_messages_per_subject: 3, ..of(Retention::Limits, 4) },
+        "work-queue" => Options { reject_new: true, ..of(Retention::WorkQueue, 8) },
+        "interest" => of(Retention::Interest, 8),
+        _ => return None,
+    }))
+}
+
 pub(super) fn create(kind: PrimitiveKind, name: String) -> Operation {
-    let options = profile(kind).options.map(|of_type| Options { of_type: Some(of_type) });
+    let options = retention(&name).or(profile(kind).options).map(|of_type| Options { of_type: Some(of_type) });
     Operation::Create(Create { options, ..creation(kind, name) })
 }
 

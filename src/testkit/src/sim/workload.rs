@@ -9,7 +9,7 @@ use synod_proto::samples::{Draft, Mix, Samples};
 use synod_types::{Limits, PrimitiveId, PrimitiveKind, SessionId};
 
 use super::kinds::profile;
-use super::operations::{KEYS, create, reads_of_all};
+use super::operations::{KEYS, RETAINING_STREAMS, create, reads_of_all};
 use super::random::SeededRandom;
 use crate::linearizability::models::primitives::Output;
 use crate::oracle::watch::{Filter, Keys};
@@ -101,11 +101,20 @@ pub(super) fn primitives() -> Vec<(PrimitiveKind, PrimitiveId, String)> {
     PrimitiveKind::ALL.into_iter().flat_map(numbered).collect()
 }
 
+/// The streams that remove messages. They are not among [`primitives`].
+pub(super) fn retaining_streams() -> [(PrimitiveKind, PrimitiveId, String); 3] {
+    let kind = PrimitiveKind::Stream;
+    RETAINING_STREAMS.map(|name| (kind, PrimitiveId::of(APPLICATION, kind, name), name.to_owned()))
+}
+
 /// The primitives that are created before they are used. The first use creates the others. Some of them disappear when
 /// they are no longer in use.
 fn created_early() -> impl Iterator<Item = (PrimitiveKind, PrimitiveId, String)> {
     let is_first = |kind, id| primitive(kind, 0).0 == id;
-    primitives().into_iter().filter(move |(kind, id, _)| kind.is_keyed() || is_first(*kind, *id))
+    primitives()
+        .into_iter()
+        .filter(move |(kind, id, _)| kind.is_keyed() || is_first(*kind, *id))
+        .chain(retaining_streams())
 }
 
 impl Workload {
@@ -158,6 +167,12 @@ impl Workload {
         }
         if let Some(command) = self.follow_up.take_if(|_| random.one_in(2)) {
             return Some(ClientRequest::Command(command));
+        }
+        if random.one_in(12) {
+            let (_, id, _) = random.pick(&retaining_streams())?;
+            let operation = Some(self.samples.stream_command(random));
+            let command = Command { primitive: id.get(), operation, ..Default::default() };
+            return Some(self.guarded(random, ClientRequest::Command(command)));
         }
         let kind = random.pick(&PrimitiveKind::ALL)?;
         if random.one_in(12) {

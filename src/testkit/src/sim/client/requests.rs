@@ -10,7 +10,7 @@ use synod_types::{Index, SessionId};
 use super::PARTITION;
 use crate::linearizability::models::primitives::Input;
 use crate::linearizability::wire;
-use crate::sim::workload::ClientRequest;
+use crate::sim::workload::{ClientRequest, retaining_streams};
 
 impl ClientRequest {
     pub(super) fn to_wire(
@@ -44,8 +44,10 @@ impl ClientRequest {
 
     /// The request as an input of the models.
     pub(in crate::sim) fn input(&self, session: SessionId, sequence: u64) -> Option<Input> {
+        let retains = |primitive: u64| retaining_streams().iter().any(|(_, id, _)| id.get() == primitive);
         match self {
             Self::Create(_) | Self::Deleted(_) => None,
+            Self::Command(command) if retains(command.primitive) => None,
             Self::Command(command) => wire::command(session, sequence, PARTITION, command),
             Self::WithoutSession(command) => wire::command(SessionId(0), 0, PARTITION, command),
             Self::Query(query) | Self::Sequential(query) => wire::query(PARTITION, query),

@@ -21,7 +21,7 @@
 //! | [`keyspace_watches`] | the changes of a keyspace have the watch guarantees of etcd |
 //! | [`holders`] | locks and elections have compatible holders, according to their events |
 //! | [`fences`] | a write with an outdated fencing token is rejected, and no other |
-//! | [`contents`] | collections, queues, semaphores, objects and sketches match simple models |
+//! | [`contents`] | collections, queues, streams, semaphores, objects and sketches match simple models |
 //! | [`timers`] | nothing expires early, and log time is no faster than real time |
 //!
 //! Not in this module: checks that are possible only at the end of a run; see

@@ -2,7 +2,7 @@
 //!
 //! It checks that sequence numbers have the order in which messages were published, that a message ID is stored once, that no
 //! message is lost, and that no consumer skips a message. It does not cover retention by consumption, limits, and when a message
-//! is delivered again.
+//! is delivered again: the simulator checks these on the committed log.
 
 mod log;
 
@@ -278,6 +278,6 @@ fn after(state: &Log, action: &Action, output: Option<&Output>) -> Option<Log> {
 }
 
 /// Whether one of the filters matches a subject. No filters match all subjects.
-fn is_selected(filters: &[String], subject: &str) -> bool {
+pub(crate) fn is_selected(filters: &[String], subject: &str) -> bool {
     filters.is_empty() || filters.iter().any(|filter| matches(filter, subject))
 }

@@ -1,7 +1,8 @@
 //! The contents of a primitive are those of a simple model that executes the committed commands in order.
 //!
-//! This covers the types without a model for the linearizability checker. Other invariants show that replicas have the state of
-//! the reference state machine, that replies are its results, and that reads are fresh.
+//! This covers the types without a model for the linearizability checker, and the acknowledgments and retention of streams.
+//! Other invariants show that replicas have the state of the reference state machine, that replies are its results, and that
+//! reads are fresh.
 //!
 //! Models execute only commands that succeeded. They do not check the reason of a rejection, only that it changes nothing.
 
@@ -13,6 +14,7 @@ pub(in crate::sim) mod multimap;
 pub(in crate::sim) mod objects;
 pub(in crate::sim) mod queue;
 pub(in crate::sim) mod semaphore;
+pub(in crate::sim) mod stream;
 pub(in crate::sim) mod top_k;
 
 #[cfg(test)]

@@ -8,11 +8,16 @@ use synod_types::{Limits, LogTime, PartitionId, Position, Sequence, SessionId, S
 use super::*;
 use crate::sim::operations::{create, creation};
 use crate::sim::random::SeededRandom;
-use crate::sim::workload::primitive;
+use crate::sim::workload::{primitive, retaining_streams};
 
 /// If `hides_commands`, the model does not get every command that the state machine executes.
 fn run(kind: PrimitiveKind, has_options: bool, hides_commands: bool) -> Verdict {
-    let (limits, samples, mut random) = (Limits::default(), Samples::default(), SeededRandom::new(1));
+    let (id, name) = primitive(kind, 0);
+    run_on((kind, id, name), has_options, hides_commands)
+}
+
+fn run_on(target: (PrimitiveKind, PrimitiveId, String), has_options: bool, hides_commands: bool) -> Verdict {
+    let (limits, mut samples, mut random) = (Limits::default(), Samples::default(), SeededRandom::new(1));
     let placement = Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() };
     let at = |index: u64| Environment {
         limits: &limits,
@@ -26,7 +31,8 @@ fn run(kind: PrimitiveKind, has_options: bool, hides_commands: bool) -> Verdict 
         acknowledged: Sequence(index - 1),
         user: 0,
     };
-    let (id, name) = primitive(kind, 0);
+    let retains = retaining_streams().contains(&target);
+    let (kind, id, name) = target;
     let first_use = Some(creation(kind, name.clone()));
     let command = |operation| Command {
         first_use: first_use.clone(),
@@ -40,7 +46,11 @@ fn run(kind: PrimitiveKind, has_options: bool, hides_commands: bool) -> Verdict 
     for index in 1..5_000 {
         let (now, mut changes) = (at(index).now, Vec::new());
         if !fire_timer(&mut store, at(index), now, &mut changes, &mut Vec::new()).unwrap() {
-            let sample = samples.command(kind, index, &mut |bound| random.below(bound)).unwrap();
+            let sample = if retains {
+                samples.stream_command(&mut random)
+            } else {
+                samples.command(kind, index, &mut |bound| random.below(bound)).unwrap()
+            };
             let mut sent = next.take().unwrap_or_else(|| command(make_plausible(sample)));
             if index > 3 && profile(kind).has_versions && random.one_in(8) {
                 sent.expected_version = random.pick(&[0, index - 1, index - 2, index - 3]);
@@ -65,5 +75,13 @@ fn models_match_the_state_machines_and_detect_unknown_writes() {
         assert_eq!(run(kind, true, false), Ok(()), "{kind}");
         assert_eq!(run(kind, false, false), Ok(()), "{kind} without options");
         assert!(run(kind, true, true).is_err(), "{kind}");
+    }
+}
+
+#[test]
+fn stream_model_matches_each_retention_and_detects_unknown_writes() {
+    for stream in retaining_streams() {
+        assert_eq!(run_on(stream.clone(), true, false), Ok(()), "{stream:?}");
+        assert!(run_on(stream.clone(), true, true).is_err(), "{stream:?}");
     }
 }

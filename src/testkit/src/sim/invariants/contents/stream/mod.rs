@@ -1,0 +1,183 @@
+//! A stream has exactly the messages that its limits and its retention keep. A consumer delivers a message again only after its
+//! acknowledgment wait or a rejection, and never after an acknowledgment.
+//!
+//! Not covered: limits by bytes and age, and changes of options. With the retention `Interest`, consumers must start with the
+//! first message and must not expire.
+
+mod consumer;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use synod_proto::stream::v1::event::Event as StreamEvent;
+use synod_proto::stream::v1::{self as wire, Retention};
+
+use self::consumer::Consumer;
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, require, same};
+use crate::linearizability::models::stream::is_selected;
+use crate::sim::kinds::Profile;
+
+/// The subject and payload of each message, by sequence number.
+type Messages = BTreeMap<u64, (String, Bytes)>;
+
+pub(in crate::sim) fn profile() -> Profile {
+    super::checked_by::<Stream>()
+}
+
+#[derive(Default)]
+pub(super) struct Stream {
+    options: wire::Options,
+    last: u64,
+    messages: Messages,
+    /// Includes consumers that have expired.
+    consumers: BTreeMap<String, Consumer>,
+    /// The consumer of each waiting request.
+    waiting: BTreeMap<String, String>,
+}
+
+impl Stream {
+    fn publish(&mut self, request: wire::PublishRequest, done: &Done) -> Verdict {
+        let published = done.response::<wire::PublishResponse>()?.messages;
+        for (new, published) in request.messages.into_iter().zip(published).filter(|(_, it)| !it.duplicate) {
+            self.last += 1;
+            same("sequence number", published.sequence, self.last)?;
+            self.messages.insert(self.last, (new.subject.clone(), new.payload));
+            self.remove_consumed();
+            self.limit(&[new.subject], self.options.max_messages_per_subject)?;
+        }
+        self.limit(&[], self.options.max_messages)
+    }
+
+    /// Applies a limit to the messages that match.
+    fn limit(&mut self, filters: &[String], max: u64) -> Verdict {
+        let removed = if max == 0 { 0 } else { self.purge(filters, (0, u64::MAX), max) };
+        require(removed == 0 || !self.options.reject_new, "a full stream accepted a message")
+    }
+
+    /// Removes the messages in a range that match, except for the last ones. Returns their number.
+    fn purge(&mut self, filters: &[String], (from, end): (u64, u64), keep: u64) -> u64 {
+        let matching = self
+            .messages
+            .range(from..)
+            .filter(|(sequence, (subject, _))| **sequence < end && is_selected(filters, subject));
+        let removed: Vec<_> = matching.rev().skip(keep as usize).map(|(sequence, _)| *sequence).collect();
+        self.messages.retain(|sequence, _| !removed.contains(sequence));
+        removed.len() as u64
+    }
+
+    /// With the retention `Interest`, removes the messages that no consumer needs.
+    fn remove_consumed(&mut self) {
+        if self.options.retention() == Retention::Interest {
+            let consumers = &self.consumers;
+            self.messages
+                .retain(|sequence, (subject, _)| consumers.values().any(|it| it.needs(*sequence, subject)));
+        }
+    }
+
+    fn deliver(&mut self, name: &str, deliveries: &[wire::Delivery], between_ms: (u64, u64)) -> Verdict {
+        let consumer = self.consumers.get_mut(name).ok_or("unknown consumer")?;
+        deliveries.iter().try_for_each(|delivery| consumer.deliver(&self.messages, delivery, between_ms))
+    }
+
+    /// Executes a command that uses receipts.
+    fn use_receipts(&mut self, command: Write, done: &Done) -> Verdict {
+        let Self { options, messages, consumers, .. } = self;
+        match command {
+            Write::StreamAcknowledge(request) => {
+                let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
+                let accepted = done.response::<wire::AcknowledgeResponse>()?.acknowledged > 0;
+                if let Some(sequence) = consumer.changed(messages, &request.receipts, accepted)? {
+                    consumer.acknowledge(sequence, request.failed);
+                    if options.retention() == Retention::WorkQueue {
+                        messages.remove(&sequence);
+                    }
+                }
+            }
+            Write::StreamReject(request) => {
+                let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
+                let accepted = done.response::<wire::RejectResponse>()?.rejected > 0;
+                if let Some(sequence) = consumer.changed(messages, &request.receipts, accepted)? {
+                    consumer.reject(sequence, done.now_ms + request.delay_ms.unwrap_or(0));
+                }
+            }
+            Write::StreamExtend(request) => {
+                let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
+                let receipts = done.response::<wire::ExtendResponse>()?.receipts;
+                let receipt = receipts.into_iter().find(|receipt| !receipt.is_empty());
+                if let Some(sequence) = consumer.changed(messages, &request.receipts, receipt.is_some())? {
+                    consumer.extend(sequence, receipt.unwrap_or_default(), done.now_ms);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl Model for Stream {
+    fn apply(&mut self, command: Write, done: &Done) -> Verdict {
+        if let Some(OfType::Stream(options)) = &done.options {
+            self.options.clone_from(options);
+        }
+        match command {
+            Write::StreamPublish(request) => self.publish(request, done)?,
+            Write::StreamRemove(request) => {
+                let removed = self.messages.remove(&request.sequence).is_some();
+                done.returns(wire::RemoveResponse { removed })?;
+            }
+            Write::StreamPurge(request) => {
+                let end = if request.before_sequence == 0 { u64::MAX } else { request.before_sequence };
+                let filter = Some(request.filter).filter(|filter| !filter.is_empty());
+                let removed = self.purge(filter.as_slice(), (request.from_sequence, end), request.keep);
+                same("removed", done.response::<wire::PurgeResponse>()?.removed, removed)?;
+            }
+            Write::StreamCreateConsumer(request) => {
+                if done.response::<wire::CreateConsumerResponse>()?.created {
+                    self.consumers.remove(&request.name);
+                }
+                self.consumers.entry(request.name).or_default().options = request.options.unwrap_or_default();
+            }
+            Write::StreamDeleteConsumer(request) => drop(self.consumers.remove(&request.name)),
+            Write::StreamFetch(request) => {
+                let response: wire::FetchResponse = done.response()?;
+                if response.waiting {
+                    // If the ID is in use, the first request continues to wait.
+                    self.waiting.entry(request.request_id).or_insert(request.consumer);
+                } else {
+                    self.deliver(&request.consumer, &response.deliveries, (done.now_ms, done.now_ms))?;
+                }
+            }
+            command => self.use_receipts(command, done)?,
+        }
+        self.remove_consumed();
+        Ok(())
+    }
+
+    fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
+        let Event::Stream(wire::Event { event: Some(event) }) = event else { return Ok(()) };
+        match event {
+            StreamEvent::Delivered(to) => {
+                let name = self.waiting.remove(&to.request_id).ok_or("the request does not wait")?;
+                // A timer runs at its deadline, which can be before the time of its entry.
+                self.deliver(&name, &to.deliveries, (0, now_ms))?;
+                self.remove_consumed();
+            }
+            StreamEvent::GaveUp(request) => drop(self.waiting.remove(&request.request_id)),
+            StreamEvent::Failed(failed) => {
+                self.consumers.get_mut(&failed.consumer).ok_or("unknown consumer")?.fail(failed.sequence)?;
+            }
+            StreamEvent::Appended(_) | StreamEvent::Deleted(_) => {}
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, state: &State<'_>) -> Verdict {
+        let info: wire::InfoResponse = state.read(Read::StreamInfo(Default::default()))?;
+        same("last sequence number", info.last_sequence, self.last)?;
+        same("number of messages", info.messages, self.messages.len() as u64)?;
+        let page = state.read::<wire::ListResponse>(Read::StreamList(Default::default()))?.messages;
+        page.iter().zip(&self.messages).try_for_each(|(found, (sequence, (subject, payload)))| {
+            same("message", (&found.sequence, &found.subject, &found.payload), (sequence, subject, payload))
+        })
+    }
+}
