@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_proto::primitive::v1::CollectionOptions;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_proto::{bloom, map, set};
+use synod_proto::{bloom, count_min, map, set, t_digest};
 use synod_types::PrimitiveKind;
 
 use super::invariants::contents::{self, NewModel};
@@ -29,11 +29,14 @@ pub fn profile(kind: PrimitiveKind) -> Profile {
         // Its model is a recording of etcd, in `tests/etcd`.
         Kind::Keyspace => Profile::default(),
         Kind::Stream => Profile { reads: Some(stream_reads), ..contents::stream::profile() },
-        Kind::Bloom => Profile::of_histories(bloom_reads),
+        Kind::Bloom => Profile::of_histories(bloom_reads)
+            .with_options(OfType::Bloom(bloom::v1::Options { capacity: 2, errors_per_million: 0 })),
         Kind::HyperLogLog => contents::hyperloglog::profile(),
-        Kind::CountMin => Profile::of_histories(|| vec![Read::CountMinQuery(Default::default())]),
+        Kind::CountMin => Profile::of_histories(|| vec![Read::CountMinQuery(Default::default())])
+            .with_options(OfType::CountMin(count_min::v1::Options { width: 4, depth: 2 })),
         Kind::TopK => contents::top_k::profile(),
-        Kind::TDigest => Profile::of_histories(|| vec![Read::TDigestInfo(Default::default())]),
+        Kind::TDigest => Profile::of_histories(|| vec![Read::TDigestInfo(Default::default())])
+            .with_options(OfType::TDigest(t_digest::v1::Options { compression: 20 })),
         Kind::Objects => contents::objects::profile(),
     }
 }

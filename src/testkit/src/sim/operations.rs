@@ -1,9 +1,9 @@
 //! Requests to the primitives of the simulation.
 
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::{Command, Create, Options, Query, Scan};
-use synod_proto::primitive::v1::options::OfType;
 use synod_proto::samples::Draft;
 use synod_proto::stream;
 use synod_types::{PrimitiveId, PrimitiveKind};
@@ -67,7 +67,8 @@ fn retention(name: &str) -> Option<OfType> {
 }
 
 pub(super) fn create(kind: PrimitiveKind, name: String) -> Operation {
-    let options = retention(&name).or(profile(kind).options).map(|of_type| Options { of_type: Some(of_type) });
+    let options =
+        retention(&name).or(profile(kind).options).map(|of_type| Options { of_type: Some(of_type) });
     Operation::Create(Create { options, ..creation(kind, name) })
 }
 
