@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use synod_tests::running::{eventually, is_running};
 use tokio::process::Child;
 
-use super::synod::Synod;
+use super::synod::{Synod, TIMEOUT};
 
 #[tokio::test]
 async fn command_runs_only_while_lock_or_leadership_is_held() {
@@ -34,6 +34,38 @@ async fn semaphore_run_holds_its_permits_while_the_command_runs() {
         assert_eq!((done.code, done.out.as_str()), (code, out), "{permits}: {done:?}");
         let status = synod.json(&["semaphore", "status", "uploads"]).await;
         assert_eq!(status["holders"], serde_json::json!([]), "{permits}");
+    }
+}
+
+#[tokio::test]
+async fn command_with_several_locks_runs_only_while_all_are_held() {
+    let synod = Synod::start(2, 1).await;
+    let (mut parent, _) = start_command(&synod, "oslo").await;
+    let run = ["lock", "run", "rome", "--and", "bern", "--and", "oslo"];
+    let blocked =
+        synod.run(&[run.as_slice(), &["--no-wait", "-E", "75", "--", "echo", "it ran"]].concat()).await;
+    assert_eq!((blocked.code, blocked.out.as_str()), (75, ""), "{blocked:?}");
+    kill_process(pid_of(&parent), Signal::TERM).unwrap();
+    parent.wait().await.unwrap();
+
+    let file = synod.dir.path().join("fences");
+    let script = format!("echo $SYNOD_FENCES > {}; while :; do sleep 0.05; done", file.display());
+    let mut parent = synod.command(&[run.as_slice(), &["--", "sh", "-c", &script]].concat()).spawn().unwrap();
+    let printed = line(&file).await;
+    let mut fences = Vec::new();
+    for name in ["rome", "bern", "oslo"] {
+        fences.push(synod.json(&["lock", "status", name]).await["holders"][0]["fence"].to_string());
+    }
+    assert_eq!(printed, fences.join(" "));
+    synod.ok(&["lock", "release", "bern", &fences[1]]).await;
+    let ended = tokio::time::timeout(TIMEOUT, parent.wait()).await.expect("the command is not stopped");
+    assert_eq!(ended.unwrap().code(), Some(8));
+
+    let again = synod.run(&[run.as_slice(), &["--", "sh", "-c", "exit 42"]].concat()).await;
+    assert_eq!(again.code, 42, "{again:?}");
+    for option in ["--shared", "--existing"] {
+        let rejected = synod.run(&[run.as_slice(), &[option, "--", "true"]].concat()).await;
+        assert_eq!(rejected.code, 2, "{rejected:?}");
     }
 }
 

@@ -85,6 +85,8 @@ enum Received {
 #[derive(Clone, Copy)]
 pub(super) struct Held<'a> {
     pub(super) fence: Fence,
+    /// The fencing tokens of further locks.
+    pub(super) others: &'a [Fence],
     /// Environment variable that gets the name.
     pub(super) variable: &'static str,
     pub(super) name: &'a str,
@@ -151,7 +153,8 @@ impl Program {
         };
         let mut command = Command::new(program);
         command.args(arguments).env("SYNOD_FENCE", held.fence.to_string()).env(held.variable, held.name);
-        command.kill_on_drop(true);
+        let fences: Vec<_> = std::iter::once(&held.fence).chain(held.others).map(Fence::to_string).collect();
+        command.env("SYNOD_FENCES", fences.join(" ")).kill_on_drop(true);
         if !self.interactive {
             command.process_group(0);
             // A process outside the foreground process group is suspended when it reads from the terminal.
@@ -285,7 +288,13 @@ mod tests {
     }
 
     async fn run(program: Program, lost: impl Future<Output = String>) -> Result<Ended, Failure> {
-        let held = Held { fence: Fence(7), variable: "SYNOD_LOCK", name: "deploy", has_watchdog: false };
+        let held = Held {
+            fence: Fence(7),
+            others: &[],
+            variable: "SYNOD_LOCK",
+            name: "deploy",
+            has_watchdog: false,
+        };
         program.run(held, &mut Signals::new()?, lost).await
     }
 
@@ -346,7 +355,13 @@ mod tests {
     async fn signal_ends_a_suspended_command() {
         let script = "kill -STOP $$; while :; do sleep 0.01; done";
         let program = program(script, Duration::from_secs(60));
-        let held = Held { fence: Fence(7), variable: "SYNOD_LOCK", name: "deploy", has_watchdog: false };
+        let held = Held {
+            fence: Fence(7),
+            others: &[],
+            variable: "SYNOD_LOCK",
+            name: "deploy",
+            has_watchdog: false,
+        };
         let mut child = program.start(held).unwrap();
         let processes = Processes::of(child.id(), false).unwrap();
         let suspended = async {

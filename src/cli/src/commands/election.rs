@@ -235,7 +235,13 @@ async fn run_leading(election: &Election, candidate: String, program: Program) -
     let ended = match elected {
         Ok(Ok(fence)) => {
             let lost = not_leading(&candidacy, fence, election.name());
-            let held = Held { fence, variable: "SYNOD_ELECTION", name: election.name(), has_watchdog: true };
+            let held = Held {
+                fence,
+                others: &[],
+                variable: "SYNOD_ELECTION",
+                name: election.name(),
+                has_watchdog: true,
+            };
             program.run(held, &mut signals, lost).await
         }
         Ok(Err(error)) if error.code() == ErrorCode::NotHeld => {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::Serialize;
-use synod_client::lock::{Acquire, Guard, Mode as LockMode, Status as LockStatus};
+use synod_client::lock::{Acquire, AcquireAll, Guard, Mode as LockMode, Status as LockStatus};
 use synod_client::{ErrorCode, Fence, Group, Lock};
 
 use super::command_runner::{Ended, Held, Program, Signals};
-use super::lock_events;
 use super::watching::{self, Since};
+use super::{lock_all, lock_events};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{self, Encoding, Printing, Row};
@@ -38,7 +38,8 @@ const EXAMPLES: &str = "\
 Examples:
   synod lock run deploy -- echo deploying
   synod lock run deploy --wait 30s -- sh -c 'echo deploying with fencing token $SYNOD_FENCE'
-  synod lock run deploy --no-wait --conflict-exit-code 75 -- echo deploying";
+  synod lock run deploy --no-wait --conflict-exit-code 75 -- echo deploying
+  synod lock run rome --and oslo -- sh -c 'echo moving with fencing tokens $SYNOD_FENCES'";
 
 #[derive(clap::Subcommand)]
 enum Verb {
@@ -53,6 +54,12 @@ enum Verb {
     Run {
         /// Name of the lock.
         name: String,
+        /// Another lock to hold at the same time. Can be repeated, up to 64 locks in total.
+        ///
+        /// The command runs only with all locks, and is stopped if one is lost. The order of the names cannot cause a
+        /// deadlock. SYNOD_FENCES has the fencing tokens of all locks in the order of the arguments, separated by spaces.
+        #[arg(long, value_name = "NAME", conflicts_with = "shared")]
+        and: Vec<String>,
         #[command(flatten)]
         options: AcquireOptions,
         #[command(flatten)]
@@ -132,6 +139,17 @@ impl AcquireOptions {
             None => acquire,
         }
     }
+
+    fn apply_to_all(&self, acquire: AcquireAll) -> AcquireAll {
+        let acquire = acquire
+            .metadata(self.metadata.clone().unwrap_or_else(process_name))
+            .lock_delay(self.lock_delay.unwrap_or_default());
+        match self.wait {
+            _ if self.no_wait => acquire.wait(Duration::ZERO),
+            Some(wait) => acquire.wait(wait),
+            None => acquire,
+        }
+    }
 }
 
 impl Verb {
@@ -168,9 +186,18 @@ impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let Self { target, access, printing, verb } = self;
         let session_timeout = verb.session_timeout();
-        let run = async |group: Group| {
-            let lock = access.lock(&group, verb.name().clone());
-            run(lock, verb, printing).await
+        let run = async |group: Group| match verb {
+            Verb::Run { name, and, options, program } if !and.is_empty() => {
+                if access.existing || access.if_fence.is_some() {
+                    return Err(Failure::usage("--and cannot be used with --existing or --if-fence"));
+                }
+                let acquire = options.apply_to_all(group.lock_all(std::iter::once(&name).chain(&and)));
+                lock_all::run(acquire, &name, &and, Exit(options.conflict_exit_code), program).await
+            }
+            verb => {
+                let lock = access.lock(&group, verb.name().clone());
+                run(lock, verb, printing).await
+            }
         };
         target.with_group(&access.owner, session_timeout, run).await
     }
@@ -179,7 +206,7 @@ impl Arguments {
 async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
-        Verb::Run { name, options, program } => {
+        Verb::Run { name, options, program, .. } => {
             let acquisition = Acquisition {
                 noun: "lock",
                 name: &name,
@@ -225,22 +252,10 @@ impl Acquisition<'_> {
         };
         let Self { noun, name, variable, .. } = self;
         let lost = guard.lost().map(|loss| format!("lost {noun} {name:?}: {}", lock_events::reason(loss)));
-        let held = Held { fence: guard.fence(), variable, name, has_watchdog: true };
+        let held = Held { fence: guard.fence(), others: &[], variable, name, has_watchdog: true };
         let ended = program.run(held, &mut signals, lost).await;
         let released = guard.release().await;
-        match (ended?, released) {
-            (Ended::Lost(_), _) => Ok(Exit::LOST),
-            (Ended::Exited(_), Err(error)) if error.code() == ErrorCode::NotHeld => {
-                Err(Failure::new(Exit::LOST, error.message()))
-            }
-            (Ended::Exited(exit), Err(error)) => {
-                progress::notice(&format!(
-                    "cannot release {noun} {name:?} now, it will be released later: {error}"
-                ));
-                Ok(exit)
-            }
-            (Ended::Exited(exit), Ok(())) => Ok(exit),
-        }
+        exit_after_release(ended?, released, &format!("{noun} {name:?}"))
     }
 
     /// Returns an exit code instead of the guard if a signal arrives first.
@@ -259,6 +274,25 @@ impl Acquisition<'_> {
                 Err(error) => Err(error.into()),
             },
         }
+    }
+}
+
+/// Returns the exit code of `run`. `what` names the locks or the semaphore.
+pub(super) fn exit_after_release(
+    ended: Ended,
+    released: synod_client::Result<()>,
+    what: &str,
+) -> Result<Exit, Failure> {
+    match (ended, released) {
+        (Ended::Lost(_), _) => Ok(Exit::LOST),
+        (Ended::Exited(_), Err(error)) if error.code() == ErrorCode::NotHeld => {
+            Err(Failure::new(Exit::LOST, error.message()))
+        }
+        (Ended::Exited(exit), Err(error)) => {
+            progress::notice(&format!("cannot release {what} now, it will be released later: {error}"));
+            Ok(exit)
+        }
+        (Ended::Exited(exit), Ok(())) => Ok(exit),
     }
 }
 

@@ -20,6 +20,7 @@ mod indexed_map;
 mod keyspace;
 mod list;
 mod lock;
+mod lock_all;
 mod lock_events;
 mod map;
 mod member;
