@@ -75,7 +75,16 @@ async fn consumers(synod: &Synod) {
 async fn removal(synod: &Synod) {
     assert_eq!(record(synod, "stream purge orders --filter us.* --keep 1").await, json!({ "removed": 1 }));
     assert_eq!(column(synod, "stream list orders", "value").await, json!(["a", "c", "d"]));
+    let first = record(synod, "stream get orders 1").await;
+    assert_eq!(first, json!({ "sequence": 1, "subject": "eu.1", "value": "a" }));
     let steps = [
+        ("stream get orders --last eu.2", 0, "c\n"),
+        ("stream remove orders 3", 0, ""),
+        ("stream remove orders 3", 3, ""),
+        ("stream get orders 3", 3, ""),
+        ("stream get orders --last eu.2", 3, ""),
+        ("stream get orders 4", 0, "d\n"),
+        ("stream get orders", 2, ""),
         ("stream configure recent --max-messages 1", 0, ""),
         ("stream publish recent status old", 0, "1\n"),
         ("stream publish recent status new", 0, "2\n"),

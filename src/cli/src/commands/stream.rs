@@ -46,6 +46,24 @@ enum Verb {
         #[arg(long, value_name = "SEQUENCE")]
         if_last: Option<u64>,
     },
+    /// Print a message; exit code 3 if it does not exist.
+    Get {
+        /// Name of the stream.
+        name: String,
+        /// Sequence number of the message.
+        #[arg(required_unless_present = "last")]
+        sequence: Option<u64>,
+        /// Print the last message of this subject instead.
+        #[arg(long, value_name = "SUBJECT", conflicts_with = "sequence")]
+        last: Option<String>,
+    },
+    /// Remove a message; exit code 3 if it does not exist.
+    Remove {
+        /// Name of the stream.
+        name: String,
+        /// Sequence number of the message.
+        sequence: u64,
+    },
     /// List messages.
     List {
         /// Name of the stream.
@@ -148,6 +166,8 @@ impl Verb {
     const fn name(&self) -> &String {
         match self {
             Self::Publish { name, .. }
+            | Self::Get { name, .. }
+            | Self::Remove { name, .. }
             | Self::List { name, .. }
             | Self::Status { name }
             | Self::Configure { name, .. }
@@ -268,6 +288,12 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             let (sequence, duplicate) = (published.sequence, published.is_duplicate);
             printer.result(&Published { sequence, duplicate }, &sequence.to_string())?;
         }
+        Verb::Get { sequence, last, .. } => get(&stream, sequence.unwrap_or(0), last, printing).await?,
+        Verb::Remove { sequence, .. } => {
+            if !stream.remove(sequence).await? {
+                return Err(missing(&stream, &format!("message {sequence}")));
+            }
+        }
         Verb::List { selection, from, limit, .. } => {
             let messages = stream.messages_of(selection.filter, from);
             records::list(printing, messages, limit, Message::from).await?;
@@ -306,6 +332,24 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
         }
     }
     Ok(Exit::SUCCESS)
+}
+
+async fn get(
+    stream: &Stream,
+    sequence: u64,
+    last: Option<String>,
+    printing: Printing,
+) -> Result<(), Failure> {
+    let (what, found) = match last {
+        Some(subject) => (format!("subject {subject:?}"), stream.last(subject).await?),
+        None => (format!("message {sequence}"), stream.get(sequence).await?),
+    };
+    let message = Message::from(found.ok_or_else(|| missing(stream, &what))?);
+    printing.printer().line_or(&message, &message.text)
+}
+
+fn missing(stream: &Stream, what: &str) -> Failure {
+    Failure::not_found(format!("{what} not found in stream {:?}", stream.name()))
 }
 
 async fn fetch(
