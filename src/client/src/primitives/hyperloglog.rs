@@ -76,10 +76,11 @@ impl HyperLogLog {
         Ok(response.unwrap_or_default().count)
     }
 
-    /// Adds all items of another HyperLogLog with the same precision, which does not change and can be in another group.
+    /// Adds all items of another HyperLogLog, which does not change and can be in another group. A HyperLogLog without options
+    /// and items takes over the precision of the other one.
     ///
     /// # Errors
-    /// See [`Error`](crate::Error).
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the precisions differ. See also [`Error`](crate::Error).
     pub async fn merge(&self, other: &Self) -> Result<()> {
         let export = Read::HyperloglogExport(wire::ExportRequest::default());
         let found: Option<wire::ExportResponse> =

@@ -31,6 +31,10 @@ use crate::state_machine::{StateMachine, encode, not_supported};
 
 /// The precision without options.
 const PRECISION: u32 = 14;
+/// The registers fill at least one block.
+const PRECISION_MIN: u32 = 10;
+/// One command can remove all blocks.
+const PRECISION_MAX: u32 = 16;
 
 /// How many bits of a hash select the register.
 fn precision(view: &View<'_>) -> Outcome<u32> {
@@ -99,8 +103,8 @@ impl StateMachine for HyperLogLog {
 
     fn configure(&self, context: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
         let Options::Hyperloglog(options) = options else { return Err(not_supported()) };
-        // At least one block, and no more than one command can remove.
-        let new = sketch::option("precision", options.precision.into(), PRECISION.into(), (10, 16))?;
+        let range = (u64::from(PRECISION_MIN), u64::from(PRECISION_MAX));
+        let new = sketch::option("precision", options.precision.into(), PRECISION.into(), range)?;
         let (has_data, found) = (sketch::has_blocks(&context.view())?, precision(&context.view())?);
         sketch::configure(context, &new, has_data, new == u64::from(found))
     }

@@ -116,6 +116,29 @@ fn precision_sets_the_size_and_the_error() {
         let registers = sketch.export();
         assert_eq!(registers.len(), 1_usize << precision);
         assert_eq!(sketch.merge(registers.clone()), Ok(false));
-        assert_eq!(HyperLogLog::new().merge(registers), Err(ErrorCode::Invalid));
+        assert_eq!(HyperLogLog::of(0..1).merge(registers), Err(ErrorCode::Invalid));
+    }
+}
+
+#[test]
+fn merge_sets_the_precision_only_without_options_and_items() {
+    for precision in [10, 16] {
+        let mut source = HyperLogLog::new();
+        source.machine.configure("h", OfType::Hyperloglog(wire::Options { precision }));
+        let mut copy = HyperLogLog::new();
+        assert_eq!(copy.merge(source.export()), Ok(false));
+        assert_eq!(copy.export().len(), REGISTERS, "a merge without items changes nothing");
+        source.add(0..1_000);
+        assert_eq!(copy.merge(source.export()), Ok(true));
+        source.add(1_000..2_000);
+        copy.add(1_000..2_000);
+        assert_eq!(copy.export(), source.export());
+
+        let mut configured = HyperLogLog::new();
+        configured.machine.configure("h", OfType::Hyperloglog(wire::Options { precision: 14 }));
+        assert_eq!(configured.merge(source.export()), Err(ErrorCode::Invalid));
+    }
+    for len in [0, 1 << 9, 1 << 17] {
+        assert_eq!(HyperLogLog::new().merge(vec![1; len].into()), Err(ErrorCode::Invalid));
     }
 }
