@@ -64,6 +64,8 @@ enum Verb {
     #[command(flatten)]
     Removal(Removal),
     /// Add all items of another filter with the same options. The capacity must be enough for both.
+    ///
+    /// A merge is not atomic, but never removes an item. After an error, some items might be missing: repeat the merge.
     Merge {
         /// Name of the filter that changes.
         name: String,

@@ -122,8 +122,14 @@ impl Bloom {
     /// Adds all items of another filter, which does not change and can be in another group. A filter without options and items
     /// takes over the options of the other one.
     ///
-    /// Works in steps of 64 KiB, and [`Bloom::if_version`] applies to the first one. After an error, some items might have been
-    /// added, and later items can raise the error rate above the options. Repeating a merge is safe.
+    /// A merge is not atomic: it works in steps of 64 KiB, each of which only sets bits.
+    ///
+    /// - Items of this filter stay present during a merge and after an error.
+    /// - After success, every item that the other filter had at the start is present. This does not hold if one of the
+    ///   filters was reset, was deleted or expired in the meantime.
+    /// - During a merge and after an error, any part of the other items might be present. Later items can then raise the error
+    ///   rate above the options. Repeating a merge is safe.
+    /// - [`Bloom::if_version`] applies to the first step, and [`Bloom::if_fence`] to each step.
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the filters have different options.

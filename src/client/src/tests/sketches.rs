@@ -126,6 +126,10 @@ async fn bloom_merge_adds_all_items_once_and_keeps_the_error_rate() {
     assert!(a.info().await.unwrap().items.abs_diff(1_000) < 50);
     b.add(items(1_000..2_000)).await.unwrap();
     assert_eq!(a.merge(&b).await.unwrap_err().code(), ErrorCode::ResourceExhausted);
+    assert!(
+        !a.contains_each(items(0..1_000)).await.unwrap().contains(&false),
+        "a failed merge keeps the items"
+    );
 
     // A filter that has grown has several pages.
     let copy = group.bloom("copy");

@@ -3,6 +3,8 @@
 //! Filters with the same options have the same parts, so a merge is a bitwise OR. A part keeps its error rate while at most half
 //! of its bits are set.
 //!
+//! A merge is not atomic, because a filter can be larger than a command. No page clears a bit, so no item becomes absent.
+//!
 //! Items are spread evenly, so the first page of a part decides whether the part fits. Later pages can be fuller by chance.
 
 use synod_proto::bloom::v1::{ExportRequest, ExportResponse, MergeRequest, MergeResponse, Options, Page};
