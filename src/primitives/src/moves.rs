@@ -73,7 +73,8 @@ fn check_destination(environment: &Environment<'_>, name: &str) -> Outcome<()> {
         return Ok(());
     }
     let message = format!(
-        "the destination {name:?} is on partition {there}: use a name that belongs to partition {here}, like the source"
+        "cannot move between partitions: the source is on partition {here}, and the destination {name:?} on partition \
+         {there}. The name determines the partition: use another name, or a group with one partition"
     );
     Err(Failure::rejected(ErrorCode::Invalid, message))
 }

@@ -222,7 +222,8 @@ impl List {
     /// Moves a value to another list of this application, atomically. Returns it, or `None` if there is none.
     ///
     /// # Errors
-    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the two names belong to different partitions.
+    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the two names belong to different partitions. Nothing is
+    /// moved then. The hash of a name determines its partition, so use another name, or a group with one partition.
     /// See also [`Error`](crate::Error).
     pub async fn move_to(&self, destination: &str, from: End, to: End) -> Result<Option<Bytes>> {
         super::moves::send(&self.handle, Write::ListMove, destination, (from, to)).await

@@ -186,3 +186,19 @@ async fn element_of_a_set_changes_only_with_its_current_version() {
     assert_eq!(at(first).remove("a").await.unwrap_err().code(), ErrorCode::Conflict);
     assert!(at(set.version("a").await.unwrap()).remove("a").await.unwrap());
 }
+
+#[tokio::test]
+async fn move_to_another_partition_names_both_partitions_and_keeps_the_value() {
+    let (_client, group) = group(2).await;
+    let here = group.partition_of(b"from");
+    let mut names = (0..).map(|number| format!("to-{number}"));
+    let name = names.find(|name| group.partition_of(name.as_bytes()) != here).unwrap();
+    let there = group.partition_of(name.as_bytes());
+    let from = group.list("from");
+    from.append(["a"]).await.unwrap();
+    let error = from.move_to(&name, End::Front, End::Back).await.unwrap_err();
+    assert_eq!(error.code(), ErrorCode::Invalid);
+    let partitions = format!("on partition {here}, and the destination {name:?} on partition {there}");
+    assert!(error.message().contains(&partitions), "{error}");
+    assert_eq!((from.len().await.unwrap(), group.list(name).len().await.unwrap()), (1, 0));
+}
