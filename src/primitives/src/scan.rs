@@ -25,6 +25,9 @@ pub(crate) trait List {
     /// The prefix of the keys to return.
     fn prefix(&self) -> &str;
 
+    /// The smallest key to return.
+    fn first_key(&self) -> &str;
+
     /// An empty chunk.
     fn start(position: Position) -> Self::Chunk;
 
@@ -35,12 +38,13 @@ pub(crate) trait List {
 /// The items that a scan returns.
 pub(crate) struct Listing {
     prefix: Vec<u8>,
+    first_key: Vec<u8>,
     read: ReadChunk,
 }
 
 impl Listing {
     pub(crate) fn of<L: List>(request: &L) -> Self {
-        Self { prefix: request.prefix().into(), read: read::<L> }
+        Self { prefix: request.prefix().into(), first_key: request.first_key().into(), read: read::<L> }
     }
 }
 
@@ -77,9 +81,10 @@ fn start(
     let view = View::new(&*snapshot, *environment, primitive);
     let listing = state_machine(kind).scan(&view, operation)?;
     let cleared_before = purge::cleared_before(&view)?;
+    let first = keys::data(primitive, Record::Item, &listing.first_key);
     Ok(ScanChunks {
         cleared_before,
-        rest: Some(keys::data_range(primitive, Record::Item, &listing.prefix)),
+        rest: Some(keys::data_range(primitive, Record::Item, &listing.prefix).starting_at(first)),
         position: environment.position,
         read: listing.read,
         snapshot,
@@ -237,6 +242,19 @@ mod tests {
         assert_eq!(keys(&read_all(start(&machine, map, "ab"))), ["ab", "abc"]);
         let nothing = read_all(start(&machine, map, "x"));
         assert_eq!((nothing.len(), keys(&nothing).len()), (1, 0));
+    }
+
+    #[test]
+    fn scan_begins_at_the_start_key_within_the_prefix() {
+        let (machine, map) = filled(["a", "b", "ba", "bb", "c"].map(String::from), 1);
+        let cases: [(&str, &[&str]); 3] = [("a", &["b", "ba", "bb"]), ("ba", &["ba", "bb"]), ("d", &[])];
+        for (start, expected) in cases {
+            let list = ListRequest { prefix: "b".into(), start: start.into(), ..Default::default() };
+            let request =
+                Scan { primitive: map.get(), must_exist: false, operation: Some(Operation::MapList(list)) };
+            let chunks = scan(machine.store.snapshot(), machine.environment(), &request).unwrap().unwrap();
+            assert_eq!(keys(&read_all(chunks)), expected, "{start}");
+        }
     }
 
     #[test]

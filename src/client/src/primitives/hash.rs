@@ -1,5 +1,6 @@
 //! The hash: string keys with small maps.
 
+use std::ops::RangeBounds;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use synod_proto::primitive::v1::{LenRequest, LenResponse};
 use synod_types::Version;
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
+use super::span::Span;
 use super::{cache, expected, number, pages};
 use crate::clock::millis;
 use crate::error::Result;
@@ -157,8 +159,21 @@ impl Hash {
     ///
     /// Up to 1,000 fields reflect a single point in time. Later ones can be newer.
     pub fn fields(&self, key: impl Into<String>) -> BoxStream<'static, Result<Field>> {
-        let (handle, key) = (self.handle.clone(), key.into());
-        pages::pages(String::new(), move |after| {
+        self.fields_in(key, ..)
+    }
+
+    /// As [`Hash::fields`], for the field names in a range such as `"a".."n"`.
+    pub fn fields_in<'a>(
+        &self,
+        key: impl Into<String>,
+        range: impl RangeBounds<&'a str>,
+    ) -> BoxStream<'static, Result<Field>> {
+        self.list(key.into(), Span::new(range))
+    }
+
+    fn list(&self, key: String, span: Span) -> BoxStream<'static, Result<Field>> {
+        let handle = self.handle.clone();
+        let items = pages::pages::<Field, String>(span.after(), move |after| {
             let (handle, key) = (handle.clone(), key.clone());
             Box::pin(async move {
                 let partition = handle.partition_of(&key);
@@ -169,7 +184,8 @@ impl Hash {
                 let next = fields.last().map(|field| field.name.clone()).filter(|_| more);
                 Ok((fields.into_iter().map(Field::from).collect(), next))
             })
-        })
+        });
+        span.select(items, |field| field.name.as_str())
     }
 
     /// Removes fields of a key. Returns how many of them existed.
@@ -231,9 +247,14 @@ impl Hash {
         Ok(response.unwrap_or_default().removed)
     }
 
-    /// Streams all keys, one partition after the other, in ascending order on each. The stream ends after an error.
+    /// Streams all keys in ascending order. The stream ends after an error.
     pub fn keys(&self) -> BoxStream<'static, Result<String>> {
-        pages::keys(&self.handle, Read::HashKeys)
+        self.keys_in(..)
+    }
+
+    /// As [`Hash::keys`], for the keys in a range such as `"a".."n"`.
+    pub fn keys_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<String>> {
+        pages::keys(&self.handle, Read::HashKeys, Span::new(range))
     }
 
     /// Returns the number of keys.

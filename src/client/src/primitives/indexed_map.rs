@@ -1,5 +1,7 @@
 //! The indexed map: string keys with byte strings, in the order in which they were added.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -207,6 +209,11 @@ impl IndexedMap {
                 Ok((entries.into_iter().map(Entry::from).collect(), next))
             })
         })
+    }
+
+    /// As [`IndexedMap::entries`], for the indexes in a range.
+    pub fn entries_in(&self, range: Range<u64>) -> BoxStream<'static, Result<Entry>> {
+        pages::before(self.entries(range.start.saturating_sub(1)), range.end, |entry| entry.index)
     }
 
     /// Returns the number of entries.

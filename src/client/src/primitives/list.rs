@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use synod_proto::list::v1 as wire;
 use synod_proto::list::v1::event::Event as WireChange;
@@ -182,6 +183,12 @@ impl List {
                 Ok((values, Some(next).filter(|next| *next < len)))
             })
         })
+    }
+
+    /// As [`List::values`], for the positions in a range.
+    pub fn values_in(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
+        let count = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
+        self.values(range.start).take(count).boxed()
     }
 
     /// Returns the number of values.

@@ -8,6 +8,7 @@ use futures::stream::{self, BoxStream};
 use synod_proto::primitive::v1::scan::Operation as List;
 use synod_types::{PartitionId, Position};
 
+use super::span::Span;
 use crate::error::Result;
 use crate::handle::Handle;
 use crate::partition::{Chunks, Consistency};
@@ -17,8 +18,8 @@ pub(crate) trait Listed: Sized + Send + 'static {
     /// The key that determines the order.
     fn key(&self) -> &str;
 
-    /// The request that lists the items with a prefix.
-    fn list(prefix: &str) -> List;
+    /// The request that lists the items with a prefix, from the key `start` on.
+    fn list(prefix: &str, start: &str) -> List;
 
     /// Decodes a chunk: its items, and the position in the history at which the listing was taken.
     fn read(chunk: Bytes) -> Result<(Vec<Self>, Position)>;
@@ -39,9 +40,10 @@ impl<T: Listed> PartitionListing<T> {
         handle: &Handle,
         partition: PartitionId,
         prefix: &str,
+        start: &str,
         is_strict: bool,
     ) -> Result<Self> {
-        let chunks = Some(handle.list(partition, T::list(prefix), is_strict).await?);
+        let chunks = Some(handle.list(partition, T::list(prefix, start), is_strict).await?);
         let mut listing = Self { chunks, items: VecDeque::new(), position: Position(0) };
         listing.read().await?;
         Ok(listing)
@@ -87,12 +89,22 @@ impl<T: Listed> PartitionListing<T> {
 /// Lists all items with a prefix, in ascending order of the keys. Each partition reflects a single point in time. The
 /// stream ends after an error.
 pub(crate) fn list<T: Listed>(handle: &Handle, prefix: String) -> BoxStream<'static, Result<T>> {
+    list_from(handle, prefix, String::new())
+}
+
+/// As [`list`], for the items in a range.
+pub(crate) fn list_in<T: Listed>(handle: &Handle, span: Span) -> BoxStream<'static, Result<T>> {
+    let items = list_from::<T>(handle, String::new(), span.start.clone());
+    span.select(items, T::key)
+}
+
+fn list_from<T: Listed>(handle: &Handle, prefix: String, start: String) -> BoxStream<'static, Result<T>> {
     let handle = handle.clone();
     let begun = async move {
         let partitions = handle.group.partition_ids();
         let is_strict = handle.consistency == Consistency::Linearizable;
-        let begin =
-            partitions.map(|partition| PartitionListing::<T>::begin(&handle, partition, &prefix, is_strict));
+        let begin = partitions
+            .map(|partition| PartitionListing::<T>::begin(&handle, partition, &prefix, &start, is_strict));
         let listings = futures::future::try_join_all(begin).await;
         stream::try_unfold(Merge { listings: Vec::new(), begun: Some(listings) }, |mut merge| async move {
             Ok(merge.next().await?.map(|item| (item, merge)))

@@ -30,6 +30,7 @@ mod moves;
 mod options;
 mod pages;
 mod sketch;
+mod span;
 mod versions;
 mod waiting;
 mod watch;

@@ -1,6 +1,7 @@
 //! The multimap: string keys with sets of strings.
 
 use std::collections::BTreeSet;
+use std::ops::RangeBounds;
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
@@ -17,6 +18,7 @@ use synod_types::Version;
 
 pub use super::options::Options;
 use super::pages;
+use super::span::Span;
 use super::versions::versioned;
 use crate::clock;
 use crate::error::Result;
@@ -141,8 +143,21 @@ impl MultiMap {
     ///
     /// Up to 1,000 values reflect a single point in time. Later ones can be newer.
     pub fn get(&self, key: impl Into<String>) -> BoxStream<'static, Result<String>> {
-        let (handle, key) = (self.handle.clone(), key.into());
-        pages::pages(String::new(), move |after| {
+        self.get_in(key, ..)
+    }
+
+    /// As [`MultiMap::get`], for the values in a range such as `"a".."n"`.
+    pub fn get_in<'a>(
+        &self,
+        key: impl Into<String>,
+        range: impl RangeBounds<&'a str>,
+    ) -> BoxStream<'static, Result<String>> {
+        self.list(key.into(), Span::new(range))
+    }
+
+    fn list(&self, key: String, span: Span) -> BoxStream<'static, Result<String>> {
+        let handle = self.handle.clone();
+        let items = pages::pages::<String, String>(span.after(), move |after| {
             let (handle, key) = (handle.clone(), key.clone());
             Box::pin(async move {
                 let partition = handle.partition_of(&key);
@@ -153,7 +168,8 @@ impl MultiMap {
                 let next = values.last().cloned().filter(|_| more);
                 Ok((values, next))
             })
-        })
+        });
+        span.select(items, String::as_str)
     }
 
     /// Returns the number of values of a key.
@@ -232,9 +248,14 @@ impl MultiMap {
         Ok(left)
     }
 
-    /// Streams all keys, one partition after the other, in ascending order on each. The stream ends after an error.
+    /// Streams all keys in ascending order. The stream ends after an error.
     pub fn keys(&self) -> BoxStream<'static, Result<String>> {
-        pages::keys(&self.handle, Read::MultimapKeys)
+        self.keys_in(..)
+    }
+
+    /// As [`MultiMap::keys`], for the keys in a range such as `"a".."n"`.
+    pub fn keys_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<String>> {
+        pages::keys(&self.handle, Read::MultimapKeys, Span::new(range))
     }
 
     /// Returns the number of keys.

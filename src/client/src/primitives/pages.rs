@@ -1,11 +1,14 @@
 //! Results that the server returns in pages, as streams.
 
+use std::pin::Pin;
+
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream};
+use futures::stream::{self, BoxStream, Peekable};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{KeysRequest, KeysResponse};
 
+use super::span::Span;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
 
@@ -29,14 +32,24 @@ pub(crate) fn pages<T: Send + 'static, A: Send + 'static>(
     pages.try_flatten().boxed()
 }
 
-/// Streams the keys of all partitions, one partition after the other, in ascending order on each. `read` is the request of
-/// the primitive type.
-pub(crate) fn keys(handle: &Handle, read: fn(KeysRequest) -> Read) -> BoxStream<'static, Result<String>> {
-    let partitions: Vec<_> = handle.group.partition_ids().collect();
-    let handle = handle.clone();
-    let of_partition = move |partition| {
+/// Ends a sorted stream before the first item whose number is `end` or greater.
+pub(crate) fn before<T: Send + 'static>(
+    items: BoxStream<'static, Result<T>>,
+    end: u64,
+    number: fn(&T) -> u64,
+) -> BoxStream<'static, Result<T>> {
+    items.try_take_while(move |item| std::future::ready(Ok(number(item) < end))).boxed()
+}
+
+/// Streams the keys of all partitions that are in a range, in ascending order. `read` is the request of the primitive type.
+pub(crate) fn keys(
+    handle: &Handle,
+    read: fn(KeysRequest) -> Read,
+    span: Span,
+) -> BoxStream<'static, Result<String>> {
+    let of_partition = |partition| {
         let handle = handle.clone();
-        pages(String::new(), move |after| {
+        let keys = pages(span.after(), move |after| {
             let handle = handle.clone();
             Box::pin(async move {
                 let request = KeysRequest { after, ..Default::default() };
@@ -45,7 +58,28 @@ pub(crate) fn keys(handle: &Handle, read: fn(KeysRequest) -> Read) -> BoxStream<
                 let next = keys.last().cloned().filter(|_| more);
                 Ok((keys, next))
             })
-        })
+        });
+        keys.peekable()
     };
-    stream::iter(partitions).flat_map(of_partition).boxed()
+    let partitions: Vec<Keys> = handle.group.partition_ids().map(of_partition).collect();
+    span.select(stream::try_unfold(partitions, take_least).boxed(), String::as_str)
+}
+
+/// The remaining keys of a partition.
+type Keys = Peekable<BoxStream<'static, Result<String>>>;
+
+/// Takes the smallest key, and returns it with the rest. An error comes before all keys.
+async fn take_least(mut partitions: Vec<Keys>) -> Result<Option<(String, Vec<Keys>)>> {
+    let mut least: Option<(usize, Option<&String>)> = None;
+    for (at, keys) in partitions.iter_mut().enumerate() {
+        let Some(next) = Pin::new(keys).peek().await else { continue };
+        let key = next.as_ref().ok();
+        if least.is_none_or(|(_, least)| key < least) {
+            least = Some((at, key));
+        }
+    }
+    let Some((at, _)) = least else { return Ok(None) };
+    let Some(keys) = partitions.get_mut(at) else { return Ok(None) };
+    let key = keys.try_next().await?;
+    Ok(key.map(|key| (key, partitions)))
 }

@@ -1,5 +1,7 @@
 //! The set: distinct strings.
 
+use std::ops::RangeBounds;
+
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -15,6 +17,7 @@ use synod_types::{Position, Version};
 
 use super::listing::{self, Listed};
 pub use super::options::TtlOptions as Options;
+use super::span::Span;
 use super::versions::versioned;
 use super::watch::{self, Watched};
 use crate::declare::ttl;
@@ -120,6 +123,11 @@ impl Set {
         listing::list(&self.handle, prefix.into())
     }
 
+    /// As [`Set::elements`], for the elements in a range such as `"a".."n"`.
+    pub fn elements_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<String>> {
+        listing::list_in(&self.handle, Span::new(range))
+    }
+
     /// Returns the version of an element, which changes when it is added or its TTL is replaced, or 0 if it does not exist.
     ///
     /// # Errors
@@ -173,8 +181,12 @@ impl Listed for String {
         self
     }
 
-    fn list(prefix: &str) -> List {
-        List::SetList(wire::ListRequest { prefix: prefix.to_owned(), ..Default::default() })
+    fn list(prefix: &str, start: &str) -> List {
+        List::SetList(wire::ListRequest {
+            prefix: prefix.to_owned(),
+            start: start.to_owned(),
+            ..Default::default()
+        })
     }
 
     fn read(chunk: Bytes) -> Result<(Vec<Self>, Position)> {

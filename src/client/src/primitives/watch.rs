@@ -135,7 +135,7 @@ impl<T: Listed, C> Watcher<T, C> {
     /// Starts the listing. Changes that it misses are followed by their events.
     async fn list(&mut self) -> Result<PartitionListing<T>> {
         loop {
-            match PartitionListing::begin(&self.handle, self.partition, &self.prefix, false).await {
+            match PartitionListing::begin(&self.handle, self.partition, &self.prefix, "", false).await {
                 Err(error) if error.is_retryable() => tokio::time::sleep(self.backoff.next()).await,
                 outcome => return outcome,
             }

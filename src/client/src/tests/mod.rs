@@ -15,6 +15,7 @@ mod objects;
 mod partitions;
 mod programs;
 mod proxy;
+mod ranges;
 pub(crate) mod resolver;
 mod runtimes;
 mod sketches;

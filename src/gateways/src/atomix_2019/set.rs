@@ -96,7 +96,7 @@ service! { SetService for Set;
         let (call, _) = self.query(request)?;
         let list = || {
             let (primitive, partition) = (Some(call.reference()), call.partition);
-            synod::ListRequest { primitive, partition, prefix: String::new() }
+            synod::ListRequest { primitive, partition, ..Default::default() }
         };
         let chunks = open(&call, |services, request| Set::list(services, request), list).await?;
         let header = call.header(0);

@@ -236,7 +236,7 @@ async fn set_contains_each_element_once() {
     assert!(client.contains(contains("red")).await.unwrap().into_inner().contains);
     assert!(!client.contains(contains("blue")).await.unwrap().into_inner().contains);
     let partition = partition_of("red", 2);
-    let list = set::ListRequest { primitive: primitive(), partition, prefix: String::new() };
+    let list = set::ListRequest { primitive: primitive(), partition, ..Default::default() };
     let chunks: Vec<_> = client.list(list).await.unwrap().into_inner().try_collect().await.unwrap();
     assert_eq!(chunks.iter().flat_map(|chunk| &chunk.elements).collect::<Vec<_>>(), ["red"]);
     let len = set::LenRequest { primitive: primitive(), partition };

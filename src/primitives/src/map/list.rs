@@ -14,6 +14,10 @@ impl List for ListRequest {
         &self.prefix
     }
 
+    fn first_key(&self) -> &str {
+        &self.start
+    }
+
     fn start(position: Position) -> ListResponse {
         ListResponse { entries: Vec::new(), position: position.get() }
     }

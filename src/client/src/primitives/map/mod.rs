@@ -8,6 +8,8 @@ pub use write::{Insert, Put, Remove, Update};
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
 
+use std::ops::RangeBounds;
+
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use synod_proto::map::v1 as wire;
@@ -20,6 +22,7 @@ use synod_proto::primitive::v1::scan::Operation as List;
 use synod_types::{PartitionId, Position, Version};
 
 use super::listing::{self, Listed};
+use super::span::Span;
 use super::watch::{self, Watched};
 use super::{Versioned, Written, cache};
 use crate::error::Result;
@@ -242,6 +245,20 @@ impl Map {
         listing::list(&self.handle, prefix.into())
     }
 
+    /// As [`Map::entries`], for the keys in a range. Keys are ordered by their bytes.
+    ///
+    /// ```
+    /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
+    /// use futures::{StreamExt as _, TryStreamExt as _};
+    ///
+    /// let first_ten: Vec<_> = group.map("users").entries_in("a".."n").take(10).try_collect().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn entries_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<Entry>> {
+        listing::list_in(&self.handle, Span::new(range))
+    }
+
     /// Subscribes to all changes from now on. See [`Events`] to filter them.
     pub fn events(&self) -> Events<Change> {
         Events::new(&self.handle, change)
@@ -303,8 +320,12 @@ impl Listed for Entry {
         &self.key
     }
 
-    fn list(prefix: &str) -> List {
-        List::MapList(wire::ListRequest { prefix: prefix.to_owned(), ..Default::default() })
+    fn list(prefix: &str, start: &str) -> List {
+        List::MapList(wire::ListRequest {
+            prefix: prefix.to_owned(),
+            start: start.to_owned(),
+            ..Default::default()
+        })
     }
 
     fn read(chunk: Bytes) -> Result<(Vec<Self>, Position)> {

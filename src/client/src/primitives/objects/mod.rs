@@ -4,6 +4,7 @@ mod get;
 mod put;
 
 use std::fmt;
+use std::ops::RangeBounds;
 use std::time::{Duration, SystemTime};
 
 use futures::stream::BoxStream;
@@ -20,6 +21,7 @@ pub use self::get::Object;
 pub use self::put::Put;
 pub use super::options::Options;
 use super::pages;
+use super::span::Span;
 use crate::error::{Error, Result};
 use crate::events::{Events, Filter};
 use crate::handle::handle;
@@ -156,8 +158,19 @@ impl Objects {
     /// Streams the descriptions of all objects whose names start with `prefix`, in the order of their names. The stream ends
     /// after an error.
     pub fn list(&self, prefix: impl Into<String>) -> BoxStream<'static, Result<Info>> {
-        let (handle, prefix) = (self.handle.clone(), prefix.into());
-        pages::pages(String::new(), move |after| {
+        self.list_after(prefix.into(), String::new())
+    }
+
+    /// As [`Objects::list`], for the names in a range such as `"a".."n"`.
+    pub fn list_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<Info>> {
+        let span = Span::new(range);
+        let objects = self.list_after(String::new(), span.after());
+        span.select(objects, |object| object.name.as_str())
+    }
+
+    fn list_after(&self, prefix: String, after: String) -> BoxStream<'static, Result<Info>> {
+        let handle = self.handle.clone();
+        pages::pages(after, move |after| {
             let (handle, prefix) = (handle.clone(), prefix.clone());
             Box::pin(async move {
                 let list = Read::ObjectsList(wire::ListRequest { primitive: None, prefix, after, limit: 0 });

@@ -205,6 +205,8 @@ impl Queue {
 
     /// Streams the messages that are ready, in the order of delivery, without delivering them. The stream ends after an
     /// error.
+    ///
+    /// Messages have no stable position, so the stream always starts at the front. Use `skip` and `take` for a part of it.
     pub fn messages(&self) -> BoxStream<'static, Result<Message>> {
         self.list(false)
     }

@@ -4,6 +4,7 @@ mod consumer;
 mod options;
 mod publish;
 
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -189,6 +190,11 @@ impl Stream {
     /// messages, use a [consumer](Stream::consumer).
     pub fn messages(&self, from_sequence: u64) -> BoxStream<'static, Result<Message>> {
         self.messages_of("", from_sequence)
+    }
+
+    /// As [`Stream::messages`], for the sequence numbers in a range.
+    pub fn messages_in(&self, range: Range<u64>) -> BoxStream<'static, Result<Message>> {
+        pages::before(self.messages(range.start), range.end, |message| message.sequence)
     }
 
     /// As [`Stream::messages`], with only those whose subject matches a filter.
