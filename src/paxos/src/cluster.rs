@@ -1,7 +1,9 @@
-//! Requests to all acceptors, with retransmission and deadlines.
+//! Requests to all acceptors, with retransmission, deadlines and cancellation.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
@@ -15,6 +17,29 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The interval doubles up to this.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_millis(320);
+
+/// Maximum length of one wait, and so the delay of a cancellation.
+const WAIT_MAX: Duration = Duration::from_millis(20);
+
+/// Cancels calls from another thread. Clones share their state. See [`Cluster::with_canceller`].
+#[derive(Clone, Debug, Default)]
+pub struct Canceller(Arc<AtomicBool>);
+
+impl Canceller {
+    /// Ends current and later calls with [`Error::Cancelled`] within 20 ms, unless a log or the transport blocks longer.
+    pub fn cancel(&self) {
+        self.0.store(true, Ordering::SeqCst);
+    }
+
+    /// Allows calls again. Use it after the cancelled calls have returned.
+    pub fn reset(&self) {
+        self.0.store(false, Ordering::SeqCst);
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        if self.0.load(Ordering::SeqCst) { Err(Error::Cancelled) } else { Ok(()) }
+    }
+}
 
 /// A monotonic clock for timeouts.
 pub trait Timer: Send {
@@ -53,6 +78,7 @@ impl Timer for SimulatedTimer {
 pub struct Cluster {
     transport: Box<dyn Transport>,
     timer: Box<dyn Timer>,
+    canceller: Canceller,
     pub(crate) quorums: Quorums,
     /// Identifies the current request. Starts at random, so that responses to an earlier process do not count.
     tag: u64,
@@ -65,6 +91,7 @@ impl Cluster {
             quorums: Quorums::of(transport.acceptors(), 0),
             transport: Box::new(transport),
             timer: Box::new(Instant::now()),
+            canceller: Canceller::default(),
             tag: RandomState::new().hash_one(0),
         }
     }
@@ -82,13 +109,23 @@ impl Cluster {
         Self { timer: Box::new(timer), ..self }
     }
 
+    /// Lets this canceller end the calls that use the cluster.
+    #[must_use]
+    pub fn with_canceller(self, canceller: Canceller) -> Self {
+        Self { canceller, ..self }
+    }
+
     pub(crate) fn after(&self, duration: Duration) -> Duration {
         self.timer.now().saturating_add(duration)
     }
 
     /// Waits before another attempt, unless the deadline comes first.
     pub(crate) fn pause(&mut self, duration: Duration, deadline: Duration) -> Result<(), Error> {
-        self.timer.wait_until(self.after(duration).min(deadline));
+        let until = self.after(duration).min(deadline);
+        while self.timer.now() < until {
+            self.canceller.check()?;
+            self.timer.wait_until(self.after(WAIT_MAX).min(until));
+        }
         if self.timer.now() < deadline { Ok(()) } else { Err(Error::Timeout) }
     }
 
@@ -106,14 +143,16 @@ impl Cluster {
         let (mut responses, mut retry_at) = (Vec::new(), Duration::ZERO);
         let (mut interval, mut usable) = (RETRY_INTERVAL, silent.len());
         while !silent.is_empty() && !is_enough(&responses) && self.timer.now() < deadline {
+            self.canceller.check()?;
             if self.timer.now() >= retry_at {
                 silent.iter().for_each(|acceptor| self.transport.send(*acceptor, &request));
                 retry_at = self.after(interval).min(deadline);
                 interval = RETRY_INTERVAL_MAX.min(2 * interval);
             }
-            let Some((from, response)) = self.transport.receive(retry_at.saturating_sub(self.timer.now()))
+            let until = self.after(WAIT_MAX).min(retry_at);
+            let Some((from, response)) = self.transport.receive(until.saturating_sub(self.timer.now()))
             else {
-                self.timer.wait_until(retry_at);
+                self.timer.wait_until(until);
                 continue;
             };
             match Response::decode(response.as_slice()) {

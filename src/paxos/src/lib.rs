@@ -27,7 +27,7 @@
 //! has its own server number. Messages can be lost, repeated and reordered, and clocks can jump. A value is proposed for a
 //! slot only when all earlier slots are chosen, so the log has no gaps.
 //!
-//! Limits: calls block, and the set of acceptors is fixed. Groups with `protocol.type: Paxos` use `synod_protocol::paxos`
+//! Limits: calls block until their timeout or until a [`Canceller`] ends them, and the set of acceptors is fixed. Groups with `protocol.type: Paxos` use `synod_protocol::paxos`
 //! instead, which adds pipelining, leases, snapshots and membership changes.
 
 mod acceptor;
@@ -46,7 +46,7 @@ mod transport;
 mod udp;
 
 pub use acceptor::Acceptor;
-pub use cluster::{Cluster, SimulatedTimer, Timer};
+pub use cluster::{Canceller, Cluster, SimulatedTimer, Timer};
 pub use file_log::FileLog;
 pub use ids::{Id, IdGenerator};
 pub use log::{Log, MemoryLog};
@@ -64,6 +64,9 @@ pub enum Error {
     /// The outcome is unknown. A proposed value might still be chosen.
     #[error("the outcome is still unknown: repeat the call")]
     Timeout,
+    /// A [`Canceller`] has ended the call. A proposed value might still be chosen.
+    #[error("the call was cancelled, and its outcome is unknown: reset the canceller and repeat the call")]
+    Cancelled,
     /// The slot was trimmed.
     #[error("the slots before {first} were trimmed: continue from a snapshot")]
     Compacted {

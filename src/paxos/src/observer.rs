@@ -34,7 +34,7 @@ impl Observer {
     /// Waits for the next slot, and returns it with its value.
     ///
     /// # Errors
-    /// [`Error::Timeout`], [`Error::Compacted`] or [`Error::OtherQuorums`].
+    /// [`Error::Timeout`], [`Error::Cancelled`], [`Error::Compacted`] or [`Error::OtherQuorums`].
     pub fn receive(&mut self, timeout: Duration) -> Result<(u64, Vec<u8>), Error> {
         let (slot, quorums, deadline) = (self.next, self.cluster.quorums, self.cluster.after(timeout));
         let mut patience = RETRY_INTERVAL;

@@ -66,7 +66,7 @@ impl Proposer {
     /// Makes a single decision: proposes a value for slot 0. All callers receive the same value.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if the outcome is unknown. See [`Error`] for the others.
+    /// [`Error::Timeout`] or [`Error::Cancelled`] if the outcome is unknown. See [`Error`] for the others.
     pub fn decide(&mut self, proposal: &mut Proposal, timeout: Duration) -> Result<Chosen, Error> {
         let deadline = self.cluster.after(timeout);
         let value = self.settle(0, proposal, deadline)?;
@@ -76,8 +76,8 @@ impl Proposer {
     /// Appends a value to the log, and returns its slot.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if the outcome is unknown: repeat the call with the same proposal. [`Error::Compacted`] if its slot
-    /// was trimmed before the outcome was known. See [`Error`] for the others.
+    /// [`Error::Timeout`] or [`Error::Cancelled`] if the outcome is unknown: repeat the call with the same proposal.
+    /// [`Error::Compacted`] if its slot was trimmed before the outcome was known. See [`Error`] for the others.
     pub fn append(&mut self, proposal: &mut Proposal, timeout: Duration) -> Result<u64, Error> {
         let deadline = self.cluster.after(timeout);
         loop {

@@ -1,5 +1,7 @@
 //! Scenarios for all parts of the library.
 
+mod cancellation;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::UdpSocket;
@@ -43,11 +45,12 @@ impl Setup {
     }
 
     fn proposer(&self, server: u64) -> Proposer {
-        Proposer::new(
-            self.cluster(server),
-            IdGenerator::open(server, MemoryLog::default()).unwrap().with_clock(|| 0),
-        )
+        proposer_of(self.cluster(server), server)
     }
+}
+
+fn proposer_of(cluster: Cluster, server: u64) -> Proposer {
+    Proposer::new(cluster, IdGenerator::open(server, MemoryLog::default()).unwrap().with_clock(|| 0))
 }
 
 fn append(proposer: &mut Proposer, data: &str) -> Result<u64, Error> {
