@@ -68,10 +68,12 @@ impl Acceptor {
     }
 
     /// Forgets the slots before `first`. They must be chosen, and the program must have a snapshot of their effects.
+    /// The last vote always stays, because it might be a reconfiguration.
     ///
     /// # Errors
     /// If the log fails.
     pub fn trim(&mut self, first: u64) -> io::Result<()> {
+        let first = first.min(self.log.last()?.unwrap_or(0).saturating_sub(1));
         self.state.first = self.state.first.max(first);
         self.log.record(0, &self.state.encode_to_vec())?;
         self.log.remove(1..first.saturating_add(1))

@@ -10,7 +10,7 @@ use prost::Message as _;
 use synod_types::Quorums;
 
 use crate::message::{Request, Response, Sizes};
-use crate::{Error, Transport};
+use crate::{Error, Successor, Transport};
 
 /// How long to wait for a response before a request is sent again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -80,6 +80,8 @@ pub struct Cluster {
     timer: Box<dyn Timer>,
     canceller: Canceller,
     pub(crate) quorums: Quorums,
+    /// Earlier slots belong to other acceptors.
+    pub(crate) first_slot: u64,
     /// Identifies the current request. Starts at random, so that responses to an earlier process do not count.
     tag: u64,
 }
@@ -89,6 +91,7 @@ impl Cluster {
     pub fn new(transport: impl Transport + 'static) -> Self {
         Self {
             quorums: Quorums::of(transport.acceptors(), 0),
+            first_slot: 0,
             transport: Box::new(transport),
             timer: Box::new(Instant::now()),
             canceller: Canceller::default(),
@@ -101,6 +104,12 @@ impl Cluster {
     #[must_use]
     pub fn with_accept_quorum(self, accept_quorum: u32) -> Self {
         Self { quorums: Quorums::of(self.transport.acceptors(), accept_quorum), ..self }
+    }
+
+    /// Declares that the transport reaches the acceptors of this successor. Required for every use of these acceptors.
+    #[must_use]
+    pub fn succeeding(self, successor: &Successor) -> Self {
+        Self { first_slot: successor.first_slot, ..self }
     }
 
     /// Uses this timer instead of the system clock.
@@ -136,9 +145,14 @@ impl Cluster {
         deadline: Duration,
         is_enough: &dyn Fn(&[Response]) -> bool,
     ) -> Result<Vec<Response>, Error> {
+        let first_slot = self.first_slot;
+        if request.slot < first_slot {
+            return Err(Error::Compacted { first: first_slot });
+        }
         self.tag = self.tag.wrapping_add(1);
         let mut silent: BTreeSet<_> = (0..self.transport.acceptors()).collect();
-        let sizes = Sizes { acceptors: silent.len() as u64, accept_quorum: self.quorums.write as u64 };
+        let sizes =
+            Sizes { acceptors: silent.len() as u64, accept_quorum: self.quorums.write as u64, first_slot };
         let (slot, request) = (request.slot, Request { tag: self.tag, sizes, ..request }.encode_to_vec());
         let (mut responses, mut retry_at) = (Vec::new(), Duration::ZERO);
         let (mut interval, mut usable) = (RETRY_INTERVAL, silent.len());

@@ -27,8 +27,10 @@
 //! has its own server number. Messages can be lost, repeated and reordered, and clocks can jump. A value is proposed for a
 //! slot only when all earlier slots are chosen, so the log has no gaps.
 //!
-//! Limits: calls block until their timeout or until a [`Canceller`] ends them, and the set of acceptors is fixed. Groups with `protocol.type: Paxos` use `synod_protocol::paxos`
-//! instead, which adds pipelining, leases, snapshots and membership changes.
+//! Calls block until their timeout, or until a [`Canceller`] ends them. The acceptors of a log can be replaced: see
+//! [`Successor`]. Those of a single decision are fixed.
+//!
+//! Groups with `protocol.type: Paxos` use `synod_protocol::paxos` instead, which adds pipelining, leases and snapshots.
 
 mod acceptor;
 mod cluster;
@@ -40,6 +42,7 @@ mod message;
 mod model;
 mod observer;
 mod proposer;
+mod successor;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -52,6 +55,7 @@ pub use ids::{Id, IdGenerator};
 pub use log::{Log, MemoryLog};
 pub use observer::Observer;
 pub use proposer::{Chosen, Proposal, Proposer};
+pub use successor::Successor;
 pub use transport::{Local, Lossy, Transport};
 pub use udp::Udp;
 
@@ -67,7 +71,10 @@ pub enum Error {
     /// A [`Canceller`] has ended the call. A proposed value might still be chosen.
     #[error("the call was cancelled, and its outcome is unknown: reset the canceller and repeat the call")]
     Cancelled,
-    /// The slot was trimmed.
+    /// A reconfiguration is chosen. A value that was passed to the call is not.
+    #[error("other acceptors continue the log from slot {}: switch to them and repeat the call", .0.first_slot)]
+    Reconfigured(Successor),
+    /// The slot was trimmed, or belongs to the acceptors before a reconfiguration.
     #[error("the slots before {first} were trimmed: continue from a snapshot")]
     Compacted {
         /// The first slot that is left.
@@ -76,7 +83,7 @@ pub enum Error {
     /// The value is longer than [`VALUE_BYTES_MAX`].
     #[error("the value has {0} bytes: use at most {VALUE_BYTES_MAX}")]
     TooLarge(usize),
-    /// An acceptor has taken part in a cluster with other quorums.
+    /// An acceptor has taken part in a cluster with other quorums, or the cluster is not that of the proposal.
     #[error("an acceptor has other quorums: use the same acceptors and accept quorum everywhere")]
     OtherQuorums,
     /// A log or a socket has failed.

@@ -13,6 +13,9 @@ pub(crate) struct Value {
     pub(crate) sequence: u64,
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) data: Vec<u8>,
+    /// Whether the data describes the acceptors of the later slots.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_reconfiguration: bool,
 }
 
 /// An accepted value. It is also a promise for its ballot, so that one record stores both.
@@ -31,6 +34,9 @@ pub(crate) struct Sizes {
     pub(crate) acceptors: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) accept_quorum: u64,
+    /// Distinguishes the acceptors before and after a reconfiguration.
+    #[prost(uint64, tag = "3")]
+    pub(crate) first_slot: u64,
 }
 
 /// Without a ballot, a read. With a ballot, phase 1 (prepare). With a ballot and a value, phase 2 (accept).

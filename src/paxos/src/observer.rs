@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::cluster::RETRY_INTERVAL;
 use crate::message::{Request, Response, Value, end, latest_value};
-use crate::{Cluster, Error};
+use crate::{Cluster, Error, Successor};
 
 /// Maximum time for which one poll waits for silent acceptors.
 const POLL_MAX: Duration = Duration::from_secs(1);
@@ -12,7 +12,8 @@ const POLL_MAX: Duration = Duration::from_secs(1);
 /// Reads the chosen values in the order of their slots.
 ///
 /// The last value is visible while an accept quorum reports it with one ballot. If a voting acceptor or a proposer has
-/// failed, it might become visible only with the next append.
+/// failed, it might become visible only with the next append. For a reconfiguration, that append must come from a new
+/// proposer of the old acceptors.
 pub struct Observer {
     cluster: Cluster,
     next: u64,
@@ -31,11 +32,20 @@ impl Observer {
         Self { cluster, next: slot.saturating_add(1), chosen_before: 0 }
     }
 
-    /// Waits for the next slot, and returns it with its value.
+    /// Continues with other acceptors, after [`Error::Reconfigured`].
+    pub fn switch(&mut self, cluster: Cluster) {
+        self.cluster = cluster;
+    }
+
+    /// Waits for the next slot, and returns it with its value. The slot of a reconfiguration has no value.
     ///
     /// # Errors
-    /// [`Error::Timeout`], [`Error::Cancelled`], [`Error::Compacted`] or [`Error::OtherQuorums`].
+    /// [`Error::Timeout`], [`Error::Cancelled`], [`Error::Reconfigured`], [`Error::Compacted`] or [`Error::OtherQuorums`].
     pub fn receive(&mut self, timeout: Duration) -> Result<(u64, Vec<u8>), Error> {
+        if self.next.saturating_add(1) == self.cluster.first_slot {
+            // Skips the reconfiguration.
+            self.next = self.cluster.first_slot;
+        }
         let (slot, quorums, deadline) = (self.next, self.cluster.quorums, self.cluster.after(timeout));
         let mut patience = RETRY_INTERVAL;
         loop {
@@ -44,15 +54,18 @@ impl Observer {
             let chosen = |responses: &[Response]| {
                 let latest =
                     latest_value(responses).filter(|_| is_chosen && responses.len() >= quorums.election);
-                latest.or_else(|| tally(responses, quorums.write)).map(|value| value.data.clone())
+                latest.or_else(|| tally(responses, quorums.write)).cloned()
             };
             let (request, until) =
                 (Request { slot, ..Request::default() }, self.cluster.after(patience).min(deadline));
             let responses = self.cluster.ask(request, until, &|responses| chosen(responses).is_some())?;
             self.chosen_before = self.chosen_before.max(end(&responses).saturating_sub(1));
-            if let Some(data) = chosen(&responses) {
+            if let Some(value) = chosen(&responses) {
+                if let Some(successor) = Successor::of(slot, &value) {
+                    return Err(Error::Reconfigured(successor));
+                }
                 self.next = slot.saturating_add(1);
-                return Ok((slot, data));
+                return Ok((slot, value.data));
             }
             patience = POLL_MAX.min(2 * patience);
             self.cluster.pause(RETRY_INTERVAL, deadline)?;

@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use crate::message::{Request, Response, Value, end, latest_value};
-use crate::{Cluster, Error, Id, IdGenerator, VALUE_BYTES_MAX};
+use crate::{Cluster, Error, Id, IdGenerator, Successor, VALUE_BYTES_MAX};
 
 /// Maximum pause after a conflict with another proposer.
 const BACKOFF_MS_MAX: u64 = 1_000;
@@ -15,6 +15,8 @@ pub struct Proposal {
     value: Value,
     /// The slot in which acceptors might have voted for it.
     slot: Option<u64>,
+    /// The first slot of these acceptors.
+    first_slot: u64,
 }
 
 /// The result of a single decision.
@@ -38,12 +40,22 @@ pub struct Proposer {
     highest: Id,
     /// All earlier slots are chosen.
     next: u64,
+    /// Set when this proposer has learned that a reconfiguration is chosen.
+    successor: Option<Successor>,
 }
 
 impl Proposer {
     /// Creates a proposer.
     pub fn new(cluster: Cluster, ids: IdGenerator) -> Self {
-        Self { cluster, ids, last_proposal: None, lead: None, highest: Id::default(), next: 0 }
+        let next = cluster.first_slot;
+        Self { cluster, ids, last_proposal: None, lead: None, highest: Id::default(), next, successor: None }
+    }
+
+    /// Continues with other acceptors, after [`Error::Reconfigured`]. Repeat open proposals first: their outcome is known
+    /// only to the old acceptors.
+    pub fn switch(&mut self, cluster: Cluster) {
+        (self.lead, self.next, self.successor) = (None, cluster.first_slot, None);
+        self.cluster = cluster;
     }
 
     /// Gives a value an identity. Sends nothing.
@@ -60,7 +72,18 @@ impl Proposer {
             None => (self.ids.next_above(Id::default())?, 0),
         };
         self.last_proposal = Some((session, sequence));
-        Ok(Proposal { value: Value { session, sequence, data }, slot: None })
+        let value = Value { session, sequence, data, is_reconfiguration: false };
+        Ok(Proposal { value, slot: None, first_slot: 0 })
+    }
+
+    /// A proposal to continue the log with other acceptors. Pass it to [`Proposer::append`]. [`Successor`] has all steps.
+    ///
+    /// # Errors
+    /// As for [`Proposer::proposal`].
+    pub fn reconfiguration(&mut self, description: impl Into<Vec<u8>>) -> Result<Proposal, Error> {
+        let mut proposal = self.proposal(description)?;
+        proposal.value.is_reconfiguration = true;
+        Ok(proposal)
     }
 
     /// Makes a single decision: proposes a value for slot 0. All callers receive the same value.
@@ -70,6 +93,9 @@ impl Proposer {
     pub fn decide(&mut self, proposal: &mut Proposal, timeout: Duration) -> Result<Chosen, Error> {
         let deadline = self.cluster.after(timeout);
         let value = self.settle(0, proposal, deadline)?;
+        if let Some(successor) = Successor::of(0, &value).filter(|_| value != proposal.value) {
+            return Err(Error::Reconfigured(successor));
+        }
         Ok(Chosen { is_own: value == proposal.value, value: value.data })
     }
 
@@ -93,6 +119,13 @@ impl Proposer {
 
     /// Tries until a value is chosen for the slot, and returns it.
     fn settle(&mut self, slot: u64, proposal: &mut Proposal, deadline: Duration) -> Result<Value, Error> {
+        if proposal.first_slot > self.cluster.first_slot {
+            // Later acceptors might have voted for it, in a slot that these must never use.
+            return Err(Error::OtherQuorums);
+        }
+        if let Some(successor) = self.successor.as_ref().filter(|successor| slot >= successor.first_slot) {
+            return Err(Error::Reconfigured(successor.clone()));
+        }
         let mut backoff_ms = 2;
         loop {
             // Only success restores the lead. So a ballot never carries two values in one slot.
@@ -107,12 +140,13 @@ impl Proposer {
             if let Some(promises) = prepared {
                 let value = latest_value(&promises).unwrap_or(&proposal.value).clone();
                 if value == proposal.value {
-                    proposal.slot = Some(slot);
+                    (proposal.slot, proposal.first_slot) = (Some(slot), self.cluster.first_slot);
                 }
                 if self.run_phase(ballot, slot, Some(value.clone()), deadline)?.is_some() {
                     let (next, end) = (slot.saturating_add(1), end(&promises));
                     self.lead = Some((ballot, next.max(end)));
                     self.next = self.next.max(next).max(end.saturating_sub(1));
+                    self.successor = self.successor.take().or_else(|| Successor::of(slot, &value));
                     return Ok(value);
                 }
             }

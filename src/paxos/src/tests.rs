@@ -1,6 +1,7 @@
 //! Scenarios for all parts of the library.
 
 mod cancellation;
+mod reconfiguration;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -148,16 +149,17 @@ fn interrupted_proposers_append_each_value_once_and_observers_agree() {
 fn observer_resumes_after_its_slot_and_reports_trimmed_slots() {
     let setup = Setup::new(3, 0, 0);
     let mut proposer = setup.proposer(1);
-    for data in ["a", "b"] {
+    for data in ["a", "b", "c"] {
         append(&mut proposer, data).unwrap();
     }
     (0..3).for_each(|number| setup.network.replace(number, None).unwrap().trim(2).unwrap());
     setup.run_only(&[0, 1, 2]);
     assert!(matches!(Observer::new(setup.cluster(0)).receive(LONG), Err(Error::Compacted { first: 2 })));
     let mut observer = Observer::after(setup.cluster(0), 1);
-    assert!(matches!(observer.receive(SHORT), Err(Error::Timeout)));
-    append(&mut setup.proposer(2), "c").unwrap();
     assert_eq!(observer.receive(LONG).unwrap(), (2, b"c".to_vec()));
+    assert!(matches!(observer.receive(SHORT), Err(Error::Timeout)));
+    append(&mut setup.proposer(2), "d").unwrap();
+    assert_eq!(observer.receive(LONG).unwrap(), (3, b"d".to_vec()));
 }
 
 #[test]
@@ -256,7 +258,7 @@ fn decided_proposal_is_not_appended_again() {
 fn stray_prepare_disables_the_cluster_only_with_another_number_of_acceptors() {
     for (round, acceptors, accept_quorum) in [(u64::MAX, 3, 2), (1, 3, 1), (1, 5, 2)] {
         let mut setup = Setup::new(3, 0, 0);
-        let sizes = message::Sizes { acceptors, accept_quorum };
+        let sizes = message::Sizes { acceptors, accept_quorum, first_slot: 0 };
         let request = Request { ballot: Some(Id { round, server: 9 }), sizes, ..Request::default() };
         setup.network.send(0, &request.encode_to_vec());
         assert_eq!(append(&mut setup.proposer(1), "a").is_ok(), acceptors == 3, "{request:?}");
