@@ -4,12 +4,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
 use synod_node::Node;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest};
+use synod_proto::map::v1::PutRequest;
+use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello};
@@ -20,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::rules::{Rule, rules};
@@ -174,6 +177,36 @@ async fn denial_names_the_command_that_grants_the_permission() {
         message.contains("--resource-name=sample/default") && message.contains("--user=alice"),
         "{message}"
     );
+}
+
+/// A node has 256 MiB for incomplete requests, and one user can use 64 MiB.
+#[tokio::test]
+async fn incomplete_requests_of_a_user_are_limited_to_its_share() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
+    let node = start(dir.path(), &ca).await;
+    let channel = channel(&ca, node.client_address(), false).await;
+    let sign_for = |user: &str| sign(&ca, &Grant { user: user.into(), ..grant(Some(AccessLevel::Write)) });
+    let primitive = Some(PrimitiveReference { name: "large".into(), ..PrimitiveReference::default() });
+    let put =
+        PutRequest { primitive, key: "k".into(), value: vec![7; 1_000_000].into(), ..PutRequest::default() };
+    let greedy = sign_for("greedy");
+    let start_put = |_| {
+        let mut client = tonic::client::Grpc::new(channel.clone());
+        let request = with_grant(stream::iter([put.clone()]).chain(stream::pending()), Some(&greedy));
+        async move {
+            client.ready().await.unwrap();
+            let codec = ProstCodec::<PutRequest, ()>::default();
+            client.streaming(request, "/synod.map.v1.Map/Put".parse().unwrap(), codec).await.map(drop)
+        }
+    };
+    let mut incomplete: FuturesUnordered<_> = (0..68).map(start_put).collect();
+    let first = timeout(TIMEOUT, incomplete.next()).await.expect("no request is rejected");
+    let rejected = first.unwrap().unwrap_err();
+    assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
+    assert!(rejected.message().contains("too many large requests"), "{rejected}");
+
+    let of_other_user = with_grant(put.clone(), Some(&sign_for("bob")));
+    MapClient::new(channel.clone()).put(of_other_user).await.unwrap();
 }
 
 /// Opens a session stream, and returns the sender of its frames and the error with which the node ends it.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::http::{self, Response};
 use bytes::Bytes;
+use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
 use prost_reflect::DescriptorPool;
 use synod_proto::ETCD_DESCRIPTORS;
@@ -57,7 +58,11 @@ async fn call(channel: &Channel, path: &str, metadata: MetadataMap) -> Response<
         _ => b"",
     };
     let frame = Bytes::from([&[0, 0, 0, 0, u8::try_from(message.len()).unwrap()], message].concat());
-    let mut request = http::Request::post(path).body(Body::new(Full::new(frame))).unwrap();
+    send(channel, path, metadata, Body::new(Full::new(frame))).await
+}
+
+async fn send(channel: &Channel, path: &str, metadata: MetadataMap, body: Body) -> Response<Body> {
+    let mut request = http::Request::post(path).body(body).unwrap();
     *request.headers_mut() = metadata.into_headers();
     request.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
     timeout(TIMEOUT, channel.clone().oneshot(request)).await.expect(path).unwrap()
@@ -115,4 +120,21 @@ async fn every_rpc_of_etcd_requires_its_permission() {
             assert_eq!(error.message(), DENIED, "{path} with {lower}");
         }
     }
+}
+
+/// A node has 256 MiB for incomplete requests, and one user can use 64 MiB.
+#[tokio::test]
+async fn incomplete_requests_of_a_user_are_limited_to_its_share() {
+    let server = TlsServer::start().await;
+    let (channel, grant) = (server.channel(), server.grant("default", Write));
+    // The first half of a message of 2 MiB.
+    let half = Bytes::from([vec![0_u8, 0, 0x20, 0, 0], vec![0; 1 << 20]].concat());
+    let start_put = |_| {
+        let parts = stream::iter([Ok::<_, Status>(half.clone())]).chain(stream::pending());
+        send(&channel, "/etcdserverpb.KV/Put", grant.clone(), Body::new(axum::body::Body::from_stream(parts)))
+    };
+    let mut incomplete: FuturesUnordered<_> = (0..65).map(start_put).collect();
+    let rejected = Status::from_header_map(incomplete.next().await.unwrap().headers()).unwrap();
+    assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
+    assert!(rejected.message().contains("too many large requests"), "{rejected}");
 }
