@@ -1,5 +1,6 @@
 //! Access to every RPC on every port: who can call it, and who is denied.
 
+mod atomix;
 mod controller;
 mod data;
 mod rules;

@@ -1,7 +1,7 @@
 //! Who can call each RPC.
 //!
-//! The rules of the port for etcd are in `src/gateways/src/etcd/tests/access.rs`. The protocols of Atomix have no
-//! authentication, so every RPC of their ports is open.
+//! The rules of the port for etcd are in `src/gateways/src/etcd/tests/access.rs`, and those of the ports for Atomix
+//! in `atomix.rs`.
 
 use synod_types::AccessLevel;
 
