@@ -97,9 +97,9 @@ impl Candidacy {
             withdraw_on_drop: has_replaced.into(),
         };
         let mut feed = ChangeFeed::new(handle.group.partition(partition)?, &handle, Filter::All, Start::Now);
-        // Watch first, so that no change is missed after the state was read.
+        // Watch first, so that no change is missed after the state was read. If the watch is rejected, the candidacy polls.
         let started = async {
-            while !matches!(feed.next().await?, FeedItem::Started(_)) {}
+            while !matches!(feed.next().await?, FeedItem::Started(_) | FeedItem::Stalled) {}
             Ok::<_, Error>(())
         };
         tokio::time::timeout(handle.timeout, started).await.map_err(|_| {
@@ -306,8 +306,8 @@ async fn until_left(feed: &mut ChangeFeed, candidate: &str) -> Result<()> {
                     return Ok(());
                 }
             }
-            Ok(FeedItem::Started(_) | FeedItem::Progress(_)) => {}
-            Ok(FeedItem::Stalled) => return Ok(()),
+            Ok(FeedItem::Progress(_)) => {}
+            Ok(FeedItem::Started(_) | FeedItem::Stalled) => return Ok(()),
             Err(error) if error.code() == ErrorCode::Compacted => return Ok(()),
             Err(error) => return Err(error),
         }
