@@ -126,8 +126,16 @@ impl Namespace {
 
     /// Runs a `synod` command for the group of this namespace and returns its output.
     pub(crate) fn synod(&self, command: &[&str]) -> String {
+        let (succeeded, output) = self.try_synod(command);
+        assert!(succeeded, "synod {}: {output}", command.join(" "));
+        output
+    }
+
+    /// As [`Namespace::synod`]. Returns whether it succeeded, and its output.
+    pub(crate) fn try_synod(&self, command: &[&str]) -> (bool, String) {
         let program = ["--namespace=synod-system", "exec", "deployment/synod-operator", "--", "/synod"];
-        kubectl(&[&program[..], command, &["--namespace", &self.name]].concat())
+        let output = start(&[&program[..], command, &["--namespace", &self.name]].concat(), None);
+        (output.status.success(), text(&output))
     }
 
     /// Runs a pod until it completes, and returns its log.

@@ -18,6 +18,7 @@ mod reconciliation;
 mod sample;
 mod scale;
 mod security;
+mod settings;
 mod shortage;
 mod volumes;
 mod workload;
