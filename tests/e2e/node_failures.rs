@@ -5,9 +5,10 @@ use std::process::Command;
 use std::time::Instant;
 
 use serde_json::Value;
+use synod_tests::running::protocol;
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, condition, is_ready, kubectl, leader, members};
+use crate::kubectl::{Namespace, condition, is_ready, kubectl, leader, members, wait_until};
 use crate::workload::under_load;
 
 /// Disconnects or reconnects the network of a node. Returns false if the cluster is not the local one of
@@ -16,6 +17,55 @@ pub(crate) fn set_disconnected(node: &str, is_disconnected: bool) -> bool {
     let done =
         Command::new("ip").args(["link", "set", node, if is_disconnected { "down" } else { "up" }]).status();
     done.is_ok_and(|done| done.success())
+}
+
+/// Cordoned Kubernetes nodes. They are connected and uncordoned on drop.
+pub(crate) struct Machines(pub(crate) Vec<String>);
+
+impl Machines {
+    pub(crate) fn cordon(nodes: Vec<String>) -> Self {
+        for node in &nodes {
+            kubectl(&["cordon", node]);
+        }
+        Self(nodes)
+    }
+
+    /// Makes sure that DNS and an operator run on other machines. A failover of protocol `Log` needs both.
+    pub(crate) fn keep_failovers_working(&self) {
+        self.keep_one_elsewhere("kube-system", "k8s-app=kube-dns");
+        self.keep_one_elsewhere("synod-system", "app.kubernetes.io/component=operator");
+    }
+
+    /// Moves a pod of a Deployment away, unless one of its pods runs on another machine.
+    fn keep_one_elsewhere(&self, namespace: &str, selector: &str) {
+        let get = ["--namespace", namespace, "get", "pods", "--selector", selector, "--output=json"];
+        let pods =
+            || serde_json::from_str::<Value>(&kubectl(&get)).unwrap()["items"].as_array().unwrap().clone();
+        let is_elsewhere = |pod: &Value| {
+            condition(pod, "Ready").0 == "True" && self.0.iter().all(|node| pod["spec"]["nodeName"] != *node)
+        };
+        if !pods().iter().any(is_elsewhere) {
+            kubectl(&[
+                "--namespace",
+                namespace,
+                "delete",
+                "pod",
+                pods()[0]["metadata"]["name"].as_str().unwrap(),
+            ]);
+        }
+        wait_until(selector, 60, || {
+            if pods().iter().any(is_elsewhere) { Ok(()) } else { Err("no pod on another machine".to_owned()) }
+        });
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        for node in &self.0 {
+            set_disconnected(node, false);
+            kubectl(&["uncordon", node]);
+        }
+    }
 }
 
 #[test]
@@ -38,7 +88,10 @@ fn disconnected_node_is_reported_and_its_replica_recovers() {
         replicas.iter().find(|pod| **pod != leader).map(|pod| node_of(pod))
     })()
     .unwrap();
-    kubectl(&["cordon", &disconnected]);
+    let machine = Machines::cordon(vec![disconnected.clone()]);
+    if protocol() == "Log" {
+        machine.keep_failovers_working();
+    }
     under_load(&namespace, "disconnecting a Kubernetes node", 60, || {
         let started = Instant::now();
         assert!(set_disconnected(&disconnected, true));
@@ -48,8 +101,7 @@ fn disconnected_node_is_reported_and_its_replica_recovers() {
         });
         println!("reported after {:.1} s", started.elapsed().as_secs_f64());
         assert_eq!(condition(&namespace.get("partitiongroup/small"), "QuorumLost").0, "False");
-        assert!(set_disconnected(&disconnected, false));
-        kubectl(&["uncordon", &disconnected]);
+        drop(machine);
     });
     let back = namespace.wait_ready("small", 90);
     println!("ready again after {:.1} s", back.as_secs_f64());

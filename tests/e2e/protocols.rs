@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, condition, is_ready, kubectl, leader, wait_until};
-use crate::node_failures::set_disconnected;
+use crate::kubectl::{Namespace, condition, is_ready, leader, wait_until};
+use crate::node_failures::{Machines, set_disconnected};
 use crate::workload::under_load;
 
 const GROUP: &str = "partitiongroup/small";
@@ -74,49 +74,6 @@ fn log_and_paxos_groups_replace_their_leader() {
     }
 }
 
-/// Cordoned Kubernetes nodes. They are connected and uncordoned on drop.
-struct Machines(Vec<String>);
-
-impl Machines {
-    fn cordon(nodes: Vec<String>) -> Self {
-        for node in &nodes {
-            kubectl(&["cordon", node]);
-        }
-        Self(nodes)
-    }
-
-    /// Moves a pod of a Deployment away, unless one of its pods runs on another machine.
-    fn keep_one_elsewhere(&self, namespace: &str, selector: &str) {
-        let get = ["--namespace", namespace, "get", "pods", "--selector", selector, "--output=json"];
-        let pods =
-            || serde_json::from_str::<Value>(&kubectl(&get)).unwrap()["items"].as_array().unwrap().clone();
-        let is_elsewhere = |pod: &Value| {
-            condition(pod, "Ready").0 == "True" && self.0.iter().all(|node| pod["spec"]["nodeName"] != *node)
-        };
-        if !pods().iter().any(is_elsewhere) {
-            kubectl(&[
-                "--namespace",
-                namespace,
-                "delete",
-                "pod",
-                pods()[0]["metadata"]["name"].as_str().unwrap(),
-            ]);
-        }
-        wait_until(selector, 60, || {
-            if pods().iter().any(is_elsewhere) { Ok(()) } else { Err("no pod on another machine".to_owned()) }
-        });
-    }
-}
-
-impl Drop for Machines {
-    fn drop(&mut self) {
-        for node in &self.0 {
-            set_disconnected(node, false);
-            kubectl(&["uncordon", node]);
-        }
-    }
-}
-
 #[test]
 fn log_group_of_two_replicas_loses_each_machine_in_turn() {
     if !set_disconnected("node-1", false) {
@@ -127,8 +84,7 @@ fn log_group_of_two_replicas_loses_each_machine_in_turn() {
     let machines =
         Machines::cordon(backup_and_primary(&namespace).map(|pod| node_of(&namespace, pod)).to_vec());
     assert_ne!(machines.0[0], machines.0[1]);
-    machines.keep_one_elsewhere("kube-system", "k8s-app=kube-dns");
-    machines.keep_one_elsewhere("synod-system", "app.kubernetes.io/component=operator");
+    machines.keep_failovers_working();
     under_load(&namespace, "losing each machine", 80, || {
         // The workload needs the controller only to start, and the first machine might have one.
         wait_until("a write of the workload", 20, || {
