@@ -53,8 +53,12 @@ impl Proposer {
 
     /// Continues with other acceptors, after [`Error::Reconfigured`]. Repeat open proposals first: their outcome is known
     /// only to the old acceptors.
-    pub fn switch(&mut self, cluster: Cluster) {
-        (self.lead, self.next, self.successor) = (None, cluster.first_slot, None);
+    pub fn switch(&mut self, mut cluster: Cluster) {
+        if let Some(known) = self.successor.take().filter(|known| known.first_slot > cluster.first_slot) {
+            // Otherwise the new acceptors would choose second values for the slots of the old ones.
+            cluster = cluster.succeeding(&known);
+        }
+        (self.lead, self.next) = (None, cluster.first_slot);
         self.cluster = cluster;
     }
 

@@ -61,6 +61,17 @@ fn old_acceptors_cannot_take_the_place_of_new_ones() {
 }
 
 #[test]
+fn switch_without_the_successor_chooses_no_second_value_for_a_slot() {
+    let (old, new) = (Setup::new(3, 0, 0), Setup::new(3, 0, 0));
+    let mut proposer = old.proposer(1);
+    let successor = reconfigure(&mut proposer);
+    proposer.switch(new.cluster(0));
+    assert_eq!(append(&mut proposer, "b").unwrap(), 2);
+    let mut observer = Observer::after(new.cluster(0).succeeding(&successor), 0);
+    assert_eq!(observer.receive(LONG).unwrap(), (2, b"b".to_vec()));
+}
+
+#[test]
 fn competing_reconfigurations_keep_one_log_with_each_value_once() {
     for seed in 0..30 {
         // Each reconfiguration has its own acceptors. Its description is their position.
