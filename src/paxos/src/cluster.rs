@@ -82,6 +82,8 @@ pub struct Cluster {
     pub(crate) quorums: Quorums,
     /// Earlier slots belong to other acceptors.
     pub(crate) first_slot: u64,
+    /// The data of the reconfiguration that has introduced these acceptors.
+    pub(crate) description: Option<Vec<u8>>,
     /// Identifies the current request. Starts at random, so that responses to an earlier process do not count.
     tag: u64,
 }
@@ -92,6 +94,7 @@ impl Cluster {
         Self {
             quorums: Quorums::of(transport.acceptors(), 0),
             first_slot: 0,
+            description: None,
             transport: Box::new(transport),
             timer: Box::new(Instant::now()),
             canceller: Canceller::default(),
@@ -109,7 +112,7 @@ impl Cluster {
     /// Declares that the transport reaches the acceptors of this successor. Required for every use of these acceptors.
     #[must_use]
     pub fn succeeding(self, successor: &Successor) -> Self {
-        Self { first_slot: successor.first_slot, ..self }
+        Self { first_slot: successor.first_slot, description: Some(successor.description.clone()), ..self }
     }
 
     /// Uses this timer instead of the system clock.

@@ -82,6 +82,9 @@ impl Proposer {
 
     /// A proposal to continue the log with other acceptors. Pass it to [`Proposer::append`]. [`Successor`] has all steps.
     ///
+    /// The description must differ from all earlier ones. If it is that of the current acceptors, the append changes nothing
+    /// and returns the slot of their reconfiguration.
+    ///
     /// # Errors
     /// As for [`Proposer::proposal`].
     pub fn reconfiguration(&mut self, description: impl Into<Vec<u8>>) -> Result<Proposal, Error> {
@@ -109,6 +112,12 @@ impl Proposer {
     /// [`Error::Timeout`] or [`Error::Cancelled`] if the outcome is unknown: repeat the call with the same proposal.
     /// [`Error::Compacted`] if its slot was trimmed before the outcome was known. See [`Error`] for the others.
     pub fn append(&mut self, proposal: &mut Proposal, timeout: Duration) -> Result<u64, Error> {
+        if proposal.value.is_reconfiguration
+            && self.cluster.description.as_ref() == Some(&proposal.value.data)
+        {
+            // Acceptors cannot succeed themselves, so another such entry would end the log permanently.
+            return Ok(self.cluster.first_slot.saturating_sub(1));
+        }
         let deadline = self.cluster.after(timeout);
         loop {
             let slot = proposal.slot.unwrap_or(self.next);

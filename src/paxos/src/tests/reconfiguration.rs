@@ -72,6 +72,18 @@ fn switch_without_the_successor_chooses_no_second_value_for_a_slot() {
 }
 
 #[test]
+fn log_continues_after_two_proposers_request_the_same_acceptors() {
+    let (old, new) = (Setup::new(3, 0, 0), Setup::new(3, 0, 0));
+    let successor = reconfigure(&mut old.proposer(1));
+    let mut proposer = old.proposer(2);
+    let mut change = proposer.reconfiguration("new").unwrap();
+    assert_reconfigured(proposer.append(&mut change, LONG).unwrap_err(), &successor);
+    proposer.switch(new.cluster(0).succeeding(&successor));
+    assert_eq!(proposer.append(&mut change, LONG).unwrap(), 1);
+    assert_eq!(append(&mut proposer, "new").unwrap(), 2);
+}
+
+#[test]
 fn competing_reconfigurations_keep_one_log_with_each_value_once() {
     for seed in 0..30 {
         // Each reconfiguration has its own acceptors. Its description is their position.
