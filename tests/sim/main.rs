@@ -57,10 +57,7 @@ fn invariants_hold_during_random_faults() {
     println!("{summary}");
     summary.assert_no_violation();
     if seeds >= SEEDS {
-        // With Log, a damaged backup could become the only member with all data, so the simulator damages no files.
-        let is_log = requested_protocol() == ProtocolKind::Log;
-        let excluded = if is_log { vec!["bit flip", "truncation"] } else { Vec::new() };
-        assert_eq!(missing(&summary), excluded, "these faults were never injected");
+        assert_all_faults_injected(&summary);
     }
 }
 
@@ -69,6 +66,7 @@ fn invariants_hold_with_a_primary_and_backups() {
     let summary = run_all(ProtocolKind::Log, 0..LOG_SEEDS);
     println!("{summary}");
     summary.assert_no_violation();
+    assert_all_faults_injected(&summary);
 }
 
 #[test]
@@ -78,9 +76,10 @@ fn invariants_hold_with_flexible_quorums() {
     summary.assert_no_violation();
 }
 
-fn missing(summary: &Summary) -> Vec<&'static str> {
+fn assert_all_faults_injected(summary: &Summary) {
     let injected: &BTreeMap<Fault, u64> = &summary.injected;
-    Fault::ALL.iter().filter(|fault| !injected.contains_key(fault)).map(|fault| fault.as_str()).collect()
+    let missing: Vec<_> = Fault::ALL.iter().filter(|fault| !injected.contains_key(fault)).collect();
+    assert!(missing.is_empty(), "these faults were never injected: {missing:?}");
 }
 
 #[test]

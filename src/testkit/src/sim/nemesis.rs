@@ -195,9 +195,9 @@ impl World {
     /// of an open log cannot be distinguished from an incomplete write.
     fn damage(&mut self, node: usize, fault: Fault) -> bool {
         let state = &self.nodes[node];
-        // A damaged backup could become the only member with all data before the damage is detected.
-        let can_lead_alone = self.register.is_some();
-        if state.data_of.is_none() || !state.is_sealed() || can_lead_alone || !self.can_lose_data(node) {
+        // With a primary and backups, at most one replica is damaged at a time.
+        let is_second = self.register.is_some() && self.nodes.iter().any(|other| other.is_damaged);
+        if state.data_of.is_none() || !state.is_sealed() || is_second || !self.can_lose_data(node) {
             return false;
         }
         let files = self.files_of(node);
