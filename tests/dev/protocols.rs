@@ -1,9 +1,11 @@
 //! Failures that only the protocols `Log` and `Paxos` tolerate.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
-use synod_tests::running::{Dev, eventually};
+use synod_tests::running::{Dev, eventually, is_running};
+use tokio::time::timeout;
 
 use super::manifests::{group, write};
 
@@ -61,7 +63,7 @@ async fn two_replicas_survive_the_loss_of_either_disk() {
 }
 
 #[tokio::test]
-async fn healthy_log_group_serves_without_its_register() {
+async fn log_group_serves_without_its_register_until_a_backup_fails() {
     /// Longer than a lease, and than the two election timeouts after which an isolated primary stops.
     const OUTAGE: Duration = Duration::from_secs(3);
 
@@ -70,7 +72,10 @@ async fn healthy_log_group_serves_without_its_register() {
     let dev = Dev::ready(&dir.path().join("data"), &[&file]).await;
     let client = dev.client().await;
     let counter = client.default_group().await.unwrap().counter("writes");
+    let members = || dev.state().groups[0].configurations[0].members.len();
+    dev.make_leader("node-1").await;
     counter.increment(1).await.unwrap();
+    eventually("the primary has a backup", || members() == 2).await;
     dev.signal(Signal::STOP);
     let (started, mut expected) = (Instant::now(), 1);
     while started.elapsed() < OUTAGE {
@@ -78,7 +83,16 @@ async fn healthy_log_group_serves_without_its_register() {
         expected += 1;
         assert_eq!(counter.get().await.unwrap(), expected);
     }
+
+    let backup = dev.node_pid("sample", "node-0").unwrap();
+    kill_process(backup, Signal::KILL).unwrap();
+    eventually("the backup has ended", || !is_running(backup)).await;
+    let mut increment = pin!(counter.increment(1));
+    let early = timeout(OUTAGE, &mut increment).await;
+    assert!(early.is_err(), "the write must wait until the backup is excluded: {early:?}");
     dev.signal(Signal::CONT);
+    increment.await.unwrap();
+    assert_eq!(counter.get().await.unwrap(), expected + 1);
 }
 
 #[tokio::test]
