@@ -216,6 +216,7 @@ impl Guards {
     /// The first error of [`Guard::release`]. The other locks are released nevertheless.
     pub async fn release(mut self) -> Result<()> {
         self.task.abort();
+        give_up_after_loss(&self.held.grants());
         let mut released = Ok(());
         while let Some(guard) = self.held.0.pop() {
             released = released.and(guard.release().await);
