@@ -69,6 +69,30 @@ async fn command_with_several_locks_runs_only_while_all_are_held() {
     }
 }
 
+#[tokio::test]
+async fn bug_other_locks_are_held_until_the_command_has_stopped() {
+    let synod = Synod::start(1, 1).await;
+    let [started, stopping, end] = ["started", "stopping", "end"].map(|name| synod.dir.path().join(name));
+    let script = format!(
+        "trap 'echo > {}' TERM; echo $SYNOD_FENCE > {}; until [ -e {} ]; do sleep 0.05; done",
+        stopping.display(),
+        started.display(),
+        end.display()
+    );
+    let run = ["lock", "run", "rome", "--and", "oslo", "--grace", "60s", "--", "sh", "-c", &script];
+    let mut parent = synod.command(&run).spawn().unwrap();
+    let fence = line(&started).await;
+    synod.ok(&["lock", "release", "rome", &fence]).await;
+    line(&stopping).await;
+    let other = ["lock", "run", "oslo", "--no-wait", "--", "true"];
+    let blocked = synod.run(&other).await;
+    std::fs::write(&end, "").unwrap();
+    assert_eq!(blocked.code, 4, "{blocked:?}");
+    let ended = tokio::time::timeout(TIMEOUT, parent.wait()).await.expect("the command is not stopped");
+    assert_eq!(ended.unwrap().code(), Some(8));
+    synod.ok(&other).await;
+}
+
 /// Waits until a command has written a line to the file, and returns the line.
 async fn line(file: &Path) -> String {
     let read = || std::fs::read_to_string(file).unwrap_or_default();

@@ -22,6 +22,8 @@ pub(super) async fn run(
     let what = format!("one of the locks {names}");
     let mut signals = Signals::new()?;
     let waiting = async || format!("waiting for {what}");
+    // No other client must get one of the locks while the command is being stopped.
+    let acquire = acquire.keep_after_loss();
     let acquired = tokio::select! {
         biased;
         exit = signals.end() => return Ok(exit),

@@ -37,6 +37,7 @@ pub struct AcquireAll {
     /// In the order in which all clients acquire locks, without duplicates.
     locks: Vec<Acquire>,
     wait: Option<Duration>,
+    keeps_others: bool,
 }
 
 impl AcquireAll {
@@ -53,7 +54,7 @@ impl AcquireAll {
                 break;
             }
         }
-        Self { locks: ordered.into_values().collect(), wait: None }
+        Self { locks: ordered.into_values().collect(), wait: None, keeps_others: false }
     }
 
     /// Sets the maximum time to wait for all locks together, up to 10 years [default: no limit]. Then the request fails with
@@ -79,6 +80,13 @@ impl AcquireAll {
         self.each(|lock| lock.lock_delay(delay))
     }
 
+    /// Keeps the other locks after the loss of one, until the [`Guards`] are released or dropped [default: releases them at
+    /// once]. Use this if the work needs time to stop.
+    pub const fn keep_after_loss(mut self) -> Self {
+        self.keeps_others = true;
+        self
+    }
+
     fn each(self, change: impl FnMut(Acquire) -> Acquire) -> Self {
         Self { locks: self.locks.into_iter().map(change).collect(), ..self }
     }
@@ -92,7 +100,7 @@ impl AcquireAll {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1, clock::random());
         loop {
             if let Some(held) = self.attempt(ends_at).await? {
-                return held.into_guards();
+                return held.into_guards(self.keeps_others);
             }
             tokio::time::sleep(backoff.next()).await;
         }
@@ -152,15 +160,17 @@ impl Held {
         self.0.iter().map(|guard| guard.grant().clone()).collect()
     }
 
-    fn into_guards(self) -> Result<Guards> {
+    fn into_guards(self, keeps_others: bool) -> Result<Guards> {
         let grants = self.grants();
         let runtime = match grants.first() {
             Some(grant) => grant.handle.group.runtime()?.clone(),
             None => return Err(Error::new(ErrorCode::Internal, "no lock was acquired")),
         };
         let task = runtime.spawn(async move {
-            first_loss(grants.clone()).await;
-            give_up_after_loss(&grants);
+            if !keeps_others {
+                first_loss(grants.clone()).await;
+                give_up_after_loss(&grants);
+            }
         });
         Ok(Guards { held: self, task })
     }
@@ -173,7 +183,7 @@ impl Drop for Held {
 }
 
 /// Several held locks, returned by [`Group::lock_all`](crate::Group::lock_all). If one of them is lost, all are: the client
-/// releases the others.
+/// releases the others, by default at once. See [`AcquireAll::keep_after_loss`].
 ///
 /// Dropping the guards releases the locks in the background. [`Guards::release`] waits for the release.
 #[derive(Debug)]
