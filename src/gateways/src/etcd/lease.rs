@@ -109,7 +109,9 @@ impl Lease for Gateway {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let session = Arc::new(self.session_without_leader(&request)?);
-        let batches = request.into_inner().ready_chunks(RENEWALS_AT_ONCE);
+        // The replica on this node does not check the expiry. The client opens another stream, with a new grant.
+        let requests = request.into_inner().take_until(session.keyspace.expired());
+        let batches = requests.ready_chunks(RENEWALS_AT_ONCE);
         let responses = batches.then(move |requests| {
             let session = session.clone();
             async move { session.keep_alive(requests).await }

@@ -104,9 +104,8 @@ async fn common_name_of_a_certificate_is_the_user() {
     assert!(alice.auth.user_get(get).await.is_ok(), "a user can read its own roles");
 }
 
-#[tokio::test]
-async fn watch_ends_when_the_grant_of_its_client_has_expired() {
-    let server = TlsServer::start().await;
+/// A stream without requests, with a grant that expires within 3 seconds.
+fn with_short_grant<T>(server: &TlsServer) -> Request<tokio_stream::Pending<T>> {
     let (operator, key) = certificate(&server.ca, signer_uri(GROUP), "operator");
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     let grant = Grant {
@@ -119,9 +118,25 @@ async fn watch_ends_when_the_grant_of_its_client_has_expired() {
         applications: Vec::new(),
     };
     let signed = Signer::from_pem(&operator, &key).unwrap().sign(&grant).unwrap();
-    let mut clients = server.clients(None);
     let mut request = Request::new(tokio_stream::pending());
     request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&signed));
+    request
+}
+
+#[tokio::test]
+async fn keep_alive_ends_when_the_grant_of_its_client_has_expired() {
+    let server = TlsServer::start().await;
+    let mut clients = server.clients(None);
+    let request = with_short_grant::<LeaseKeepAliveRequest>(&server);
+    let mut responses = clients.lease.lease_keep_alive(request).await.unwrap().into_inner();
+    assert!(tokio::time::timeout(TIMEOUT, responses.next()).await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn watch_ends_when_the_grant_of_its_client_has_expired() {
+    let server = TlsServer::start().await;
+    let mut clients = server.clients(None);
+    let request = with_short_grant::<WatchRequest>(&server);
     let mut responses = clients.watch.watch(request).await.unwrap().into_inner();
     let ended = tokio::time::timeout(TIMEOUT, responses.next()).await.unwrap().unwrap().unwrap_err();
     assert_eq!(ended.code(), Code::Unauthenticated, "{ended}");
