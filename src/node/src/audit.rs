@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 
 use synod_primitives::{key_of_query, keys_of, name_of};
 use synod_proto::decode_request;
+use synod_proto::keyspace::v1::Identity;
+use synod_proto::primitive::v1::command::Operation as Write;
+use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Query, Scan};
 use synod_proto::session::v1::{Propose, Reply, Request, reply, request, watch};
 use synod_replica::{ClientId, Tag};
@@ -56,39 +59,71 @@ struct Access {
     /// The application and the name, if the primitive exists.
     name: Option<(String, String)>,
     key: String,
+    /// The user of etcd that the request names.
+    etcd_user: Option<String>,
 }
 
 impl Access {
     /// The access of a request, if it has one at this level.
     fn of(level: AuditLevel, request: &Request) -> Option<Self> {
-        let access = |operation, primitive, key: &str| {
-            Some(Self { operation, primitive: PrimitiveId(primitive), name: None, key: shortened(key) })
+        let access = |operation, primitive, key: &str, identity: Option<&Identity>| {
+            let etcd_user = identity.filter(|it| !it.user.is_empty()).map(|it| shortened(&it.user));
+            let (primitive, key) = (PrimitiveId(primitive), shortened(key));
+            Some(Self { operation, primitive, name: None, key, etcd_user })
         };
         match request.body.as_ref()? {
             request::Body::Propose(Propose { command, .. }) => {
                 let command = decode_request::<Command>(command.clone()).ok()?.ok()?;
                 let operation = command.operation.as_ref()?;
-                access(variant(operation), command.primitive, &keys_of(operation))
+                access(variant(operation), command.primitive, &keys_of(operation), writer(operation))
             }
             _ if level < AuditLevel::All => None,
             request::Body::Query(query) => {
                 let query = decode_request::<Query>(query.query.clone()).ok()?.ok()?;
                 let operation = query.operation.as_ref()?;
-                access(variant(operation), query.primitive, key_of_query(operation))
+                access(variant(operation), query.primitive, key_of_query(operation), reader(operation))
             }
             request::Body::Scan(scan) => {
                 let scan = decode_request::<Scan>(scan.scan.clone()).ok()?.ok()?;
-                access(variant(scan.operation.as_ref()?), scan.primitive, "")
+                access(variant(scan.operation.as_ref()?), scan.primitive, "", None)
             }
             request::Body::Watch(watch) => {
                 let key = match &watch.filter {
                     Some(watch::Filter::Key(key)) => String::from_utf8_lossy(key),
                     _ => "".into(),
                 };
-                access("Watch".to_owned(), watch.primitive, &key)
+                access("Watch".to_owned(), watch.primitive, &key, None)
             }
             _ => None,
         }
+    }
+}
+
+/// The client of etcd for which a gateway sends a write.
+fn writer(operation: &Write) -> Option<&Identity> {
+    match operation {
+        Write::KeyspaceTransact(request) => request.identity.as_ref(),
+        Write::KeyspaceCompact(request) => request.identity.as_ref(),
+        Write::KeyspaceGrantLease(request) => request.identity.as_ref(),
+        Write::KeyspaceRenewLeases(request) => request.identity.as_ref(),
+        Write::KeyspaceRevokeLease(request) => request.identity.as_ref(),
+        Write::KeyspaceChangeUsers(request) => request.identity.as_ref(),
+        _ => None,
+    }
+}
+
+/// The client of etcd for which a gateway sends a read.
+fn reader(operation: &Read) -> Option<&Identity> {
+    match operation {
+        Read::KeyspaceRange(request) => request.identity.as_ref(),
+        Read::KeyspaceChanges(request) => request.identity.as_ref(),
+        Read::KeyspaceGetLease(request) => request.identity.as_ref(),
+        Read::KeyspaceListLeases(request) => request.identity.as_ref(),
+        Read::KeyspaceCheckIdentity(request) => request.identity.as_ref(),
+        Read::KeyspaceGetUser(request) => request.identity.as_ref(),
+        Read::KeyspaceGetRole(request) => request.identity.as_ref(),
+        Read::KeyspaceListUsers(request) => request.identity.as_ref(),
+        _ => None,
     }
 }
 
@@ -227,13 +262,13 @@ impl Audit {
 
     fn log(&self, replica: &str, client: ClientId, access: Access, index: Option<Index>, result: &str) {
         let Source { user, address } = self.sources.get(&client).cloned().unwrap_or_default();
-        let Access { operation, primitive, name, key } = access;
+        let Access { operation, primitive, name, key, etcd_user } = access;
         let (application, name) =
             name.unwrap_or_else(|| (String::new(), format!("{:016x}", primitive.get())));
         let (address, index) = (address.map(tracing::field::display), index.map(Index::get));
         tracing::info!(
-            target: TARGET, replica, user, address, operation, application, primitive = name, key, index, result,
-            "access"
+            target: TARGET, replica, user, etcd_user = etcd_user.as_deref(), address, operation, application,
+            primitive = name, key, index, result, "access"
         );
     }
 }
@@ -245,9 +280,10 @@ fn tag_in_use(tag: Tag) -> Reply {
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::keyspace::v1 as keyspace;
     use synod_proto::map::v1::{PutRequest, TransactRequest};
     use synod_proto::primitive::v1::command::Operation;
-    use synod_proto::session::v1::{CancelWatch, Watch, Watching};
+    use synod_proto::session::v1::{CancelWatch, Query as SessionQuery, Watch, Watching};
     use synod_storage::state::MemoryStore;
 
     use super::*;
@@ -312,6 +348,21 @@ mod tests {
         let access = Access::of(AuditLevel::Writes, &put(3, "color")).unwrap();
         assert_eq!((access.operation.as_str(), access.key.as_str()), ("MapPut", "color"));
         assert!(!format!("{access:?}").contains("secret"));
+    }
+
+    #[test]
+    fn access_has_the_user_of_an_etcd_client() {
+        let identity = Some(Identity { user: "alice".into(), checked_index: 7 });
+        let write = keyspace::TransactRequest { identity: identity.clone(), ..Default::default() };
+        let command = Command { operation: Some(Write::KeyspaceTransact(write)), ..Command::default() };
+        let propose = Propose { command: command.encode_to_vec().into(), ..Propose::default() };
+        let read = keyspace::RangeRequest { identity, ..Default::default() };
+        let query = Query { operation: Some(Read::KeyspaceRange(read)), ..Query::default() };
+        let query = SessionQuery { query: query.encode_to_vec().into(), ..SessionQuery::default() };
+        for body in [request::Body::Propose(propose), request::Body::Query(query)] {
+            let access = Access::of(AuditLevel::All, &Request { tag: 3, body: Some(body) }).unwrap();
+            assert_eq!(access.etcd_user.as_deref(), Some("alice"));
+        }
     }
 
     #[test]
