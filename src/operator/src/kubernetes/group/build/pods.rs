@@ -206,7 +206,8 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
     }
     if let Some(etcd) = spec.etcd_of(partition) {
         variables.push(value("SYNOD_ETCD_LISTEN", format!("[::]:{ETCD_PORT}")));
-        variables.push(value("SYNOD_ETCD_KEYSPACE", etcd.keyspace.clone()));
+        // The kubelet replaces `$(NAME)` with a variable, and `$$` with `$`.
+        variables.push(value("SYNOD_ETCD_KEYSPACE", etcd.keyspace.replace('$', "$$")));
         variables.push(value("SYNOD_ETCD_HISTORY_HOURS", etcd.history_hours.to_string()));
     }
     if spec.atomix_2019.is_some() {

@@ -131,6 +131,13 @@ fn network_policy_restricts_each_port_to_its_users() {
 }
 
 #[test]
+fn name_of_the_keyspace_is_not_expanded() {
+    let objects = built("{partitions: 2, etcd: {keyspace: 'a$$b$(SYNOD_POD)'}}");
+    let name = objects.sets.iter().find_map(|set| environment(&json_of(set)).remove("SYNOD_ETCD_KEYSPACE"));
+    assert_eq!(name.as_deref(), Some("a$$$$b$$(SYNOD_POD)"));
+}
+
+#[test]
 fn replicas_of_the_keyspace_serve_etcd_clients() {
     let spec = "{partitions: 2, etcd: {keyspace: shop, historyHours: 7}}";
     let objects = built(spec);
