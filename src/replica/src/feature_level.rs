@@ -10,6 +10,9 @@
 //!
 //! To add a command, a field or an enum value to the log, list it in [`ADDED`] with the next level. A new result of an
 //! existing command needs a level, too. A new field of `Limits` must not be set below its level.
+//!
+//! Levels do not protect new fields in the requests of unary calls: a node decodes the request and encodes it again, so an
+//! older node drops them. If ignoring a new field is unsafe, as for a condition, add a new method instead.
 
 use bytes::{Buf as _, Bytes};
 use prost::Message as _;
