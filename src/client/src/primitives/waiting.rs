@@ -73,7 +73,7 @@ pub(super) async fn receive<W: Waits>(
             }
             Answer::Waits(position) => Position(position),
         };
-        if let Some(messages) = wait_for(handle, request, request_id, position, until).await? {
+        if let Some(messages) = wait_for::<W>(handle, request_id, position, until).await? {
             withdrawal.withdraw = None;
             return Ok(messages);
         }
@@ -81,19 +81,15 @@ pub(super) async fn receive<W: Waits>(
 }
 
 /// Waits for the messages of a request. Returns `None` if the outcome is unknown, or the request ended too early.
-///
-/// Only an event contains these messages. So while the server rejects the watch, this withdraws the request and polls.
 async fn wait_for<W: Waits>(
     handle: &Handle,
-    request: &W,
     request_id: String,
     position: Position,
     until: Monotonic,
 ) -> Result<Option<Vec<W::Message>>> {
     let partition = handle.group.partition(handle.name_partition())?;
     let start = Start::After(position);
-    let mut feed = ChangeFeed::new(partition, handle, Filter::Key(request_id.clone()), start);
-    let mut is_withdrawn = false;
+    let mut feed = ChangeFeed::new(partition, handle, Filter::Key(request_id), start);
     let give_up_at = until + WAIT_GRACE;
     loop {
         let item = tokio::select! {
@@ -107,15 +103,6 @@ async fn wait_for<W: Waits>(
         };
         let event = match item {
             Ok(FeedItem::Event(event)) => event.event,
-            Ok(FeedItem::Stalled) => {
-                // A failed withdrawal is repeated, so that an outage does not end the wait.
-                is_withdrawn =
-                    is_withdrawn || Box::pin(withdraw(handle, W::withdraw(request_id.clone()))).await;
-                if is_withdrawn && let Some(messages) = Box::pin(poll(handle, request)).await? {
-                    return Ok(Some(messages));
-                }
-                continue;
-            }
             Ok(_) => continue,
             Err(error) if error.code() == ErrorCode::Compacted => return Ok(None),
             Err(error) => return Err(error),
@@ -126,22 +113,6 @@ async fn wait_for<W: Waits>(
             None => {}
         }
     }
-}
-
-/// Ends a waiting request. Returns whether the server has confirmed that it no longer waits.
-async fn withdraw(handle: &Handle, command: Write) -> bool {
-    let handle = handle.unguarded();
-    handle.write::<()>(handle.name_partition(), command).await.is_ok()
-}
-
-/// Sends a request that does not wait. Returns `None` if there are no messages.
-async fn poll<W: Waits>(handle: &Handle, request: &W) -> Result<Option<Vec<W::Message>>> {
-    let command = request.command(clock::unique_id(), 0);
-    let response: W::Response = handle.write(handle.name_partition(), command).await?;
-    Ok(match W::answer(response) {
-        Answer::Messages(messages) if !messages.is_empty() => Some(messages),
-        _ => None,
-    })
 }
 
 /// Withdraws a waiting request when dropped, unless it has ended.

@@ -1,8 +1,7 @@
-//! Locks, elections, queues and streams on a node that rejects all watches.
+//! Locks and elections on a node that rejects all watches.
 
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use synod_node::Config;
 
 use super::cluster::{Cluster, Shape, soon, until};
@@ -70,43 +69,4 @@ async fn bug_candidates_enter_and_take_over_without_a_watch() {
     assert!(first.is_leader() && !second.is_leader());
     first.withdraw().await.unwrap();
     soon("the leadership", second.wait_until_leader()).await.unwrap();
-}
-
-#[tokio::test]
-async fn bug_waiting_receive_gets_a_message_without_a_watch() {
-    let (_cluster, group) =
-        Cluster::with_group(Shape { nodes: 1, adjust: reject_watches, ..Shape::default() }).await;
-    let queue = group.queue("jobs");
-    let push = async {
-        for (what, count) in [("the request waits", 1), ("the request is withdrawn", 0)] {
-            until(what, async || (queue.counts().await.unwrap().waiting == count).then_some(())).await;
-        }
-        queue.push(["a"]).await.unwrap();
-    };
-    let (received, ()) =
-        tokio::join!(soon("the message", queue.receive().wait(Duration::from_secs(600))), push);
-    let received = received.unwrap();
-    assert_eq!((received.len(), &*received[0].value, received[0].deliveries), (1, &b"a"[..], 1));
-}
-
-#[tokio::test]
-async fn bug_waiting_fetch_gets_a_message_without_a_watch() {
-    let (_cluster, group) =
-        Cluster::with_group(Shape { nodes: 1, adjust: reject_watches, ..Shape::default() }).await;
-    let orders = group.stream("orders");
-    let consumer = orders.consumer("billing").await.unwrap();
-    let publish = async {
-        for (what, count) in [("the request waits", 1), ("the request is withdrawn", 0)] {
-            until(what, async || {
-                let waiting = orders.consumers().next().await.unwrap().unwrap().waiting;
-                (waiting == count).then_some(())
-            })
-            .await;
-        }
-        orders.publish("new", "a").await.unwrap();
-    };
-    let (fetched, ()) =
-        tokio::join!(soon("the message", consumer.fetch().wait(Duration::from_secs(600))), publish);
-    let fetched = fetched.unwrap();
-    assert_eq!((fetched.len(), &*fetched[0].message.payload, fetched[0].deliveries), (1, &b"a"[..], 1));
 }

@@ -51,9 +51,6 @@ impl Receive {
 
     /// Waits this long for a message if there is none [default: does not wait]. Clients get messages in the order in which
     /// they started to wait.
-    ///
-    /// If the server rejects watches for about half a second, the client leaves this order and polls about once per second. A
-    /// message that arrived before that might be returned only after the visibility timeout.
     pub const fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self

@@ -201,10 +201,6 @@ impl Fetch {
 
     /// Waits this long for a message if there is none [default: does not wait]. Clients get messages in the order in which
     /// they started to wait.
-    ///
-    /// If the server rejects watches for about half a second, the client leaves this order and polls about once per second. A
-    /// message that arrived before that might be returned only after the acknowledgment wait, or never if the consumer needs no
-    /// acknowledgments.
     pub const fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
