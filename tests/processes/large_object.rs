@@ -40,7 +40,7 @@ async fn large_object_is_not_kept_in_the_memory_of_replicas() {
     assert!((128..=1_024).contains(&mib), "SYNOD_OBJECT_MIB must be 128 to 1024");
     let bytes = mib << 20;
     // The log in memory keeps its ratio to the object. For 1 GiB, this is the default size.
-    let cluster = Cluster::start(&format!("snapshotLogBytes: {}", bytes / 32)).await;
+    let cluster = Cluster::start(&format!("snapshotLogBytes: {}", bytes / 16)).await;
     let (client, group) = cluster.view.client().await;
     let objects = group.objects("files");
     objects.put("small", &b"content"[..]).await.unwrap();

@@ -117,7 +117,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "MS", env = "SYNOD_ELECTION_TIMEOUT_MS", value_parser = clap::value_parser!(u64).range(50..=60_000))]
     election_timeout_ms: Option<u64>,
 
-    /// Log size in bytes that triggers a snapshot, 1 MiB to 16 GiB [default: 33554432].
+    /// Log size in bytes that triggers a snapshot, 1 MiB to 16 GiB [default: 67108864].
     #[arg(long, value_name = "BYTES", env = "SYNOD_SNAPSHOT_LOG_BYTES", value_parser = clap::value_parser!(u64).range(1 << 20..=1 << 34))]
     snapshot_log_bytes: Option<u64>,
 

@@ -83,7 +83,7 @@ impl Default for Options {
             batch_bytes_max: 1 << 20,
             timers_per_entry_max: 1_000,
             events_in_flight_bytes_max: 1 << 20,
-            snapshot_log_bytes: 32 << 20,
+            snapshot_log_bytes: 64 << 20,
             log_tail_bytes: 4 << 20,
             progress_interval: Duration::from_secs(5),
             read_timeout: Duration::from_secs(5),

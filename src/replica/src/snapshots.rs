@@ -106,13 +106,13 @@ impl Replica {
     /// still needs, up to a limit.
     pub(crate) fn trim_log(&mut self) {
         let Options { snapshot_log_bytes, log_tail_bytes, .. } = self.options;
-        if let Some(keep_from) = self.snapshots.trim_memory((snapshot_log_bytes / 4).max(log_tail_bytes)) {
+        if let Some(keep_from) = self.snapshots.trim_memory((snapshot_log_bytes / 8).max(log_tail_bytes)) {
             // A lagging member can need more of the log than fits into memory: then it receives a snapshot. The log must last
             // until it has loaded that, which takes longer with objects. They are on disk, so the log gets only a bounded part
             // of their size.
             let store = self.machine.store();
-            let for_objects = (store.disk_bytes() / 2).min(2 * snapshot_log_bytes);
-            let bytes_max = (2 * snapshot_log_bytes).max(store.bytes() / 2) + for_objects;
+            let for_objects = (store.disk_bytes() / 2).min(snapshot_log_bytes);
+            let bytes_max = snapshot_log_bytes.max(store.bytes() / 2) + for_objects;
             self.protocol.compact(keep_from, bytes_max);
         }
     }

@@ -101,9 +101,9 @@ pub struct ProtocolOptions {
     pub election_timeout_ms: u32,
 
     /// Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16
-    /// GiB). Defaults to 33554432 (32 MiB). If half the size of the last snapshot is larger, that applies instead.
-    /// Smaller values make restarts faster but write more to disk. Log entries that all members have use at most a
-    /// quarter of this size in memory.
+    /// GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead.
+    /// Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an
+    /// eighth of this size in memory.
     #[serde(default = "default_snapshot_log_bytes")]
     #[schemars(range(min = 1_048_576, max = 17_179_869_184_u64))]
     pub snapshot_log_bytes: u64,
@@ -135,7 +135,7 @@ const fn default_election_timeout_ms() -> u32 {
 }
 
 const fn default_snapshot_log_bytes() -> u64 {
-    32 << 20
+    64 << 20
 }
 
 const fn default_log_tail_bytes() -> u64 {

@@ -120,7 +120,7 @@ fn bug_snapshot_does_not_restart_ttls() {
 
 #[test]
 fn snapshot_truncates_log_except_for_tail() {
-    let options = Options { snapshot_log_bytes: 40_000, log_tail_bytes: 5_000, ..Options::default() };
+    let options = Options { snapshot_log_bytes: 80_000, log_tail_bytes: 5_000, ..Options::default() };
     let mut partition = Partition::with(Limits::default(), options);
     let map = partition.create(PrimitiveKind::Map, "m");
     let mut written = 0;
@@ -143,7 +143,7 @@ fn snapshot_truncates_log_except_for_tail() {
 /// until then.
 #[test]
 fn long_log_is_trimmed_in_memory_before_snapshot() {
-    let options = Options { snapshot_log_bytes: 40_000, log_tail_bytes: 5_000, ..Options::default() };
+    let options = Options { snapshot_log_bytes: 80_000, log_tail_bytes: 5_000, ..Options::default() };
     let mut partition = Partition::with(Limits::default(), options);
     let map = partition.create(PrimitiveKind::Map, "m");
     partition.input(Input::Admin(1, Admin::Snapshot));
@@ -233,7 +233,7 @@ fn snapshot_can_be_requested_again_after_failure() {
 
 #[test]
 fn log_lasts_longer_for_a_new_member_that_must_load_objects() {
-    let options = Options { snapshot_log_bytes: 40_000, log_tail_bytes: 5_000, ..Options::default() };
+    let options = Options { snapshot_log_bytes: 80_000, log_tail_bytes: 5_000, ..Options::default() };
     let mut partition = Partition::with(Limits::default(), options);
     partition.input(Input::Admin(1, Admin::AddLearner(Member { id: 7, ..Member::default() })));
     let objects = partition.create(PrimitiveKind::Objects, "o");
