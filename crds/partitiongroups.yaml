@@ -1119,8 +1119,8 @@ spec:
                         minimum: 0
                         type: integer
                       snapshotLogBytes:
-                        default: 33554432
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 33554432 (32 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most a quarter of this size in memory.
+                        default: 67108864
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory.
                         maximum: 17179869184
                         minimum: 1048576
                         type: integer
@@ -1151,8 +1151,8 @@ spec:
                         minimum: 0
                         type: integer
                       snapshotLogBytes:
-                        default: 33554432
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 33554432 (32 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most a quarter of this size in memory.
+                        default: 67108864
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory.
                         maximum: 17179869184
                         minimum: 1048576
                         type: integer
@@ -1183,8 +1183,8 @@ spec:
                         minimum: 0
                         type: integer
                       snapshotLogBytes:
-                        default: 33554432
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 33554432 (32 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most a quarter of this size in memory.
+                        default: 67108864
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory.
                         maximum: 17179869184
                         minimum: 1048576
                         type: integer
