@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build test lint doc generate dev image e2e scale nemesis upgrade failover large sim soak fuzz mutants bench goclient ci
+.PHONY: help build test lint doc generate dev image e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench goclient ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 12
@@ -39,6 +39,10 @@ scale: ## Measure the operator with many groups (needs Go): make scale COUNT=100
 
 nemesis: ## Test real processes under pauses and network partitions: make nemesis SECONDS=600
 	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) cargo test --package synod-tests --test processes -- --nocapture
+
+protocols: ## Run the tests of processes and faults, and those on Kubernetes, with Log and with Paxos.
+	for protocol in log paxos; do export SYNOD_TEST_PROTOCOL=$$protocol; \
+		cargo test --workspace --test processes --test faults && tests/e2e/run || exit; done
 
 upgrade: ## Test a rolling upgrade and a rollback between two builds.
 	tests/processes/upgrade
