@@ -278,6 +278,9 @@ mod tests {
 
     use super::*;
 
+    const HELD: Held<'static> =
+        Held { fence: Fence(7), others: &[], variable: "SYNOD_LOCK", name: "deploy", has_watchdog: false };
+
     fn program(script: &str, grace: Duration) -> Program {
         Program {
             grace: Some(grace),
@@ -288,14 +291,7 @@ mod tests {
     }
 
     async fn run(program: Program, lost: impl Future<Output = String>) -> Result<Ended, Failure> {
-        let held = Held {
-            fence: Fence(7),
-            others: &[],
-            variable: "SYNOD_LOCK",
-            name: "deploy",
-            has_watchdog: false,
-        };
-        program.run(held, &mut Signals::new()?, lost).await
+        program.run(HELD, &mut Signals::new()?, lost).await
     }
 
     /// Waits until the command has written a line to the file, and returns the line.
@@ -355,14 +351,7 @@ mod tests {
     async fn signal_ends_a_suspended_command() {
         let script = "kill -STOP $$; while :; do sleep 0.01; done";
         let program = program(script, Duration::from_secs(60));
-        let held = Held {
-            fence: Fence(7),
-            others: &[],
-            variable: "SYNOD_LOCK",
-            name: "deploy",
-            has_watchdog: false,
-        };
-        let mut child = program.start(held).unwrap();
+        let mut child = program.start(HELD).unwrap();
         let processes = Processes::of(child.id(), false).unwrap();
         let suspended = async {
             while processes.suspended_by() != Some(Signal::STOP) {
