@@ -132,10 +132,10 @@ async fn use_client(client: &Client, limits: &Limits) -> Result<()> {
         .collect();
     let mut events = map.events().key(keys[0].clone()).await?;
     // The smallest history holds only one such change, so the others must wait until the watch has received it.
-    map.put(&keys[0], largest.clone()).await?;
+    map.put(&keys[0], vec![6; largest.len()]).await?;
     let event = events.next().await.expect("the watch continues");
     event?;
-    try_join_all(keys[1..].iter().map(|key| map.put(key, largest.clone()).into_future())).await?;
+    try_join_all(keys.iter().map(|key| map.put(key, largest.clone()).into_future())).await?;
     let removed = try_join_all(keys.iter().map(|key| map.remove(key).into_future())).await?;
     assert!(removed.iter().flatten().all(|removed| removed.value == largest) && removed.len() == 8);
 
