@@ -33,6 +33,7 @@ mod config;
 mod dialer;
 mod drain;
 mod driver;
+mod gateway_stream;
 mod handle;
 mod host;
 mod http;

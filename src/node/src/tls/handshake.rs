@@ -15,12 +15,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use tokio_rustls::{TlsAcceptor, TlsConnector, client};
 use tonic::transport::server::Connected;
 
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
 use crate::accept::{Acceptor, Connection, reject};
+use crate::gateway_stream::GatewayStream;
 use crate::metrics::Counter;
 
 /// Maximum duration of a handshake.
@@ -75,10 +76,13 @@ struct Handshaker {
 impl Handshaker {
     async fn accept(self: Arc<Self>, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
         let is_excess = connection.is_excess();
-        let connection = self.secure(connection, from).await?;
+        let mut connection = self.secure(connection, from).await?;
         if is_excess {
             reject(connection).await;
             return None;
+        }
+        if self.port == Port::Gateway {
+            connection.transport = Box::new(GatewayStream::new(connection.transport));
         }
         Some(connection)
     }
@@ -86,7 +90,7 @@ impl Handshaker {
     async fn secure(&self, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
         let Some(tls) = &self.tls else {
             return Some(ServerConnection {
-                transport: Transport::Plain(connection),
+                transport: Box::new(connection),
                 peer: Peer { identity: PeerIdentity::Unchecked, address: from, common_name: None },
             });
         };
@@ -121,7 +125,7 @@ impl Handshaker {
         };
         let common_name = chain.and_then(|chain| common_name(chain.first()?)).map(Arc::from);
         let peer = Peer { identity, address, common_name };
-        Ok(ServerConnection { transport: Transport::Secured(Box::new(stream)), peer })
+        Ok(ServerConnection { transport: Box::new(stream), peer })
     }
 
     fn fail(&self, from: SocketAddr, error: &dyn std::fmt::Display) -> Option<ServerConnection> {
@@ -212,24 +216,13 @@ pub(crate) async fn dial(
 
 /// An incoming connection after its handshake.
 pub(crate) struct ServerConnection {
-    transport: Transport,
+    transport: Box<dyn Transport>,
     peer: Peer,
 }
 
-enum Transport {
-    Plain(Connection),
-    Secured(Box<server::TlsStream<Connection>>),
-}
+trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
-/// Calls a method of the underlying stream.
-macro_rules! carried {
-    ($connection:ident.$method:ident($($argument:expr),*)) => {
-        match &mut $connection.get_mut().transport {
-            Transport::Plain(stream) => Pin::new(stream).$method($($argument),*),
-            Transport::Secured(stream) => Pin::new(stream).$method($($argument),*),
-        }
-    };
-}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 impl AsyncRead for ServerConnection {
     fn poll_read(
@@ -237,13 +230,13 @@ impl AsyncRead for ServerConnection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        carried!(self.poll_read(context, buffer))
+        Pin::new(&mut self.get_mut().transport).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for ServerConnection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        carried!(self.poll_write(context, bytes))
+        Pin::new(&mut self.get_mut().transport).poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -251,22 +244,19 @@ impl AsyncWrite for ServerConnection {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        carried!(self.poll_write_vectored(context, parts))
+        Pin::new(&mut self.get_mut().transport).poll_write_vectored(context, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
-        match &self.transport {
-            Transport::Plain(stream) => stream.is_write_vectored(),
-            Transport::Secured(stream) => stream.is_write_vectored(),
-        }
+        self.transport.is_write_vectored()
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        carried!(self.poll_flush(context))
+        Pin::new(&mut self.get_mut().transport).poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        carried!(self.poll_shutdown(context))
+        Pin::new(&mut self.get_mut().transport).poll_shutdown(context)
     }
 }
 
