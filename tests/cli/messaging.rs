@@ -31,6 +31,44 @@ async fn stream_commands_publish_list_fetch_and_remove_messages() {
     publishing(&synod).await;
     consumers(&synod).await;
     removal(&synod).await;
+    stream_receipts(&synod).await;
+}
+
+/// Runs a command with `--no-ack` that must print this message, and returns the receipt.
+async fn receipt(synod: &Synod, command: &str, message: &str) -> String {
+    let line = synod.ok(&command.split_whitespace().chain(["--no-ack"]).collect::<Vec<_>>()).await;
+    let (receipt, printed) = line.trim_end().split_once(' ').unwrap();
+    assert_eq!(printed, message, "{command}");
+    receipt.to_owned()
+}
+
+/// Runs a command with a receipt as its last argument, and checks its exit code.
+async fn check_receipt(synod: &Synod, command: &str, receipt: &str, code: i32) {
+    check(synod, &[(format!("{command} {receipt}").as_str(), code, "")]).await;
+}
+
+async fn stream_receipts(synod: &Synod) {
+    let steps = [
+        ("stream publish tasks new a", 0, "1\n"),
+        ("stream publish tasks new b", 0, "2\n"),
+        ("stream publish tasks new c", 0, "3\n"),
+        ("stream create-consumer tasks worker", 0, ""),
+        ("stream ack tasks worker no!", 2, ""),
+    ];
+    check(synod, &steps).await;
+    let fetch = "stream fetch tasks worker";
+    let first = receipt(synod, fetch, "a").await;
+    check_receipt(synod, "stream nack tasks worker", &first, 0).await;
+    let second = receipt(synod, fetch, "a").await;
+    for verb in ["ack", "nack", "extend", "terminate"] {
+        check_receipt(synod, &format!("stream {verb} tasks worker"), &first, 4).await;
+    }
+    let extended = record(synod, &format!("stream extend tasks worker {second}")).await;
+    check_receipt(synod, "stream ack tasks worker", extended["receipt"].as_str().unwrap(), 0).await;
+    check_receipt(synod, "stream terminate tasks worker", &receipt(synod, fetch, "b").await, 0).await;
+    check_receipt(synod, "stream nack --delay 1h tasks worker", &receipt(synod, fetch, "c").await, 0).await;
+    check(synod, &[(fetch, 3, "")]).await;
+    assert_eq!(column(synod, "stream consumers tasks", "pending").await, json!([1]), "the delayed message");
 }
 
 async fn publishing(synod: &Synod) {
@@ -98,6 +136,29 @@ async fn queue_commands_receive_messages_and_redrive_dead_letters() {
     let synod = Synod::start(1, 1).await;
     receiving(&synod).await;
     dead_letters(&synod).await;
+    queue_receipts(&synod).await;
+}
+
+async fn queue_receipts(synod: &Synod) {
+    check(synod, &[("queue push tasks a b", 0, "")]).await;
+    let first = receipt(synod, "queue receive tasks", "a").await;
+    check_receipt(synod, "queue nack tasks", &first, 0).await;
+    let again = record(synod, "queue receive tasks --no-ack --visibility 1h").await;
+    assert_eq!((&again["value"], &again["deliveries"]), (&json!("a"), &json!(2)));
+    for verb in ["ack", "nack", "extend"] {
+        check_receipt(synod, &format!("queue {verb} tasks"), &first, 4).await;
+    }
+    let second = again["receipt"].as_str().unwrap();
+    check_receipt(synod, "queue extend tasks", second, 0).await;
+    check_receipt(synod, "queue ack tasks", second, 0).await;
+
+    // Only the short visibility timeout lets the message return during the wait.
+    let first = receipt(synod, "queue receive tasks --visibility 1h", "b").await;
+    check_receipt(synod, "queue extend --visibility 100ms tasks", &first, 0).await;
+    let second = receipt(synod, "queue receive tasks --wait 20s", "b").await;
+    check_receipt(synod, "queue nack --delay 1h tasks", &second, 0).await;
+    let status = json!({ "ready": 0, "delayed": 1, "received": 0, "dead": 0, "waiting": 0 });
+    assert_eq!(record(synod, "queue status tasks").await, status);
 }
 
 async fn receiving(synod: &Synod) {
@@ -131,7 +192,7 @@ async fn dead_letters(synod: &Synod) {
         [("queue redrive mail", 0, "letter\n"), ("queue redrive mail --discard", 3, "")]
     {
         synod.ok(&["queue", "push", "mail", "letter"]).await;
-        // The CLI acknowledges every message, so another client lets the only delivery time out.
+        // Another client lets the only delivery time out.
         assert_eq!(queue.receive().visibility(Duration::from_millis(100)).await.unwrap().len(), 1);
         let started = Instant::now();
         while record(synod, "queue status mail").await["dead"] != 1 {

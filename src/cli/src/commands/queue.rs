@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Change, Counts, Message as QueueMessage, Options};
+use synod_client::queue::{Change, Counts, Message as QueueMessage, Options, Receive};
 
 use super::collections::{self, Limits, Route};
+use super::receipts;
 use super::records::{self, Cleared, Value};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
@@ -66,6 +67,39 @@ enum Verb {
         /// Maximum time to wait for a message [default: 0s].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         wait: Option<Duration>,
+        /// Do not acknowledge. Print a receipt before each message, for ack, nack and extend.
+        #[arg(long)]
+        no_ack: bool,
+        /// Time until a message is delivered again unless it is acknowledged, 100ms to 24h [default: 30s].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        visibility: Option<Duration>,
+    },
+    /// Remove a received message; exit code 4 if the receipt is no longer valid.
+    Ack {
+        /// Name of the queue.
+        name: String,
+        /// Receipt that `receive --no-ack` has printed.
+        receipt: u64,
+    },
+    /// Return a received message to the queue; exit code 4 if the receipt is no longer valid.
+    Nack {
+        /// Name of the queue.
+        name: String,
+        /// Receipt that `receive --no-ack` has printed.
+        receipt: u64,
+        /// Time until the message can be delivered again [default: at once].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        delay: Option<Duration>,
+    },
+    /// Restart the visibility timeout of a message; exit code 4 if the receipt is no longer valid.
+    Extend {
+        /// Name of the queue.
+        name: String,
+        /// Receipt that `receive --no-ack` has printed.
+        receipt: u64,
+        /// Time until the message is delivered again unless it is acknowledged, 100ms to 24h.
+        #[arg(long, value_name = "DURATION", value_parser = input::duration, default_value = "30s")]
+        visibility: Duration,
     },
     /// Remove a message and then print it; exit code 3 if there is none.
     ///
@@ -147,6 +181,9 @@ impl Verb {
         match self {
             Self::Push { name, .. }
             | Self::Receive { name, .. }
+            | Self::Ack { name, .. }
+            | Self::Nack { name, .. }
+            | Self::Extend { name, .. }
             | Self::Pop { name, .. }
             | Self::List { name, .. }
             | Self::Status { name }
@@ -219,6 +256,11 @@ impl Arguments {
         {
             return Err(Failure::usage("this command does not support --if-version: use pop without --wait"));
         }
+        if expected.if_version.is_some()
+            && matches!(verb, Verb::Ack { .. } | Verb::Nack { .. } | Verb::Extend { .. })
+        {
+            return Err(Failure::usage("this command does not support --if-version: omit the option"));
+        }
         let run = async |group| {
             let queue = expected.apply(access.queue(&group, verb.name().clone()), Queue::if_version);
             run(queue, verb, printing).await
@@ -243,7 +285,14 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
             }
             push.await?;
         }
-        Verb::Receive { max, wait, .. } => return receive(&queue, max, wait, printing).await,
+        Verb::Receive { max, wait, no_ack, visibility, .. } => {
+            let request = queue.receive().max(max).wait(wait.unwrap_or_default());
+            let request = visibility.into_iter().fold(request, Receive::visibility);
+            return receive(&queue, request, no_ack, printing).await;
+        }
+        Verb::Ack { receipt, .. } => receipts::check(queue.delivery(receipt).acknowledge().await?)?,
+        Verb::Nack { receipt, delay, .. } => receipts::check(queue.delivery(receipt).reject(delay).await?)?,
+        Verb::Extend { receipt, visibility, .. } => queue.delivery(receipt).extend(visibility).await?,
         Verb::Pop { name, back, wait } => {
             let popped = match wait {
                 Some(wait) if back => queue.pop_back_wait(wait).await?,
@@ -282,21 +331,20 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
     Ok(Exit::SUCCESS)
 }
 
-async fn receive(
-    queue: &Queue,
-    max: u64,
-    wait: Option<Duration>,
-    printing: Printing,
-) -> Result<Exit, Failure> {
-    let messages = queue.receive().max(max).wait(wait.unwrap_or_default()).await?;
+async fn receive(queue: &Queue, request: Receive, no_ack: bool, printing: Printing) -> Result<Exit, Failure> {
+    let messages = request.await?;
     if messages.is_empty() {
         return Err(Failure::not_found(format!("queue {:?} has no message", queue.name())));
     }
     let mut printer = printing.printer();
     for message in &messages {
-        let value = Value::new(&message.value);
-        printer.line_or(&value, &Encoding::default().text(&message.value))?;
-        message.acknowledge().await?;
+        let (value, text) = (Value::new(&message.value), Encoding::default().text(&message.value));
+        if no_ack {
+            receipts::print(printing, &message.receipt().to_string(), message.deliveries, &value, &text)?;
+        } else {
+            printer.line_or(&value, &text)?;
+            message.acknowledge().await?;
+        }
     }
     Ok(Exit::SUCCESS)
 }

@@ -9,6 +9,7 @@ use synod_client::stream::{Change, ConsumerInfo, Info, Message as StreamMessage,
 use super::records::{self, Cleared};
 use super::stream_options::{ConsumerLimits, StreamOptions};
 use super::watching::{self, Report, Since};
+use super::{receipts, stream_receipts};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Printing, RecordValue, Row};
@@ -143,7 +144,12 @@ enum Verb {
         /// Maximum time to wait for a message [default: 0s].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         wait: Option<Duration>,
+        /// Do not acknowledge. Print a receipt before each message, for ack, nack, extend and terminate.
+        #[arg(long)]
+        no_ack: bool,
     },
+    #[command(flatten)]
+    Receipt(stream_receipts::Verb),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the stream.
@@ -177,6 +183,7 @@ impl Verb {
             | Self::DeleteConsumer { name, .. }
             | Self::Fetch { name, .. }
             | Self::Watch { name, .. } => name,
+            Self::Receipt(verb) => &verb.fetched().name,
         }
     }
 }
@@ -324,9 +331,10 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
                 return Err(Failure::not_found(format!("consumer {consumer:?} does not exist")));
             }
         }
-        Verb::Fetch { consumer, max, wait, .. } => {
-            return fetch(&stream, &consumer, max, wait, printing).await;
+        Verb::Fetch { consumer, max, wait, no_ack, .. } => {
+            return fetch(&stream, &consumer, max, wait, no_ack, printing).await;
         }
+        Verb::Receipt(verb) => verb.run(&stream, printing).await?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(stream.events()), printing, report).await?;
         }
@@ -357,6 +365,7 @@ async fn fetch(
     consumer: &str,
     max: u64,
     wait: Option<Duration>,
+    no_ack: bool,
     printing: Printing,
 ) -> Result<Exit, Failure> {
     let deliveries =
@@ -367,8 +376,13 @@ async fn fetch(
     let mut printer = printing.printer();
     for delivery in &deliveries {
         let message = Message::from(delivery.message.clone());
-        printer.line_or(&message, &message.text)?;
-        delivery.acknowledge().await?;
+        if no_ack {
+            let receipt = stream_receipts::receipt_of(delivery);
+            receipts::print(printing, &receipt, delivery.deliveries, &message, &message.text)?;
+        } else {
+            printer.line_or(&message, &message.text)?;
+            delivery.acknowledge().await?;
+        }
     }
     Ok(Exit::SUCCESS)
 }

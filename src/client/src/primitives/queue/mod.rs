@@ -137,6 +137,12 @@ impl Queue {
         }
     }
 
+    /// Returns the delivery of a [receipt](Delivery::receipt), for example to acknowledge it in another process. Sends no
+    /// request, so the value is empty and the number of deliveries is 0.
+    pub fn delivery(&self, receipt: u64) -> Delivery {
+        Delivery { value: Bytes::new(), deliveries: 0, handle: self.handle.expecting(None), receipt }
+    }
+
     /// Removes up to `max` messages from the front and returns them. If the response is lost because this client ends, so are
     /// the messages.
     ///
@@ -370,6 +376,11 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// Identifies this delivery, for [`Queue::delivery`].
+    pub const fn receipt(&self) -> u64 {
+        self.receipt
+    }
+
     /// Removes the message from the queue. Returns `false` if it was delivered again in the meantime: then it will be, or was,
     /// processed a second time.
     ///

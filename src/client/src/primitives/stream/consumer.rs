@@ -145,6 +145,12 @@ impl Consumer {
         batches.flat_map(stream::iter).boxed()
     }
 
+    /// Returns the delivery of a [receipt](Delivery::receipt), for example to acknowledge it in another process. Sends no
+    /// request, so the message is empty and the number of deliveries is 0.
+    pub fn delivery(&self, receipt: Bytes) -> Delivery {
+        Delivery { message: wire::Message::default().into(), deliveries: 0, consumer: self.clone(), receipt }
+    }
+
     /// Acknowledges several messages with one request. Returns how many were still valid, see [`Delivery::acknowledge`].
     ///
     /// # Errors
@@ -276,6 +282,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// Identifies this delivery, for [`Consumer::delivery`]. [`Delivery::extend`] replaces it. Empty if the consumer needs no
+    /// acknowledgments.
+    pub fn receipt(&self) -> &[u8] {
+        &self.receipt
+    }
+
     /// Acknowledges the message: the consumer does not deliver it again.
     ///
     /// Returns `false` if this delivery is no longer pending, and then acknowledges nothing:

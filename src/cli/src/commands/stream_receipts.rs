@@ -1,0 +1,100 @@
+//! `synod stream ack`, `nack`, `extend` and `terminate`.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use serde::Serialize;
+use synod_client::Stream;
+use synod_client::stream::Delivery;
+
+use super::receipts;
+use crate::exit::Failure;
+use crate::input;
+use crate::output::Printing;
+
+#[derive(clap::Subcommand)]
+pub(super) enum Verb {
+    /// Acknowledge a fetched message; exit code 4 if the receipt is no longer valid.
+    Ack {
+        #[command(flatten)]
+        fetched: Fetched,
+    },
+    /// Let a fetched message be delivered again; exit code 4 if the receipt is no longer valid.
+    Nack {
+        #[command(flatten)]
+        fetched: Fetched,
+        /// Time until the message can be delivered again [default: at once].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        delay: Option<Duration>,
+    },
+    /// Restart the acknowledgment wait of a message in progress, and print its new receipt.
+    ///
+    /// The new receipt replaces the old one. Exit code 4 if the receipt is no longer valid.
+    Extend {
+        #[command(flatten)]
+        fetched: Fetched,
+    },
+    /// Report a fetched message as failed; exit code 4 if the receipt is no longer valid.
+    ///
+    /// The consumer does not deliver the message again.
+    Terminate {
+        #[command(flatten)]
+        fetched: Fetched,
+    },
+}
+
+/// The arguments that identify a delivery.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct Fetched {
+    /// Name of the stream.
+    pub(super) name: String,
+    /// Name of the consumer.
+    consumer: String,
+    /// Receipt that `fetch --no-ack` or `extend` has printed.
+    #[arg(value_parser = receipt)]
+    receipt: Bytes,
+}
+
+fn receipt(text: &str) -> Result<Bytes, String> {
+    let decoded = URL_SAFE_NO_PAD.decode(text);
+    decoded.map(Bytes::from).map_err(|_| "use a receipt that `fetch --no-ack` has printed".to_owned())
+}
+
+/// The receipt as one word: `-` if the consumer needs no acknowledgments.
+pub(super) fn receipt_of(delivery: &Delivery) -> String {
+    if delivery.receipt().is_empty() { "-".to_owned() } else { URL_SAFE_NO_PAD.encode(delivery.receipt()) }
+}
+
+#[derive(Serialize)]
+struct Extended<'a> {
+    receipt: &'a str,
+}
+
+impl Verb {
+    pub(super) const fn fetched(&self) -> &Fetched {
+        match self {
+            Self::Ack { fetched }
+            | Self::Nack { fetched, .. }
+            | Self::Extend { fetched }
+            | Self::Terminate { fetched } => fetched,
+        }
+    }
+
+    pub(super) async fn run(self, stream: &Stream, printing: Printing) -> Result<(), Failure> {
+        let Fetched { consumer, receipt, .. } = self.fetched();
+        let mut delivery = stream.existing_consumer(consumer.as_str()).delivery(receipt.clone());
+        match self {
+            Self::Ack { .. } => receipts::check(delivery.acknowledge().await?),
+            Self::Nack { delay, .. } => receipts::check(delivery.reject(delay).await?),
+            Self::Terminate { .. } => receipts::check(delivery.terminate().await?),
+            Self::Extend { .. } => {
+                delivery.extend().await?;
+                let receipt = receipt_of(&delivery);
+                printing.printer().result(&Extended { receipt: &receipt }, &receipt)
+            }
+        }
+    }
+}
