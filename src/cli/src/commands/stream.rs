@@ -393,6 +393,8 @@ enum Record {
     Published { count: u64, sequence: u64 },
     Delivered { count: u64 },
     Failed { consumer: String, sequence: u64 },
+    Removed { sequence: u64 },
+    Purged { count: u64, filter: String, from: u64, before: u64 },
     Deleted,
 }
 
@@ -405,6 +407,11 @@ fn report(change: Change) -> Report<Record> {
         Change::Failed { consumer, sequence } => {
             let name = Encoding::default().text(consumer.as_bytes());
             (format!("failed {sequence} at {name}"), Record::Failed { consumer, sequence })
+        }
+        Change::Removed { sequence } => (format!("removed {sequence}"), Record::Removed { sequence }),
+        Change::Purged { count, filter, sequences } => {
+            let (from, before) = (sequences.start, sequences.end);
+            (format!("purged {count} before {before}"), Record::Purged { count, filter, from, before })
         }
         _ => ("deleted".to_owned(), Record::Deleted),
     };
@@ -429,6 +436,9 @@ mod tests {
     #[test]
     fn change_is_printed_as_one_line() {
         assert_eq!(report(Change::Published { count: 2, last_sequence: 7 }).text, "published 2, last 7");
+        assert_eq!(report(Change::Removed { sequence: 7 }).text, "removed 7");
+        let purged = Change::Purged { count: 2, filter: String::new(), sequences: 0..7 };
+        assert_eq!(report(purged).text, "purged 2 before 7");
         assert_eq!(report(Change::Deleted).text, "deleted");
     }
 }

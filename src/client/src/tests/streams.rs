@@ -5,13 +5,27 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 
-use crate::stream::{Acknowledgment, NewMessage, Options, StartAt};
+use crate::stream::{Acknowledgment, Change, NewMessage, Options, StartAt};
 use crate::{Client, Group};
 
 async fn group() -> (Client, Group) {
     let client = Client::embedded().await.unwrap();
     let group = client.default_group().await.unwrap();
     (client, group)
+}
+
+#[tokio::test]
+async fn watch_reports_remove_and_purge() {
+    let (_client, group) = group().await;
+    let orders = group.stream("orders");
+    orders.publish_all(["a", "a", "a", "b"].map(|subject| NewMessage::new(subject, "0"))).await.unwrap();
+    let mut events = orders.events().await.unwrap();
+    orders.remove(2).await.unwrap();
+    orders.purge().filter("a").await.unwrap();
+    let purged = Change::Purged { count: 2, filter: "a".to_owned(), sequences: 0..4 };
+    for expected in [Change::Removed { sequence: 2 }, purged] {
+        assert_eq!(events.next().await.unwrap().unwrap().change, expected);
+    }
 }
 
 #[tokio::test]

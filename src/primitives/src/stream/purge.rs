@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
+use synod_proto::stream::v1::event::{Event as EventKind, Purged, Removed};
 use synod_proto::stream::v1::{PurgeRequest, PurgeResponse, RemoveRequest, RemoveResponse};
 use synod_types::ErrorCode;
 
 use super::limits::or;
 use super::transition::Transition;
-use super::{record, subject};
+use super::{CHANGES, record, subject};
 use crate::apply::Apply;
 use crate::context::{Context, Failure, Outcome};
 use crate::keys::Record;
@@ -24,7 +25,8 @@ impl Apply for RemoveRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<RemoveResponse> {
         let mut transition = Transition::start(context)?;
         let removed = transition.remove(self.sequence)?;
-        transition.finish_removal(removed)?;
+        transition
+            .finish_removal(removed.then_some(EventKind::Removed(Removed { sequence: self.sequence })))?;
         Ok(RemoveResponse { removed })
     }
 }
@@ -40,33 +42,38 @@ impl Apply for PurgeRequest {
         let end = or(self.before_sequence, after_last).min(after_last);
         let removes_all =
             filters.is_empty() && self.keep == 0 && self.from_sequence == 0 && end == after_last;
-        let response = if removes_all {
-            PurgeResponse { removed: transition.remove_all()?, ..PurgeResponse::default() }
+        let (response, before_sequence) = if removes_all {
+            (PurgeResponse { removed: transition.remove_all()?, ..PurgeResponse::default() }, end)
         } else {
             transition.remove_first(&filters, self.from_sequence..end, self.keep)?
         };
-        transition.finish_removal(response.removed > 0)?;
+        let count = response.removed;
+        let purged =
+            Purged { count, filter: self.filter, from_sequence: self.from_sequence, before_sequence };
+        transition.finish_removal((count > 0).then_some(EventKind::Purged(purged)))?;
         Ok(response)
     }
 }
 
 impl Transition<'_, '_> {
-    /// Ends the command. Requests can have waited because the removed messages were pending.
-    fn finish_removal(mut self, has_removed: bool) -> Outcome<()> {
-        if has_removed {
+    /// Ends the command, with an event if it has removed messages. Requests can have waited because the removed messages were pending.
+    fn finish_removal(mut self, event: Option<EventKind>) -> Outcome<()> {
+        if let Some(event) = event {
+            super::emit(self.context, CHANGES, event);
             self.header.removals += 1;
             self.serve_all(0)?;
         }
         self.finish()
     }
 
-    /// Removes the first messages in a range that match, and returns the range of the others.
+    /// Removes the first messages in a range that match. Returns the range of the others, and the sequence number after the
+    /// last removed message.
     fn remove_first(
         &mut self,
         filters: &[String],
         mut range: Range<u64>,
         keep: u64,
-    ) -> Outcome<PurgeResponse> {
+    ) -> Outcome<(PurgeResponse, u64)> {
         let (mut selected, mut next) =
             self.selected(filters, &range, if keep == 0 { AT_ONCE } else { EXAMINED_MAX })?;
         if keep > 0 {
@@ -85,7 +92,8 @@ impl Transition<'_, '_> {
             self.remove(*sequence)?;
         }
         let (from_sequence, before_sequence) = next.map_or((0, 0), |next| (next, range.end));
-        Ok(PurgeResponse { removed: selected.len() as u64, from_sequence, before_sequence })
+        let response = PurgeResponse { removed: selected.len() as u64, from_sequence, before_sequence };
+        Ok((response, selected.last().map_or(0, |last| last + 1)))
     }
 
     /// Examines up to `max` messages in a range. Returns those that match, and the first one that it has not examined.

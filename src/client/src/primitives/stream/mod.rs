@@ -134,6 +134,20 @@ pub enum Change {
         /// The sequence number of the message.
         sequence: u64,
     },
+    /// [`Stream::remove`] has removed a message. No event reports the messages that a limit or the retention removes.
+    Removed {
+        /// The sequence number of the message.
+        sequence: u64,
+    },
+    /// One step of a [`Purge`] has removed all messages in a range that match a filter.
+    Purged {
+        /// Number of messages.
+        count: u64,
+        /// The filter. Empty: all subjects.
+        filter: String,
+        /// The range of sequence numbers.
+        sequences: Range<u64>,
+    },
     /// The stream was deleted.
     Deleted,
 }
@@ -290,6 +304,10 @@ impl Stream {
                 }
                 WireChange::Failed(wire::event::Failed { consumer, sequence }) => {
                     Change::Failed { consumer, sequence }
+                }
+                WireChange::Removed(wire::event::Removed { sequence }) => Change::Removed { sequence },
+                WireChange::Purged(wire::event::Purged { count, filter, from_sequence, before_sequence }) => {
+                    Change::Purged { count, filter, sequences: from_sequence..before_sequence }
                 }
                 WireChange::Deleted(wire::event::Deleted {}) => Change::Deleted,
                 WireChange::GaveUp(_) => return None,

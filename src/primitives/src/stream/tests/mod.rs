@@ -266,6 +266,25 @@ fn purge_removes_what_matches_except_for_the_last_messages() {
 }
 
 #[test]
+fn remove_and_purge_have_one_event_if_they_remove_messages() {
+    let mut stream = Stream::new();
+    stream.publish(&["a", "b"].repeat(4)).unwrap();
+    stream.machine.take_events();
+    for _ in 0..2 {
+        stream.remove(2);
+        stream.purge(PurgeRequest { filter: "a".into(), from_sequence: 2, keep: 1, ..Default::default() });
+    }
+    assert_eq!([(); 2].map(|()| stream.purge(PurgeRequest::default())), [5, 0]);
+    let purged = |count, filter: &str, from_sequence, before_sequence| {
+        event::Event::Purged(event::Purged { count, filter: filter.into(), from_sequence, before_sequence })
+    };
+    let expected =
+        [event::Event::Removed(event::Removed { sequence: 2 }), purged(2, "a", 2, 6), purged(5, "", 0, 9)];
+    let expected = expected.map(|event| primitive::event::Event::Stream(Event { event: Some(event) }));
+    assert_eq!(stream.machine.take_events(), expected);
+}
+
+#[test]
 fn purge_of_some_messages_takes_bounded_steps() {
     for (filter, keep, before_sequence) in [("a", 0, 1_101), ("*", 0, 1_101), ("", 30, 1_071)] {
         let mut stream = Stream::new();

@@ -1,5 +1,5 @@
 //! A stream has exactly the messages that its limits and its retention keep. A consumer delivers a message again only after its
-//! acknowledgment wait or a rejection, and never after an acknowledgment.
+//! acknowledgment wait or a rejection, and never after an acknowledgment. One event reports each `remove` and `purge`.
 //!
 //! Not covered: limits by bytes and age, and changes of options. With the retention `Interest`, consumers must start with the
 //! first message and must not expire.
@@ -7,6 +7,7 @@
 mod consumer;
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use bytes::Bytes;
 use synod_proto::stream::v1::event::Event as StreamEvent;
@@ -33,6 +34,8 @@ pub(super) struct Stream {
     consumers: BTreeMap<String, Consumer>,
     /// The consumer of each waiting request.
     waiting: BTreeMap<String, String>,
+    /// How many messages `remove` and `purge` have removed since their last event.
+    unreported: u64,
 }
 
 impl Stream {
@@ -124,12 +127,14 @@ impl Model for Stream {
             Write::StreamRemove(request) => {
                 let removed = self.messages.remove(&request.sequence).is_some();
                 done.returns(wire::RemoveResponse { removed })?;
+                self.unreported += u64::from(removed);
             }
             Write::StreamPurge(request) => {
                 let end = if request.before_sequence == 0 { u64::MAX } else { request.before_sequence };
                 let filter = Some(request.filter).filter(|filter| !filter.is_empty());
                 let removed = self.purge(filter.as_slice(), (request.from_sequence, end), request.keep);
                 same("removed", done.response::<wire::PurgeResponse>()?.removed, removed)?;
+                self.unreported += removed;
             }
             Write::StreamCreateConsumer(request) => {
                 if done.response::<wire::CreateConsumerResponse>()?.created {
@@ -166,12 +171,23 @@ impl Model for Stream {
             StreamEvent::Failed(failed) => {
                 self.consumers.get_mut(&failed.consumer).ok_or("unknown consumer")?.fail(failed.sequence)?;
             }
+            StreamEvent::Removed(removed) => {
+                same("reported removals", 1, take(&mut self.unreported))?;
+                require(!self.messages.contains_key(&removed.sequence), "the message still exists")?;
+            }
+            StreamEvent::Purged(purged) => {
+                same("reported removals", purged.count, take(&mut self.unreported))?;
+                let filter = Some(purged.filter.clone()).filter(|filter| !filter.is_empty());
+                let left = self.purge(filter.as_slice(), (purged.from_sequence, purged.before_sequence), 0);
+                same("messages in the purged range", left, 0)?;
+            }
             StreamEvent::Appended(_) | StreamEvent::Deleted(_) => {}
         }
         Ok(())
     }
 
     fn compare(&mut self, state: &State<'_>) -> Verdict {
+        same("removals without an event", self.unreported, 0)?;
         let info: wire::InfoResponse = state.read(Read::StreamInfo(Default::default()))?;
         same("last sequence number", info.last_sequence, self.last)?;
         same("number of messages", info.messages, self.messages.len() as u64)?;
