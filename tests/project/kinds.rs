@@ -57,9 +57,8 @@ fn missing_in_profile(kind: PrimitiveKind, name: &str, contents: &str) -> Vec<&'
         return if is_checked { Vec::new() } else { vec!["`of_histories`"] };
     };
     let profile = profile(kind);
-    // The simulator uses these sketches only with their default size, and several streams with different options.
-    let needs_options = has_options(name)
-        && !matches!(kind, PrimitiveKind::HyperLogLog | PrimitiveKind::TopK | PrimitiveKind::Stream);
+    // The simulator uses several streams with different options.
+    let needs_options = has_options(name) && kind != PrimitiveKind::Stream;
     let has_own_options = profile.options.as_ref().and_then(|options| options.kind()) == Some(kind);
     let parts = [
         ("`checked_by`", !profile.has_contents_model()),

@@ -7,11 +7,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_proto::hyperloglog::v1 as wire;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, checked_by, require, same};
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, require, same};
 use crate::sim::kinds::Profile;
 
 pub(in crate::sim) fn profile() -> Profile {
-    checked_by::<HyperLogLog>().with_versions()
+    // With fewer registers than the default, more items would share one than the tolerance allows.
+    checked_by::<HyperLogLog>()
+        .with_versions()
+        .with_options(OfType::Hyperloglog(wire::Options { precision: 15 }))
 }
 
 #[derive(Default)]

@@ -6,11 +6,12 @@ use std::iter::repeat;
 use bytes::Bytes;
 use synod_proto::top_k::v1 as wire;
 
-use super::{Done, Event, Model, Read, State, Verdict, Write, check_due, checked_by, require, same};
+use super::{Done, Event, Model, OfType, Read, State, Verdict, Write, check_due, checked_by, require, same};
 use crate::sim::kinds::Profile;
 
 pub(in crate::sim) fn profile() -> Profile {
-    checked_by::<TopK>().with_versions()
+    let options = wire::Options { k: 3, decay_percent: 50, ..wire::Options::default() };
+    checked_by::<TopK>().with_versions().with_options(OfType::TopK(options))
 }
 
 /// The default length of the list.
@@ -18,6 +19,8 @@ const K: usize = 10;
 
 #[derive(Default)]
 struct TopK {
+    /// The length of the list. It is set when items are added.
+    k: usize,
     counts: BTreeMap<Bytes, u32>,
     deadline_ms: Option<u64>,
     version: u64,
@@ -25,6 +28,10 @@ struct TopK {
 
 impl TopK {
     fn add(&mut self, added: impl Iterator<Item = (Bytes, u32)>, done: &Done) {
+        self.k = match &done.options {
+            Some(OfType::TopK(options)) if options.k > 0 => options.k as usize,
+            _ => K,
+        };
         for (item, count) in added {
             self.version = done.index;
             if count > 0 {
@@ -63,10 +70,10 @@ impl Model for TopK {
         same("version", state.version(Read::TopKVersion, "")?, self.version)?;
         let wire::ListResponse { items } = state.read(Read::TopKList(Default::default()))?;
         require(items.iter().rev().is_sorted_by_key(|item| item.count), "not sorted by count")?;
-        same("length", items.len(), self.counts.len().min(K))?;
+        same("length", items.len(), self.counts.len().min(self.k))?;
         items.iter().try_for_each(|wire::Counted { item, count }| {
             let added = self.counts.get(item).copied().unwrap_or(0);
-            same("count", *count, if self.counts.len() <= K { added } else { added.min(*count) })
+            same("count", *count, if self.counts.len() <= self.k { added } else { added.min(*count) })
         })
     }
 }
