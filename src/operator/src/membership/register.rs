@@ -171,9 +171,23 @@ fn proposed(stored: &Configuration, observation: &Observation) -> Option<Configu
         let lacks_writes = observation.running().any(|(_, other)| {
             other.member != replica.member && other.term.get() == stored.term && other.commit > replica.last
         });
-        (is_valid && (is_of_primary || !lacks_writes)).then_some((is_of_primary, proposal))
+        let is_complete = (is_of_primary || !lacks_writes) && !is_behind_backup(replica, stored, observation);
+        (is_valid && is_complete).then_some((is_of_primary, proposal))
     });
     proposals.max_by_key(|(is_of_primary, _)| *is_of_primary).map(|(_, proposal)| proposal.clone())
+}
+
+/// Whether a replica that does not lead must leave the next term to a backup with a more up-to-date log.
+///
+/// After a crash, damage to the last write looks like an incomplete write, so a member can lack acknowledged entries. As the
+/// primary, it would replace them on all backups. The most up-to-date backup takes over when no primary sends heartbeats.
+fn is_behind_backup(replica: &Running, stored: &Configuration, observation: &Observation) -> bool {
+    let is_backup = |member: u64| member != stored.primary && stored.members.contains(&member);
+    // The log of a leader can grow between two responses.
+    replica.role != Role::Leader
+        && observation.running().any(|(_, other)| {
+            is_backup(other.member.get()) && (other.last_term, other.last) > (replica.last_term, replica.last)
+        })
 }
 
 /// A fence after everything that the register has ever contained. `None` unless every voter responds, because any of them

@@ -184,3 +184,27 @@ fn backup_that_lacks_committed_entries_does_not_take_over() {
     assert_eq!(next(&stored, &behind), stored);
     assert_eq!(next(&stored, &complete), [takeover]);
 }
+
+#[test]
+fn member_with_a_shorter_log_leaves_the_next_term_to_a_backup() {
+    let stored = [configuration(5, 2, &[1, 2, 3])];
+    let proposals =
+        [configuration(6, 3, &[1, 2, 3]), configuration(6, 3, &[2, 3]), configuration(6, 3, &[3, 2])];
+    // Every running member proposes itself. `ends` has the term of its last entry, and its number of entries after `commit`.
+    let primary = |nodes: &str, ends: [(u64, u64); 3]| {
+        let mut seen = observation(nodes, "a1 b2 c3");
+        for ((node, proposal), (term, entries)) in seen.nodes.iter_mut().zip(&proposals).zip(ends) {
+            if let Replica::Running(running) = &mut node.replica {
+                (running.last_term, running.last) = (Term(term), LogIndex(running.commit.get() + entries));
+                running.proposal = Some(Box::new(proposal.clone()));
+            }
+        }
+        next(&stored, &[seen])[0].primary
+    };
+    let restarted = "a=backup:1 b=backup:2 c=backup:3";
+    assert_eq!(primary(restarted, [(2, 1), (2, 1), (2, 0)]), 1);
+    assert_eq!(primary(restarted, [(2, 0), (2, 1), (2, 0)]), 2, "the primary has lost its last write");
+    assert_eq!(primary(restarted, [(2, 0), (1, 5), (2, 0)]), 1, "the longer log is from an earlier term");
+    assert_eq!(primary("a=down b=backup:2 c=backup:3", [(2, 1), (2, 1), (2, 0)]), 2);
+    assert_eq!(primary("a=head:1 b=backup:2 c=backup:3", [(2, 0), (2, 1), (2, 1)]), 1, "the primary leads");
+}
