@@ -40,6 +40,11 @@ impl Replication {
             MessageKind::Heartbeat if !is_member && message.commit > last => {
                 "refers to missing entries, but the sender is not a member"
             }
+            MessageKind::Append
+                if !is_member && message.term >= self.term && self.contradicts_commit(message) =>
+            {
+                "replaces committed entries, but the sender is not a member"
+            }
             _ => return Ok(kind),
         };
         Err(message.invalid(problem))

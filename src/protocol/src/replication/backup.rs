@@ -29,6 +29,12 @@ impl Replication {
         self
     }
 
+    /// Whether an append has other entries than those that this member has committed.
+    pub(super) fn contradicts_commit(&self, append: &Message) -> bool {
+        let mut committed = append.entries.iter().take_while(|entry| entry.index <= self.commit);
+        committed.any(|entry| self.entries.term(entry.index).is_some_and(|term| term != entry.term))
+    }
+
     /// Stores the entries of the primary. They replace entries that differ.
     pub(super) fn append(&mut self, message: Message) {
         let (before, before_term) = (message.index, message.log_term);

@@ -143,6 +143,12 @@ impl Replication {
     /// Processes an admitted message of the current term. Elections are left to the protocol.
     pub(crate) fn step(&mut self, kind: MessageKind, message: Message) -> Result<(), Rejected> {
         match kind {
+            MessageKind::Append if self.contradicts_commit(&message) => {
+                return Err(Rejected::Fatal(format!(
+                    "the leader, member {}, has lost committed entries: keep the data of this member, which has them",
+                    message.from
+                )));
+            }
             MessageKind::Append => self.follow(message.from).append(message),
             MessageKind::Heartbeat => return self.follow(message.from).heartbeat(&message),
             MessageKind::Snapshot => self.follow(message.from).install(message),

@@ -244,3 +244,30 @@ fn stranger_cannot_stop_a_member() {
     let rejected = group.get(2).log.step(now, heartbeat);
     assert!(matches!(rejected, Err(Rejected::Invalid(_))), "{rejected:?}");
 }
+
+#[test]
+fn backup_stops_if_the_primary_has_lost_committed_entries() {
+    let mut group = Group::new(&[1, 2]);
+    group.run(ms(100));
+    let index = group.propose(1, "a").unwrap();
+    group.run_until("the entry on the backup", |group| group.has(2, "a"));
+    group.crash(1);
+    group.run(ms(300));
+    let append = |from: u64, term: u64| Message {
+        protocol: ProtocolKind::Log,
+        kind: MessageKind::Append as u32,
+        from: id(from),
+        to: id(2),
+        term: Term(term),
+        index: LogIndex(index.get() - 1),
+        log_term: Term(2),
+        entries: vec![Entry { term: Term(term), index, kind: EntryKind::Normal, data: Bytes::new() }],
+        ..Message::default()
+    };
+    let now = group.now;
+    let of_stranger = group.get(2).log.step(now, append(3, 3));
+    assert!(matches!(of_stranger, Err(Rejected::Invalid(_))), "{of_stranger:?}");
+    assert_eq!(group.get(2).log.step(now, append(1, 2)), Ok(()), "a repeated append");
+    let rejected = group.get(2).log.step(now, append(1, 3));
+    assert!(matches!(rejected, Err(Rejected::Fatal(_))), "{rejected:?}");
+}
