@@ -100,6 +100,10 @@ impl World {
         );
         let process = Process::new(member, replica, LogWriter::new(opened.wal));
         self.nodes[node].data_of = Some(member);
+        if self.register.is_some() {
+            // The damage has hit nothing that the replica needs. It can now become the only member, so its volume must stay.
+            self.nodes[node].is_damaged = false;
+        }
         self.nodes[node].stage = Stage::Running(Box::new(process));
         self.plan_turn(node, self.now + Duration::from_micros(50));
         Ok(())

@@ -18,6 +18,8 @@
 //!   and clock drift stays within the bounds of leases. Runs with clock jumps have no leases and no checks of time.
 //! - A log is damaged only while it is sealed. Damage to the last records of an open log cannot be distinguished from
 //!   an incomplete write (see `synod_storage::wal`).
+//! - With a primary and backups, a replica restarts when its disk is damaged. It could otherwise exclude the others, and
+//!   write the only copy of new entries to that disk.
 //!
 //! Not in this module: the semantics of primitives, and the checks of histories
 //! ([`linearizability`](crate::linearizability), [`oracle`](crate::oracle)).

@@ -214,8 +214,8 @@ impl World {
         }
         self.nodes[node].is_damaged = true;
         self.note(node, format_args!("{} in {} at {offset} of {size}", fault.as_str(), file.display()));
-        // Damage is detected only when the file is read.
-        if self.nodes[node].process().is_some() && self.random.one_in(2) {
+        // Damage is detected only when the file is read. Until then, a primary or backup could exclude all intact members.
+        if self.nodes[node].process().is_some() && (self.register.is_some() || self.random.one_in(2)) {
             self.kill(node, "after the damage");
         }
         true

@@ -10,7 +10,6 @@ use synod_replica::Input;
 use synod_types::MemberId;
 
 use super::node::Mail;
-use super::plan::Fault;
 use super::world::{Event, World};
 
 /// The register, and the proposals on their way to it.
@@ -60,24 +59,14 @@ impl World {
 
     /// Replaces the configuration by compare-and-swap.
     pub(super) fn configure(&mut self, proposal: &Configuration) {
-        let fails = self.has_only_damaged_members(proposal);
         let Some(register) = &mut self.register else { return };
         if let Some(place) = register.in_flight.iter().position(|other| other == proposal) {
             register.in_flight.swap_remove(place);
         }
-        if !fails && proposal.can_replace(&register.configuration) {
+        if proposal.can_replace(&register.configuration) {
             register.configuration = proposal.clone();
             self.trace.line(self.now, "register", format_args!("{proposal:?}"));
         }
-    }
-
-    /// Whether a replica with undetected damage would exclude the last intact member. It would then have the only copy of
-    /// new writes, which is more faults than a partition tolerates. Its proposal can arrive after its volume was replaced.
-    fn has_only_damaged_members(&self, proposal: &Configuration) -> bool {
-        let has_damage =
-            [Fault::BitFlip, Fault::Truncation].iter().any(|fault| self.injected.contains_key(fault));
-        let mut intact = self.nodes.iter().filter(|node| !node.is_damaged).filter_map(|node| node.data_of);
-        has_damage && !intact.any(|member| proposal.members.contains(&member))
     }
 
     fn report_configuration(&mut self, node: usize) {
