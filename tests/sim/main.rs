@@ -74,6 +74,7 @@ fn invariants_hold_with_flexible_quorums() {
     let summary = run_all(ProtocolKind::Paxos, 0..PAXOS_SEEDS);
     println!("{summary}");
     summary.assert_no_violation();
+    assert_all_faults_injected(&summary);
 }
 
 fn assert_all_faults_injected(summary: &Summary) {
