@@ -63,6 +63,13 @@ async fn hash(password: String, hashed: String) -> Result<String, Status> {
     Ok(hashed)
 }
 
+/// Bytes that cannot be guessed.
+fn secret() -> Result<[u8; KEY_BYTES], Status> {
+    let mut secret = [0; KEY_BYTES];
+    SystemRandom::new().fill(&mut secret).map_err(|_| Status::internal("no random numbers"))?;
+    Ok(secret)
+}
+
 fn no_password_user() -> Status {
     Status::unknown("auth: authentication failed, password was given for no password user")
 }
@@ -125,8 +132,7 @@ service! {
             request: Request<AuthEnableRequest>,
         ) -> Result<Response<AuthEnableResponse>, Status> {
             let session = self.session(&request)?;
-            let mut key = [0; KEY_BYTES];
-            SystemRandom::new().fill(&mut key).map_err(|_| Status::internal("no random numbers"))?;
+            let key = secret()?;
             let header = session.change(Change::Enable(key.to_vec().into())).await?;
             Ok(Response::new(AuthEnableResponse { header }))
         }
@@ -188,7 +194,11 @@ service! {
         ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
             let session = self.session(&request)?;
             session.require(Requirement::Root).await?;
-            let AuthUserChangePasswordRequest { name, password, hashed_password } = request.into_inner();
+            let AuthUserChangePasswordRequest { name, mut password, hashed_password } = request.into_inner();
+            if password.is_empty() && hashed_password.is_empty() {
+                // As in etcd, no password is valid after this change, not even an empty one.
+                password = STANDARD.encode(secret()?);
+            }
             let hashed_password = hash(password, hashed_password).await?;
             let user = AuthUserChangePasswordRequest { name, password: String::new(), hashed_password };
             let header = session.change(Change::ChangePassword(user)).await?;

@@ -261,3 +261,21 @@ async fn token_that_is_signed_without_a_key_is_never_valid() {
     let renewed = credentials.renewed(&Identity::default()).await.unwrap();
     assert!(renewed.is_none_or(|identity| identity.user.is_empty()));
 }
+
+#[tokio::test]
+async fn change_to_an_empty_password_prevents_logins() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    let (root, _) = clients.with_users().await;
+    let change = |password: &str| {
+        let (name, password) = ("alice".to_owned(), password.to_owned());
+        by(&root, AuthUserChangePasswordRequest { name, password, ..Default::default() })
+    };
+    clients.auth.user_change_password(change("")).await.unwrap();
+    let failed = (Code::InvalidArgument, "etcdserver: authentication failed, invalid user ID or password");
+    for password in ["", "alice-password"] {
+        assert_fails!(clients.login("alice", password).await, failed);
+    }
+    clients.auth.user_change_password(change("new")).await.unwrap();
+    clients.login("alice", "new").await.unwrap();
+}
