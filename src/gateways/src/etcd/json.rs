@@ -131,15 +131,19 @@ impl Call {
         }
         // The caller that the node has authenticated.
         *request.extensions_mut() = parts.extensions;
-        let Ok(response) = self.grpc.clone().oneshot(request).await;
+        let Ok(mut response) = self.grpc.clone().oneshot(request).await;
         if let Some(status) = Status::from_header_map(response.headers()).filter(|it| it.code() != Code::Ok) {
             return Err(status);
         }
         let output = self.method.output();
+        // They contain the memory that is reserved until the client has received the response.
+        let extensions = std::mem::take(response.extensions_mut());
         let mut messages = Box::pin(messages(response.into_body()));
         if !self.method.is_server_streaming() {
             let message = messages.try_next().await?.unwrap_or_default();
-            return Ok(json(&output, message)?.into_response());
+            let text = json(&output, message)?;
+            let length = [(header::CONTENT_LENGTH, HeaderValue::from(text.len()))];
+            return Ok((extensions, length, text).into_response());
         }
         let lines = messages.map(move |message| {
             let line = match message.and_then(|message| json(&output, message)) {
@@ -247,6 +251,17 @@ mod tests {
             let service = pool.get_service_by_name(service).unwrap();
             assert!(service.methods().any(|found| found.name() == method), "{path}: {name}");
         }
+    }
+
+    /// The node finds the reserved memory of a response in its extensions.
+    #[tokio::test]
+    async fn response_keeps_the_extensions_of_the_call() {
+        let pool = DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap();
+        let service = pool.get_service_by_name("etcdserverpb.KV").unwrap();
+        let method = service.methods().find(|found| found.name() == "Range").unwrap();
+        let grpc: Router = Router::new().fallback(|| async { (axum::Extension(7_u8), "") });
+        let response = handle(State(Arc::new(Call { grpc, method })), Request::new(Body::empty())).await;
+        assert_eq!(response.extensions().get::<u8>(), Some(&7));
     }
 
     #[test]
