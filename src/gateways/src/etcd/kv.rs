@@ -211,7 +211,15 @@ impl Kv for Gateway {
             let chunk = RangeStreamResponse { range_response: Some(chunk) };
             Some((Ok(chunk), (!is_last).then_some((pages, count, more))))
         });
-        Ok(Response::new(chunks.boxed()))
+        let mut chunks = chunks.boxed();
+        let first = chunks.next().await.transpose()?;
+        // The node holds one chunk until the client has received it. Only the last one has a header.
+        let only = first.as_ref().and_then(|it| it.range_response.as_ref()).filter(|it| it.header.is_some());
+        let bytes = only.map_or(super::REQUEST_BYTES_MAX, Message::encoded_len);
+        let unread = self.primitives.reserve(bytes).map_err(status)?;
+        let mut response = Response::new(stream::iter(first.map(Ok::<_, Status>)).chain(chunks).boxed());
+        response.extensions_mut().insert(unread);
+        Ok(response)
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {

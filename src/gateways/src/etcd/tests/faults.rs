@@ -190,3 +190,18 @@ async fn client_version_that_is_not_utf_8_is_rejected() {
     let rejected = server.clients().kv.txn(request).await.unwrap_err();
     assert_eq!(rejected.message(), "etcdserver: invalid client api version");
 }
+
+#[tokio::test]
+async fn streamed_range_needs_memory_for_unread_responses() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    let put = PutRequest { key: "a".into(), value: vec![0_u8; 100_000].into(), ..Default::default() };
+    clients.kv.put(put).await.unwrap();
+    let range = RangeRequest { key: "a".into(), ..Default::default() };
+    let all = server.primitives.reserve(128 << 20).unwrap();
+    let rejected = clients.kv.range_stream(range.clone()).await.map(drop).unwrap_err();
+    assert_eq!(rejected.code(), Code::ResourceExhausted);
+    drop(all);
+    let mut chunks = clients.kv.range_stream(range).await.unwrap().into_inner();
+    assert_eq!(chunks.message().await.unwrap().unwrap().range_response.unwrap().count, 1);
+}
