@@ -140,7 +140,8 @@ impl Lease for Gateway {
                 Err(error) => return Err(status(error)),
             };
             response.granted_ttl = seconds(found.ttl_ms);
-            response.ttl = seconds(found.remaining_ms);
+            // Rounded down, as in etcd: the lease lives at least this long.
+            response.ttl = i64::try_from(found.remaining_ms / 1_000).unwrap_or(TTL_MAX_S);
             if !with_keys {
                 return Ok(Response::new(response));
             }

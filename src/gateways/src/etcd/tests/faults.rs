@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::poll;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
+use synod_proto::keyspace::v1::{GrantLeaseRequest, GrantLeaseResponse};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Delete, DeleteResponse};
 use synod_types::PrimitiveKind;
@@ -204,4 +205,17 @@ async fn streamed_range_needs_memory_for_unread_responses() {
     drop(all);
     let mut chunks = clients.kv.range_stream(range).await.unwrap().into_inner();
     assert_eq!(chunks.message().await.unwrap().unwrap().range_response.unwrap().count, 1);
+}
+
+#[tokio::test]
+async fn remaining_time_of_a_lease_is_rounded_down() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    clients.put("", "a").await.unwrap();
+    let keyspace = server.primitives.open(PrimitiveKind::Keyspace, "etcd").unwrap();
+    let grant = GrantLeaseRequest { id: 7, ttl_ms: 599_999, ..Default::default() };
+    let _: (GrantLeaseResponse, _) = keyspace.write(Operation::KeyspaceGrantLease(grant)).await.unwrap();
+    let found = clients.lease.lease_time_to_live(LeaseTimeToLiveRequest { id: 7, keys: false }).await;
+    let remaining = found.unwrap().into_inner().ttl;
+    assert!((1..600).contains(&remaining), "{remaining}");
 }
