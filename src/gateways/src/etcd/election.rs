@@ -40,6 +40,8 @@ struct Observer {
 impl Observer {
     /// The next leader, or the next value of the same one.
     async fn next(&mut self) -> Result<LeaderResponse, Status> {
+        // A new feed has missed the writes since the read, so each of them would cause another read.
+        let _feed = self.gateway.feed()?;
         loop {
             let (leader, revision) = self.session.leader(&self.name).await.map_err(raw)?;
             if let Some(kv) = leader.filter(|leader| leader.mod_revision != self.reported) {

@@ -126,6 +126,8 @@ impl Gateway {
             return Ok((place, header));
         }
         let withdrawal = Withdrawal { session: session.clone(), place: place.clone(), is_needed: true };
+        // A new feed has missed the writes since the read, so each of them would cause another read.
+        let _feed = self.feed()?;
         loop {
             let range = RangeRequest {
                 max_create_revision: place.revision - 1,

@@ -219,3 +219,21 @@ async fn remaining_time_of_a_lease_is_rounded_down() {
     let remaining = found.unwrap().into_inner().ttl;
     assert!((1..600).contains(&remaining), "{remaining}");
 }
+
+#[tokio::test]
+async fn call_that_waits_for_a_lock_keeps_the_feed_while_it_reads_the_queue() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    let gateway = Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379);
+    let [holder, next] = leases(&mut clients).await;
+    let (session, feed) = (gateway.trusted_session(), gateway.feed().unwrap());
+    gateway.wait_in_queue(&session, b"deploy", holder, Bytes::new()).await.unwrap();
+    let mut waiting = Box::pin(gateway.wait_in_queue(&session, b"deploy", next, Bytes::new()));
+    while Arc::strong_count(&feed) == 1 {
+        assert!(!run(&mut waiting, &mut clients, next, 1).await);
+    }
+    clients.lease.lease_revoke(LeaseRevokeRequest { id: holder }).await.unwrap();
+    while !run(&mut waiting, &mut clients, next, 1).await {
+        assert!(Arc::strong_count(&feed) > 1, "the next wait would start another feed");
+    }
+}
