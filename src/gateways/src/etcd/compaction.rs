@@ -23,6 +23,10 @@ struct Seen(VecDeque<(Instant, i64)>);
 impl Seen {
     /// Remembers the current revision. Returns the latest one that was current at least `max_age` ago.
     fn remember(&mut self, now: Instant, revision: i64, max_age: Duration) -> Option<i64> {
+        // The keyspace was deleted: the revisions of the new one are not as old.
+        if self.0.back().is_some_and(|(_, last)| *last > revision) {
+            self.0.clear();
+        }
         self.0.push_back((now, revision));
         let mut oldest = None;
         while let Some((seen_at, revision)) = self.0.front().copied()
@@ -78,5 +82,15 @@ mod tests {
         };
         assert_eq!((remember(0, 5), remember(5, 9), remember(9, 10)), (None, None, None));
         assert_eq!((remember(10, 11), remember(14, 12), remember(20, 13)), (Some(5), None, Some(11)));
+    }
+
+    #[test]
+    fn revisions_of_a_deleted_keyspace_are_forgotten() {
+        let (mut seen, start) = (Seen::default(), Instant::now());
+        let mut remember = |minute: u64, revision| {
+            seen.remember(start + Duration::from_secs(60 * minute), revision, Duration::from_secs(600))
+        };
+        assert_eq!((remember(0, 50), remember(5, 2), remember(10, 60)), (None, None, None));
+        assert_eq!(remember(15, 70), Some(2));
     }
 }
