@@ -40,8 +40,8 @@ impl Execute for ChangesRequest {
         if after >= header.revision || after.saturating_add(1) < header.compacted {
             return Ok(response);
         }
-        let interval = match &*self.key {
-            [] => Interval { start: Bytes::new(), end: None },
+        let interval = match (&*self.key, &*self.range_end) {
+            ([], []) => Interval { start: Bytes::new(), end: None },
             _ => Interval::new(&self.key, &self.range_end),
         };
         let contents = view.within(header.contents);

@@ -248,6 +248,17 @@ fn changes_of_a_revision_have_limited_previous_values() {
 }
 
 #[test]
+fn changes_of_a_range_from_the_empty_key_stop_at_its_end() {
+    let mut keyspace = Keyspace::new();
+    let inside = keyspace.put("a", "");
+    keyspace.put("z", "");
+    let request = ChangesRequest { range_end: "m".into(), ..Default::default() };
+    let page: ChangesResponse = keyspace.machine.query(keyspace.id, Query::KeyspaceChanges(request)).unwrap();
+    let revisions: Vec<_> = page.changes.iter().map(|change| change.revision).collect();
+    assert_eq!(revisions, [inside]);
+}
+
+#[test]
 fn page_of_a_past_revision_passes_a_limited_number_of_later_keys() {
     let mut keyspace = Keyspace::new();
     keyspace.machine.limits.transaction_operations = 25_000;
