@@ -40,7 +40,7 @@
 //! | Connect to a group | [`Client::builder`] |
 //! | Share data between processes | [`Map`], [`Set`], [`Value`], [`List`] |
 //! | Store several values under one key | [`Hash`](struct@Hash), [`MultiMap`] |
-//! | List a range of keys, with a limit | [`Map::entries_in`], similar methods of other collections, and `take` of the stream |
+//! | List a range of keys, with a limit | [`Map::entries_in`] with a [`Span`], and similar methods of other collections |
 //! | Keep the order in which entries were added | [`IndexedMap`] |
 //! | Read and watch past revisions, or share data with clients of etcd | [`Keyspace`] |
 //! | Store files and other large data | [`Objects`] |

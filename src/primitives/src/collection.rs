@@ -13,7 +13,7 @@ use crate::cache::{CacheEntries, CacheEntry};
 use crate::context::{Context, Failure, Outcome, View, decode};
 use crate::deadlines;
 use crate::keys::{Record, Timer};
-use crate::page::Page;
+use crate::page::{Page, first_key};
 use crate::query::Execute;
 use crate::timers::StoredTimer;
 use crate::tree::{Element, Place, Tree};
@@ -158,12 +158,11 @@ impl Execute for KeysRequest {
 
     fn execute(&self, view: &View<'_>) -> Outcome<KeysResponse> {
         let contents = view.within(Header::read(view)?.contents);
-        let mut page = Page::new(self.limit.into());
-        for pair in contents.scan_from(Record::Item, &just_after(&self.after)) {
+        let mut page = Page::before(self.end.as_deref(), self.limit);
+        for pair in contents.scan_from(Record::Item, &first_key(&self.start, &self.after)) {
             let (key, _) = pair?;
             let key = String::from_utf8(key).map_err(|_| Failure::unreadable("key of a collection"))?;
-            let bytes = key.len();
-            if !page.push(key, bytes) {
+            if !page.push_at(key.as_bytes(), key.clone(), key.len()) {
                 break;
             }
         }
@@ -179,11 +178,6 @@ pub(crate) fn entries(view: &View<'_>, from: &[u8], max: usize) -> Outcome<Cache
         let (version, bytes) = (found.elements.version(), found.entry_bytes(&key));
         Ok(Some(CacheEntry { key, version, bytes, is_locked: false }))
     })
-}
-
-/// The smallest key that is greater than `after`, or than none if it is empty.
-pub(crate) fn just_after(after: &str) -> Vec<u8> {
-    if after.is_empty() { Vec::new() } else { [after.as_bytes(), b"\0"].concat() }
 }
 
 /// Removes all keys and returns their number.

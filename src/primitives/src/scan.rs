@@ -22,11 +22,8 @@ pub(crate) trait List {
     /// The response message of each chunk.
     type Chunk: Message;
 
-    /// The prefix of the keys to return.
-    fn prefix(&self) -> &str;
-
-    /// The smallest key to return.
-    fn first_key(&self) -> &str;
+    /// The items to return.
+    fn selection(&self) -> Selection;
 
     /// An empty chunk.
     fn start(position: Position) -> Self::Chunk;
@@ -36,15 +33,25 @@ pub(crate) trait List {
 }
 
 /// The items that a scan returns.
+pub(crate) struct Selection {
+    pub(crate) prefix: String,
+    /// The smallest key to return.
+    pub(crate) start: String,
+    /// The smallest key after the range.
+    pub(crate) end: Option<String>,
+    /// Maximum number of items; 0 means no limit.
+    pub(crate) limit: u32,
+}
+
+/// A scan that its primitive type has accepted.
 pub(crate) struct Listing {
-    prefix: Vec<u8>,
-    first_key: Vec<u8>,
+    selection: Selection,
     read: ReadChunk,
 }
 
 impl Listing {
     pub(crate) fn of<L: List>(request: &L) -> Self {
-        Self { prefix: request.prefix().into(), first_key: request.first_key().into(), read: read::<L> }
+        Self { selection: request.selection(), read: read::<L> }
     }
 }
 
@@ -81,27 +88,39 @@ fn start(
     let view = View::new(&*snapshot, *environment, primitive);
     let listing = state_machine(kind).scan(&view, operation)?;
     let cleared_before = purge::cleared_before(&view)?;
-    let first = keys::data(primitive, Record::Item, &listing.first_key);
+    let Selection { prefix, start, end, limit } = listing.selection;
+    let key = |key: &str| keys::data(primitive, Record::Item, key.as_bytes());
+    let mut range = keys::data_range(primitive, Record::Item, prefix.as_bytes()).starting_at(key(&start));
+    if let Some(end) = end {
+        range = range.ending_before(&key(&end));
+    }
     Ok(ScanChunks {
         cleared_before,
-        rest: Some(keys::data_range(primitive, Record::Item, &listing.prefix).starting_at(first)),
+        rest: Some(Rest { range, limit: if limit == 0 { u64::MAX } else { limit.into() } }),
         position: environment.position,
         read: listing.read,
         snapshot,
     })
 }
 
-/// An encoded chunk, and the range that is still to be read.
-type Chunk = (Bytes, Option<KeyRange>);
+/// The part of a scan that is still to be read.
+struct Rest {
+    range: KeyRange,
+    /// Maximum number of items, at least 1.
+    limit: u64,
+}
+
+/// An encoded chunk, and the rest of the scan.
+type Chunk = (Bytes, Option<Rest>);
 
 /// Reads one chunk of a range. The last argument is the version before which items were cleared.
-type ReadChunk = fn(&dyn StateRead, KeyRange, Position, u64) -> Outcome<Chunk>;
+type ReadChunk = fn(&dyn StateRead, Rest, Position, u64) -> Outcome<Chunk>;
 
 /// A scan in progress. It keeps its snapshot in memory.
 pub struct ScanChunks {
     snapshot: Box<dyn StateSnapshot>,
-    /// The range that is still to be read; none at the end.
-    rest: Option<KeyRange>,
+    /// None at the end.
+    rest: Option<Rest>,
     position: Position,
     /// Items with an earlier version were cleared.
     cleared_before: u64,
@@ -116,10 +135,10 @@ impl ScanChunks {
     /// # Errors
     /// [`Fault`] if the snapshot cannot be read.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, Fault> {
-        let Some(range) = self.rest.take() else {
+        let Some(rest) = self.rest.take() else {
             return Ok(None);
         };
-        match (self.read)(&*self.snapshot, range, self.position, self.cleared_before) {
+        match (self.read)(&*self.snapshot, rest, self.position, self.cleared_before) {
             Ok((chunk, rest)) => {
                 self.rest = rest;
                 Ok(Some(chunk))
@@ -138,7 +157,7 @@ impl ScanChunks {
 /// Reads one chunk.
 fn read<L: List>(
     store: &dyn StateRead,
-    range: KeyRange,
+    Rest { range, mut limit }: Rest,
     position: Position,
     cleared_before: u64,
 ) -> Outcome<Chunk> {
@@ -149,13 +168,17 @@ fn read<L: List>(
         let (key, stored) = pair?;
         bytes += key.len() + stored.len();
         if items == CHUNK_ITEMS || (items > 0 && bytes > CHUNK_BYTES) {
-            rest = Some(range.starting_at(&*key));
+            rest = Some(Rest { range: range.starting_at(&*key), limit });
             break;
         }
         items += 1;
         let item = Item::decode(Bytes::from_owner(stored))?;
         if item.version.get() >= cleared_before && !item.is_missing() {
             L::push(&mut chunk, keys::subkey(&key).to_vec(), item)?;
+            limit -= 1;
+        }
+        if limit == 0 {
+            break;
         }
     }
     Ok((chunk.encode_to_vec().into(), rest))
@@ -250,10 +273,34 @@ mod tests {
         let cases: [(&str, &[&str]); 3] = [("a", &["b", "ba", "bb"]), ("ba", &["ba", "bb"]), ("d", &[])];
         for (start, expected) in cases {
             let list = ListRequest { prefix: "b".into(), start: start.into(), ..Default::default() };
-            let request =
-                Scan { primitive: map.get(), must_exist: false, operation: Some(Operation::MapList(list)) };
-            let chunks = scan(machine.store.snapshot(), machine.environment(), &request).unwrap().unwrap();
-            assert_eq!(keys(&read_all(chunks)), expected, "{start}");
+            assert_eq!(keys(&listed(&machine, map, list)), expected, "{start}");
+        }
+    }
+
+    fn listed(machine: &Machine, map: PrimitiveId, list: ListRequest) -> Vec<ListResponse> {
+        let request =
+            Scan { primitive: map.get(), must_exist: false, operation: Some(Operation::MapList(list)) };
+        read_all(scan(machine.store.snapshot(), machine.environment(), &request).unwrap().unwrap())
+    }
+
+    #[test]
+    fn scan_stops_before_the_end_key_within_the_prefix() {
+        let (machine, map) = filled(["a", "b", "ba", "bb", "c"].map(String::from), 1);
+        let cases: [(&str, &[&str]); 3] = [("d", &["b", "ba", "bb"]), ("bb", &["b", "ba"]), ("", &[])];
+        for (end, expected) in cases {
+            let list = ListRequest { prefix: "b".into(), end: Some(end.into()), ..Default::default() };
+            assert_eq!(keys(&listed(&machine, map, list)), expected, "{end}");
+        }
+    }
+
+    #[test]
+    fn scan_stops_at_its_limit_across_chunks() {
+        let (machine, map) = filled((0..6).map(|number| number.to_string()), 30_000);
+        let cases: [(u32, &[usize]); 3] = [(2, &[2]), (3, &[2, 1]), (9, &[2, 2, 2])];
+        for (limit, expected) in cases {
+            let chunks = listed(&machine, map, ListRequest { limit, ..Default::default() });
+            let sizes: Vec<_> = chunks.iter().map(|chunk| chunk.entries.len()).collect();
+            assert_eq!(sizes, expected, "{limit}");
         }
     }
 

@@ -274,7 +274,9 @@ impl Tree {
         let Some((first, from)) = node.child_at(from) else {
             let (Ok(at) | Err(at)) = node.find(from);
             let mut elements = node.elements.iter().skip(at);
-            return Ok(elements.all(|element| page.push(element.clone(), element.encoded_len())));
+            return Ok(
+                elements.all(|element| page.push_at(&element.key, element.clone(), element.encoded_len()))
+            );
         };
         for (at, child) in node.children.iter().enumerate().skip(first) {
             let from = if at == first { from } else { Place::Position(0) };

@@ -1,6 +1,5 @@
 //! The hash: string keys with small maps.
 
-use std::ops::RangeBounds;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use synod_proto::primitive::v1::{LenRequest, LenResponse};
 use synod_types::Version;
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
-use super::span::Span;
+use super::span::{Span, wire_limit};
 use super::{cache, expected, number, pages};
 use crate::clock::millis;
 use crate::error::Result;
@@ -162,30 +161,34 @@ impl Hash {
         self.fields_in(key, ..)
     }
 
-    /// As [`Hash::fields`], for the field names in a range such as `"a".."n"`.
-    pub fn fields_in<'a>(
+    /// As [`Hash::fields`], for the field names in a range such as `"a".."n"`, or in a [`Span`].
+    pub fn fields_in(
         &self,
         key: impl Into<String>,
-        range: impl RangeBounds<&'a str>,
+        range: impl Into<Span>,
     ) -> BoxStream<'static, Result<Field>> {
-        self.list(key.into(), Span::new(range))
-    }
-
-    fn list(&self, key: String, span: Span) -> BoxStream<'static, Result<Field>> {
-        let handle = self.handle.clone();
-        let items = pages::pages::<Field, String>(span.after(), move |after| {
-            let (handle, key) = (handle.clone(), key.clone());
-            Box::pin(async move {
-                let partition = handle.partition_of(&key);
-                let request = wire::FieldsRequest { key, after, ..Default::default() };
-                let page: Option<wire::FieldsResponse> =
-                    handle.read(partition, Read::HashFields(request)).await?;
-                let wire::FieldsResponse { fields, more, .. } = page.unwrap_or_default();
-                let next = fields.last().map(|field| field.name.clone()).filter(|_| more);
-                Ok((fields.into_iter().map(Field::from).collect(), next))
-            })
-        });
-        span.select(items, |field| field.name.as_str())
+        let (handle, key): (_, String) = (self.handle.clone(), key.into());
+        pages::in_span::<Field>(
+            range.into(),
+            |field| field.name.as_str(),
+            move |Span { start, end, limit, .. }| {
+                let (handle, key) = (handle.clone(), key.clone());
+                Box::pin(async move {
+                    let partition = handle.partition_of(&key);
+                    let request = wire::FieldsRequest {
+                        key,
+                        start,
+                        end,
+                        limit: wire_limit(limit),
+                        ..Default::default()
+                    };
+                    let page: Option<wire::FieldsResponse> =
+                        handle.read(partition, Read::HashFields(request)).await?;
+                    let wire::FieldsResponse { fields, more, .. } = page.unwrap_or_default();
+                    Ok((fields.into_iter().map(Field::from).collect(), more))
+                })
+            },
+        )
     }
 
     /// Removes fields of a key. Returns how many of them existed.
@@ -252,9 +255,9 @@ impl Hash {
         self.keys_in(..)
     }
 
-    /// As [`Hash::keys`], for the keys in a range such as `"a".."n"`.
-    pub fn keys_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<String>> {
-        pages::keys(&self.handle, Read::HashKeys, Span::new(range))
+    /// As [`Hash::keys`], for the keys in a range such as `"a".."n"`, or in a [`Span`].
+    pub fn keys_in(&self, range: impl Into<Span>) -> BoxStream<'static, Result<String>> {
+        pages::keys(&self.handle, Read::HashKeys, range.into())
     }
 
     /// Returns the number of keys.

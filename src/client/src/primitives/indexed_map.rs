@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use synod_proto::indexed_map::v1 as wire;
 use synod_proto::indexed_map::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -15,6 +15,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::Version;
 
 pub use super::options::Options;
+use super::span::wire_limit;
 use super::{expected, pages};
 use crate::declare::ttl;
 use crate::error::Result;
@@ -191,7 +192,7 @@ impl IndexedMap {
 
     async fn neighbor(&self, after: u64, backward: bool) -> Result<Option<Entry>> {
         let page =
-            list(&self.handle, wire::ListRequest { after, backward, limit: 1, primitive: None }).await?;
+            list(&self.handle, wire::ListRequest { after, backward, limit: 1, ..Default::default() }).await?;
         Ok(page.entries.into_iter().next().map(Entry::from))
     }
 
@@ -199,21 +200,24 @@ impl IndexedMap {
     ///
     /// Up to 1,000 entries reflect a single point in time. Later ones can be newer.
     pub fn entries(&self, after: u64) -> BoxStream<'static, Result<Entry>> {
-        let handle = self.handle.clone();
-        pages::pages(after, move |after| {
-            let handle = handle.clone();
-            Box::pin(async move {
-                let request = wire::ListRequest { after, ..Default::default() };
-                let wire::ListResponse { entries, more, .. } = list(&handle, request).await?;
-                let next = entries.last().map(|entry| entry.index).filter(|_| more);
-                Ok((entries.into_iter().map(Entry::from).collect(), next))
-            })
-        })
+        self.entries_in(after.saturating_add(1)..u64::MAX, None)
     }
 
-    /// As [`IndexedMap::entries`], for the indexes in a range.
-    pub fn entries_in(&self, range: Range<u64>) -> BoxStream<'static, Result<Entry>> {
-        pages::before(self.entries(range.start.saturating_sub(1)), range.end, |entry| entry.index)
+    /// As [`IndexedMap::entries`], for the indexes in a range, and at most `limit` entries.
+    pub fn entries_in(&self, range: Range<u64>, limit: Option<usize>) -> BoxStream<'static, Result<Entry>> {
+        let (handle, end, limit) = (self.handle.clone(), Some(range.end), limit.unwrap_or(usize::MAX));
+        let first = (range.start.saturating_sub(1), limit);
+        let entries = pages::pages::<Entry, (u64, usize)>(first, move |(after, left)| {
+            let handle = handle.clone();
+            Box::pin(async move {
+                let request = wire::ListRequest { after, end, limit: wire_limit(left), ..Default::default() };
+                let wire::ListResponse { entries, more, .. } = list(&handle, request).await?;
+                let left = left.saturating_sub(entries.len());
+                let next = entries.last().map(|entry| (entry.index, left)).filter(|_| more);
+                Ok((entries.into_iter().map(Entry::from).collect(), next))
+            })
+        });
+        entries.take(limit).boxed()
     }
 
     /// Returns the number of entries.

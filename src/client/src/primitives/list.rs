@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use synod_proto::list::v1 as wire;
 use synod_proto::list::v1::event::Event as WireChange;
@@ -174,21 +173,24 @@ impl List {
     /// Up to 1,000 values reflect a single point in time. If the list changes in between, the stream can repeat or omit
     /// values.
     pub fn values(&self, from: u64) -> BoxStream<'static, Result<Bytes>> {
-        let list = self.clone();
-        pages::pages(from, move |position| {
-            let list = list.clone();
-            Box::pin(async move {
-                let wire::GetResponse { values, len, .. } = list.read(position, 0).await?;
-                let next = position + values.len() as u64;
-                Ok((values, Some(next).filter(|next| *next < len)))
-            })
-        })
+        self.values_in(from..u64::MAX)
     }
 
     /// As [`List::values`], for the positions in a range.
     pub fn values_in(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
-        let count = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(usize::MAX);
-        self.values(range.start).take(count).boxed()
+        let (list, end) = (self.clone(), range.end);
+        pages::pages::<Bytes, u64>(range.start, move |position| {
+            let list = list.clone();
+            Box::pin(async move {
+                if position >= end {
+                    return Ok((Vec::new(), None));
+                }
+                let limit = u32::try_from(end - position).unwrap_or(0);
+                let wire::GetResponse { values, len, .. } = list.read(position, limit).await?;
+                let next = position + values.len() as u64;
+                Ok((values, Some(next).filter(|next| *next < len)))
+            })
+        })
     }
 
     /// Returns the number of values.

@@ -1,15 +1,17 @@
 //! Listings over all partitions, in ascending order of the keys.
 
 use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::Poll;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::scan::Operation as List;
 use synod_types::{PartitionId, Position};
 
 use super::span::Span;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::handle::Handle;
 use crate::partition::{Chunks, Consistency};
 
@@ -18,8 +20,8 @@ pub(crate) trait Listed: Sized + Send + 'static {
     /// The key that determines the order.
     fn key(&self) -> &str;
 
-    /// The request that lists the items with a prefix, from the key `start` on.
-    fn list(prefix: &str, start: &str) -> List;
+    /// The request that lists the items in a span.
+    fn list(span: Span) -> List;
 
     /// Decodes a chunk: its items, and the position in the history at which the listing was taken.
     fn read(chunk: Bytes) -> Result<(Vec<Self>, Position)>;
@@ -39,11 +41,10 @@ impl<T: Listed> PartitionListing<T> {
     pub(crate) async fn begin(
         handle: &Handle,
         partition: PartitionId,
-        prefix: &str,
-        start: &str,
+        span: Span,
         is_strict: bool,
     ) -> Result<Self> {
-        let chunks = Some(handle.list(partition, T::list(prefix, start), is_strict).await?);
+        let chunks = Some(handle.list(partition, T::list(span), is_strict).await?);
         let mut listing = Self { chunks, items: VecDeque::new(), position: Position(0) };
         listing.read().await?;
         Ok(listing)
@@ -56,20 +57,10 @@ impl<T: Listed> PartitionListing<T> {
 
     /// The next item, or `None` after the last.
     pub(crate) async fn next(&mut self) -> Result<Option<T>> {
-        self.fill().await?;
-        Ok(self.items.pop_front())
-    }
-
-    /// Loads the next item, if there is one.
-    async fn fill(&mut self) -> Result<()> {
         while self.items.is_empty() && self.chunks.is_some() {
             self.read().await?;
         }
-        Ok(())
-    }
-
-    fn first_key(&self) -> Option<&str> {
-        self.items.front().map(Listed::key)
+        Ok(self.items.pop_front())
     }
 
     async fn read(&mut self) -> Result<()> {
@@ -86,49 +77,70 @@ impl<T: Listed> PartitionListing<T> {
     }
 }
 
-/// Lists all items with a prefix, in ascending order of the keys. Each partition reflects a single point in time. The
+/// Lists the items in a span, in ascending order of the keys. Each partition reflects a single point in time. The
 /// stream ends after an error.
-pub(crate) fn list<T: Listed>(handle: &Handle, prefix: String) -> BoxStream<'static, Result<T>> {
-    list_from(handle, prefix, String::new())
-}
-
-/// As [`list`], for the items in a range.
-pub(crate) fn list_in<T: Listed>(handle: &Handle, span: Span) -> BoxStream<'static, Result<T>> {
-    let items = list_from::<T>(handle, String::new(), span.start.clone());
-    span.select(items, T::key)
-}
-
-fn list_from<T: Listed>(handle: &Handle, prefix: String, start: String) -> BoxStream<'static, Result<T>> {
-    let handle = handle.clone();
-    let begun = async move {
-        let partitions = handle.group.partition_ids();
-        let is_strict = handle.consistency == Consistency::Linearizable;
-        let begin = partitions
-            .map(|partition| PartitionListing::<T>::begin(&handle, partition, &prefix, &start, is_strict));
-        let listings = futures::future::try_join_all(begin).await;
-        stream::try_unfold(Merge { listings: Vec::new(), begun: Some(listings) }, |mut merge| async move {
-            Ok(merge.next().await?.map(|item| (item, merge)))
-        })
+pub(crate) fn list<T: Listed>(handle: &Handle, span: Span) -> BoxStream<'static, Result<T>> {
+    let is_strict = handle.consistency == Consistency::Linearizable;
+    let of_partition = |partition| {
+        let (handle, span) = (handle.clone(), span.clone());
+        let items = async move {
+            let listing = PartitionListing::<T>::begin(&handle, partition, span, is_strict).await?;
+            Ok::<_, Error>(stream::try_unfold(listing, |mut listing| async move {
+                Ok::<_, Error>(listing.next().await?.map(|item| (item, listing)))
+            }))
+        };
+        stream::once(items).try_flatten().boxed()
     };
-    stream::once(begun).flatten().boxed()
+    merge(handle.group.partition_ids().map(of_partition).collect(), span.limit)
 }
 
-struct Merge<T> {
-    listings: Vec<PartitionListing<T>>,
-    begun: Option<Result<Vec<PartitionListing<T>>>>,
+/// Merges the sorted streams of all partitions, up to `limit` items. Reads them concurrently, and ends after an error.
+pub(crate) fn merge<T: Listed>(
+    partitions: Vec<BoxStream<'static, Result<T>>>,
+    limit: usize,
+) -> BoxStream<'static, Result<T>> {
+    let mut partitions: Vec<_> = partitions.into_iter().map(|items| items.peekable()).collect();
+    let merged = stream::poll_fn(move |context| {
+        let mut is_pending = false;
+        // An error has no key, so it comes before all items.
+        let mut least: Option<(Option<&str>, usize)> = None;
+        for (at, items) in partitions.iter_mut().enumerate() {
+            let next = Pin::new(items).poll_peek(context);
+            is_pending |= next.is_pending();
+            if let Poll::Ready(Some(next)) = next {
+                least = least.into_iter().chain([(next.as_ref().ok().map(T::key), at)]).min();
+            }
+        }
+        let has_failed = matches!(least, Some((None, _)));
+        if is_pending && !has_failed {
+            return Poll::Pending;
+        }
+        let Some((_, at)) = least else { return Poll::Ready(None) };
+        let next = partitions.get_mut(at).map_or(Poll::Ready(None), |items| items.poll_next_unpin(context));
+        if has_failed {
+            partitions.clear();
+        }
+        next
+    });
+    merged.take(limit).boxed()
 }
 
-impl<T: Listed> Merge<T> {
-    /// The item with the smallest key.
-    async fn next(&mut self) -> Result<Option<T>> {
-        if let Some(begun) = self.begun.take() {
-            self.listings = begun?;
-        }
-        for listing in &mut self.listings {
-            listing.fill().await?;
-        }
-        self.listings.retain(|listing| !listing.items.is_empty());
-        let least = self.listings.iter_mut().min_by(|a, b| a.first_key().cmp(&b.first_key()));
-        Ok(least.and_then(|listing| listing.items.pop_front()))
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use synod_types::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn merge_waits_for_all_partitions_but_ends_at_once_after_an_error() {
+        let only = |item: Result<String>| stream::iter([item]).boxed();
+        let mut waiting = merge(vec![only(Ok("a".into())), stream::pending().boxed()], 9);
+        assert!(waiting.next().now_or_never().is_none());
+
+        let error = Error::new(ErrorCode::Invalid, "rejected");
+        let failed = merge(vec![only(Ok("a".into())), stream::pending().boxed(), only(Err(error))], 9);
+        let items = failed.collect::<Vec<_>>().now_or_never().unwrap();
+        assert!(matches!(items[..], [Err(_)]));
     }
 }

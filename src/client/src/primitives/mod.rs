@@ -35,6 +35,7 @@ mod versions;
 mod waiting;
 mod watch;
 
+pub use span::Span;
 pub use watch::Watched;
 
 use bytes::Bytes;

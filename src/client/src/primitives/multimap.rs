@@ -1,7 +1,6 @@
 //! The multimap: string keys with sets of strings.
 
 use std::collections::BTreeSet;
-use std::ops::RangeBounds;
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
@@ -18,7 +17,7 @@ use synod_types::Version;
 
 pub use super::options::Options;
 use super::pages;
-use super::span::Span;
+use super::span::{Span, wire_limit};
 use super::versions::versioned;
 use crate::clock;
 use crate::error::Result;
@@ -146,30 +145,25 @@ impl MultiMap {
         self.get_in(key, ..)
     }
 
-    /// As [`MultiMap::get`], for the values in a range such as `"a".."n"`.
-    pub fn get_in<'a>(
+    /// As [`MultiMap::get`], for the values in a range such as `"a".."n"`, or in a [`Span`].
+    pub fn get_in(
         &self,
         key: impl Into<String>,
-        range: impl RangeBounds<&'a str>,
+        range: impl Into<Span>,
     ) -> BoxStream<'static, Result<String>> {
-        self.list(key.into(), Span::new(range))
-    }
-
-    fn list(&self, key: String, span: Span) -> BoxStream<'static, Result<String>> {
-        let handle = self.handle.clone();
-        let items = pages::pages::<String, String>(span.after(), move |after| {
+        let (handle, key): (_, String) = (self.handle.clone(), key.into());
+        pages::in_span::<String>(range.into(), String::as_str, move |Span { start, end, limit, .. }| {
             let (handle, key) = (handle.clone(), key.clone());
             Box::pin(async move {
                 let partition = handle.partition_of(&key);
-                let request = wire::GetRequest { key, after, ..Default::default() };
+                let request =
+                    wire::GetRequest { key, start, end, limit: wire_limit(limit), ..Default::default() };
                 let page: Option<wire::GetResponse> =
                     handle.read(partition, Read::MultimapGet(request)).await?;
                 let wire::GetResponse { values, more, .. } = page.unwrap_or_default();
-                let next = values.last().cloned().filter(|_| more);
-                Ok((values, next))
+                Ok((values, more))
             })
-        });
-        span.select(items, String::as_str)
+        })
     }
 
     /// Returns the number of values of a key.
@@ -253,9 +247,9 @@ impl MultiMap {
         self.keys_in(..)
     }
 
-    /// As [`MultiMap::keys`], for the keys in a range such as `"a".."n"`.
-    pub fn keys_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<String>> {
-        pages::keys(&self.handle, Read::MultimapKeys, Span::new(range))
+    /// As [`MultiMap::keys`], for the keys in a range such as `"a".."n"`, or in a [`Span`].
+    pub fn keys_in(&self, range: impl Into<Span>) -> BoxStream<'static, Result<String>> {
+        pages::keys(&self.handle, Read::MultimapKeys, range.into())
     }
 
     /// Returns the number of keys.

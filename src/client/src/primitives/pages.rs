@@ -1,14 +1,13 @@
 //! Results that the server returns in pages, as streams.
 
-use std::pin::Pin;
-
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, Peekable};
+use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{KeysRequest, KeysResponse};
 
-use super::span::Span;
+use super::listing;
+use super::span::{Span, wire_limit};
 use crate::error::{Error, Result};
 use crate::handle::Handle;
 
@@ -41,7 +40,26 @@ pub(crate) fn before<T: Send + 'static>(
     items.try_take_while(move |item| std::future::ready(Ok(number(item) < end))).boxed()
 }
 
-/// Streams the keys of all partitions that are in a range, in ascending order. `read` is the request of the primitive type.
+/// Streams the items in a span. `read` returns the first page of a span, and whether the span has more items.
+pub(crate) fn in_span<T: Send + 'static>(
+    span: Span,
+    key: fn(&T) -> &str,
+    read: impl Fn(Span) -> BoxFuture<'static, Result<(Vec<T>, bool)>> + Send + 'static,
+) -> BoxStream<'static, Result<T>> {
+    let limit = span.limit;
+    let items = pages::<T, Span>(span, move |span| {
+        let page = read(span.clone());
+        Box::pin(async move {
+            let (items, more) = page.await?;
+            let limit = span.limit.saturating_sub(items.len());
+            let start = items.last().filter(|_| more).map(|last| format!("{}\0", key(last)));
+            Ok((items, start.map(|start| Span { start, limit, ..span })))
+        })
+    });
+    items.take(limit).boxed()
+}
+
+/// Streams the keys of all partitions that are in a span, in ascending order. `read` is the request of the primitive type.
 pub(crate) fn keys(
     handle: &Handle,
     read: fn(KeysRequest) -> Read,
@@ -49,37 +67,15 @@ pub(crate) fn keys(
 ) -> BoxStream<'static, Result<String>> {
     let of_partition = |partition| {
         let handle = handle.clone();
-        let keys = pages(span.after(), move |after| {
+        in_span(span.clone(), String::as_str, move |Span { start, end, limit, .. }| {
             let handle = handle.clone();
             Box::pin(async move {
-                let request = KeysRequest { after, ..Default::default() };
+                let request = KeysRequest { start, end, limit: wire_limit(limit), ..Default::default() };
                 let page: Option<KeysResponse> = handle.read(partition, read(request)).await?;
                 let KeysResponse { keys, more } = page.unwrap_or_default();
-                let next = keys.last().cloned().filter(|_| more);
-                Ok((keys, next))
+                Ok((keys, more))
             })
-        });
-        keys.peekable()
+        })
     };
-    let partitions: Vec<Keys> = handle.group.partition_ids().map(of_partition).collect();
-    span.select(stream::try_unfold(partitions, take_least).boxed(), String::as_str)
-}
-
-/// The remaining keys of a partition.
-type Keys = Peekable<BoxStream<'static, Result<String>>>;
-
-/// Takes the smallest key, and returns it with the rest. An error comes before all keys.
-async fn take_least(mut partitions: Vec<Keys>) -> Result<Option<(String, Vec<Keys>)>> {
-    let mut least: Option<(usize, Option<&String>)> = None;
-    for (at, keys) in partitions.iter_mut().enumerate() {
-        let Some(next) = Pin::new(keys).peek().await else { continue };
-        let key = next.as_ref().ok();
-        if least.is_none_or(|(_, least)| key < least) {
-            least = Some((at, key));
-        }
-    }
-    let Some((at, _)) = least else { return Ok(None) };
-    let Some(keys) = partitions.get_mut(at) else { return Ok(None) };
-    let key = keys.try_next().await?;
-    Ok(key.map(|key| (key, partitions)))
+    listing::merge(handle.group.partition_ids().map(of_partition).collect(), span.limit)
 }

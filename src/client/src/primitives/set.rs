@@ -1,7 +1,5 @@
 //! The set: distinct strings.
 
-use std::ops::RangeBounds;
-
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -17,7 +15,7 @@ use synod_types::{Position, Version};
 
 use super::listing::{self, Listed};
 pub use super::options::TtlOptions as Options;
-use super::span::Span;
+use super::span::{Span, wire_limit};
 use super::versions::versioned;
 use super::watch::{self, Watched};
 use crate::declare::ttl;
@@ -120,12 +118,12 @@ impl Set {
 
     /// Streams all elements that start with `prefix` in ascending order. The stream ends after an error.
     pub fn elements_with_prefix(&self, prefix: impl Into<String>) -> BoxStream<'static, Result<String>> {
-        listing::list(&self.handle, prefix.into())
+        listing::list(&self.handle, Span::from(..).prefix(prefix))
     }
 
-    /// As [`Set::elements`], for the elements in a range such as `"a".."n"`.
-    pub fn elements_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<String>> {
-        listing::list_in(&self.handle, Span::new(range))
+    /// As [`Set::elements`], for the elements in a range such as `"a".."n"`, or in a [`Span`].
+    pub fn elements_in(&self, range: impl Into<Span>) -> BoxStream<'static, Result<String>> {
+        listing::list(&self.handle, range.into())
     }
 
     /// Returns the version of an element, which changes when it is added or its TTL is replaced, or 0 if it does not exist.
@@ -181,10 +179,12 @@ impl Listed for String {
         self
     }
 
-    fn list(prefix: &str, start: &str) -> List {
+    fn list(Span { prefix, start, end, limit }: Span) -> List {
         List::SetList(wire::ListRequest {
-            prefix: prefix.to_owned(),
-            start: start.to_owned(),
+            prefix,
+            start,
+            end,
+            limit: wire_limit(limit),
             ..Default::default()
         })
     }

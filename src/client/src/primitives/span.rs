@@ -1,27 +1,30 @@
 //! Ranges of keys in listings.
-//!
-//! The server starts a listing at the first key of the range. The client ends it: a stream reads the next page or chunk only
-//! when its items are consumed.
 
-use std::future::ready;
 use std::ops::{Bound, RangeBounds};
 
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
-
-use crate::error::Result;
-
-/// A range of keys, ordered by their bytes.
+/// The part of a collection to list: a range of keys, ordered by their bytes, and a limit.
+///
+/// Every range of strings converts to a span. The replicas stop reading at its end or limit.
+///
+/// ```
+/// use synod_client::Span;
+///
+/// let first_ten = Span::from("a".."n").limit(10);
+/// let from_may = Span::from("2024-05"..).prefix("2024-");
+/// ```
 #[derive(Clone, Debug)]
-pub(crate) struct Span {
+pub struct Span {
     /// The smallest key in the range.
     pub(crate) start: String,
     /// The smallest key after the range.
-    end: Option<String>,
+    pub(crate) end: Option<String>,
+    /// A prefix of all keys in the range. The listing of a map waits only for transactions on such keys.
+    pub(crate) prefix: String,
+    pub(crate) limit: usize,
 }
 
-impl Span {
-    pub(crate) fn new<'a>(range: impl RangeBounds<&'a str>) -> Self {
+impl<'a, R: RangeBounds<&'a str>> From<R> for Span {
+    fn from(range: R) -> Self {
         let start = match range.start_bound().cloned() {
             Bound::Included(key) => key.to_owned(),
             Bound::Excluded(key) => format!("{key}\0"),
@@ -32,28 +35,29 @@ impl Span {
             Bound::Excluded(key) => Some(key.to_owned()),
             Bound::Unbounded => None,
         };
-        Self { start, end }
+        Self { start, end, prefix: String::new(), limit: usize::MAX }
+    }
+}
+
+impl Span {
+    /// Selects only the keys that start with `prefix`.
+    #[must_use]
+    pub fn prefix(self, prefix: impl Into<String>) -> Self {
+        let prefix: String = prefix.into();
+        let mut stem = prefix.trim_end_matches(char::MAX).to_owned();
+        let next = stem.pop().and_then(|last| (last..=char::MAX).nth(1));
+        let end = self.end.into_iter().chain(next.map(|next| format!("{stem}{next}"))).min();
+        Self { start: self.start.max(prefix.clone()), end, prefix, limit: self.limit }
     }
 
-    /// A key shortly before the range, for requests that continue after a key. [`Span::select`] removes the keys in between.
-    pub(crate) fn after(&self) -> String {
-        let mut after = self.start.clone();
-        if let Some(previous) = after.pop().and_then(|last| ('\0'..last).next_back()) {
-            after.extend([previous, char::MAX]);
-        }
-        after
+    /// Selects only the first `limit` keys.
+    #[must_use]
+    pub fn limit(self, limit: usize) -> Self {
+        Self { limit, ..self }
     }
+}
 
-    /// The items of a sorted stream that are in the range. Stops reading at the first item after it.
-    pub(crate) fn select<T: Send + 'static>(
-        self,
-        items: BoxStream<'static, Result<T>>,
-        key: fn(&T) -> &str,
-    ) -> BoxStream<'static, Result<T>> {
-        let Self { start, end } = self;
-        items
-            .try_take_while(move |item| ready(Ok(end.as_deref().is_none_or(|end| key(item) < end))))
-            .try_filter(move |item| ready(key(item) >= start.as_str()))
-            .boxed()
-    }
+/// A limit for a request, where 0 means as many items as possible.
+pub(crate) fn wire_limit(limit: usize) -> u32 {
+    u32::try_from(limit).unwrap_or(0)
 }

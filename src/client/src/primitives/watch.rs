@@ -8,6 +8,7 @@ use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_types::{ErrorCode, Index, PartitionId, Position};
 
 use super::listing::{Listed, PartitionListing};
+use super::span::Span;
 use crate::backoff::Backoff;
 use crate::clock;
 use crate::error::{Error, Result};
@@ -135,7 +136,8 @@ impl<T: Listed, C> Watcher<T, C> {
     /// Starts the listing. Changes that it misses are followed by their events.
     async fn list(&mut self) -> Result<PartitionListing<T>> {
         loop {
-            match PartitionListing::begin(&self.handle, self.partition, &self.prefix, "", false).await {
+            let span = Span::from(..).prefix(self.prefix.as_str());
+            match PartitionListing::begin(&self.handle, self.partition, span, false).await {
                 Err(error) if error.is_retryable() => tokio::time::sleep(self.backoff.next()).await,
                 outcome => return outcome,
             }

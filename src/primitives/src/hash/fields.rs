@@ -3,7 +3,7 @@
 use synod_proto::hash::v1::{FieldsRequest, FieldsResponse};
 
 use crate::context::{Outcome, View};
-use crate::page::Page;
+use crate::page::{Page, first_key};
 use crate::query::Execute;
 use crate::tree::Place;
 use crate::{bounds, collection};
@@ -14,8 +14,8 @@ impl Execute for FieldsRequest {
     fn execute(&self, view: &View<'_>) -> Outcome<FieldsResponse> {
         bounds::key(&view.environment, "key", &self.key)?;
         collection::read(view, &self.key, |contents, collection| {
-            let mut page = Page::new(self.limit.into());
-            let from = collection::just_after(&self.after);
+            let mut page = Page::before(self.end.as_deref(), self.limit);
+            let from = first_key(&self.start, &self.after);
             collection.elements.fill(contents, Place::Key(&from), &mut page)?;
             let fields = page.items.into_iter().map(super::field).collect::<Outcome<_>>()?;
             Ok(FieldsResponse { fields, more: page.more, total: collection.elements.len() })

@@ -70,6 +70,20 @@ fn neighbors_are_found_also_from_removed_entries() {
 }
 
 #[test]
+fn list_returns_only_indexes_before_its_end_in_both_directions() {
+    let mut map = IndexedMap::new();
+    for key in ["a", "b", "c", "d"] {
+        map.append(key, None).unwrap();
+    }
+    for (backward, expected) in [(false, [1, 2]), (true, [2, 1])] {
+        let request = ListRequest { backward, end: Some(3), ..Default::default() };
+        let found: ListResponse = map.machine.query(map.id, Query::IndexedMapList(request)).unwrap();
+        let indexes: Vec<_> = found.entries.iter().map(|entry| entry.index).collect();
+        assert_eq!((indexes, found.more), (expected.to_vec(), false));
+    }
+}
+
+#[test]
 fn index_is_not_used_again_after_a_clear() {
     let mut map = IndexedMap::new();
     map.append("a", Some(1_000)).unwrap();

@@ -5,17 +5,14 @@ use synod_types::Position;
 
 use crate::context::Outcome;
 use crate::item::Item;
-use crate::scan::List;
+use crate::scan::{List, Selection};
 
 impl List for ListRequest {
     type Chunk = ListResponse;
 
-    fn prefix(&self) -> &str {
-        &self.prefix
-    }
-
-    fn first_key(&self) -> &str {
-        &self.start
+    fn selection(&self) -> Selection {
+        let Self { prefix, start, end, limit, .. } = self.clone();
+        Selection { prefix, start, end, limit }
     }
 
     fn start(position: Position) -> ListResponse {

@@ -3,7 +3,7 @@
 use synod_proto::multimap::v1::{ContainsRequest, ContainsResponse, GetRequest, GetResponse};
 
 use crate::context::{Outcome, View};
-use crate::page::Page;
+use crate::page::{Page, first_key};
 use crate::query::Execute;
 use crate::tree::Place;
 use crate::{bounds, collection};
@@ -14,8 +14,8 @@ impl Execute for GetRequest {
     fn execute(&self, view: &View<'_>) -> Outcome<GetResponse> {
         bounds::key(&view.environment, "key", &self.key)?;
         collection::read(view, &self.key, |contents, collection| {
-            let mut page = Page::new(self.limit.into());
-            let from = collection::just_after(&self.after);
+            let mut page = Page::before(self.end.as_deref(), self.limit);
+            let from = first_key(&self.start, &self.after);
             collection.elements.fill(contents, Place::Key(&from), &mut page)?;
             let values = page.items.into_iter().map(|element| super::text(&element.key));
             let (more, total) = (page.more, collection.elements.len());

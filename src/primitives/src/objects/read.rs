@@ -8,10 +8,9 @@ use synod_proto::objects::v1::{
 use synod_types::ErrorCode;
 
 use super::record::{self, Header, Stored, Upload};
-use crate::collection::just_after;
 use crate::context::{Failure, Outcome, View, decode};
 use crate::keys::Record;
-use crate::page::Page;
+use crate::page::{Page, first_key};
 use crate::query::Execute;
 
 /// Read access to uploads, objects and chunks.
@@ -51,8 +50,8 @@ impl Execute for ListRequest {
     type Response = ListResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<ListResponse> {
-        let (contents, mut page) = (contents(view)?, Page::new(self.limit.into()));
-        let from = just_after(&self.after).max(self.prefix.clone().into_bytes());
+        let (contents, mut page) = (contents(view)?, Page::before(self.end.as_deref(), self.limit));
+        let from = first_key(&self.start, &self.after).max(self.prefix.clone().into_bytes());
         for pair in contents.scan_from(Record::Item, &from) {
             let (name, stored) = pair?;
             let bytes = name.len() + stored.len();
@@ -60,7 +59,7 @@ impl Execute for ListRequest {
                 break;
             }
             let object = decode::<Stored>(stored, "object")?.described(record::name(&name)?);
-            if !page.push(object, bytes) {
+            if !page.push_at(&name, object, bytes) {
                 break;
             }
         }

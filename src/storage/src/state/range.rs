@@ -48,6 +48,15 @@ impl KeyRange {
         self
     }
 
+    /// Limits the range to keys before `end`.
+    #[must_use]
+    pub fn ending_before(mut self, end: &[u8]) -> Self {
+        if self.ends_after(end) {
+            self.end = Some(Key::from_slice(end));
+        }
+        self
+    }
+
     /// Whether a key is before the end of the range.
     pub(super) fn ends_after(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)

@@ -8,8 +8,6 @@ pub use write::{Insert, Put, Remove, Update};
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
 
-use std::ops::RangeBounds;
-
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use synod_proto::map::v1 as wire;
@@ -22,7 +20,7 @@ use synod_proto::primitive::v1::scan::Operation as List;
 use synod_types::{PartitionId, Position, Version};
 
 use super::listing::{self, Listed};
-use super::span::Span;
+use super::span::{Span, wire_limit};
 use super::watch::{self, Watched};
 use super::{Versioned, Written, cache};
 use crate::error::Result;
@@ -242,21 +240,23 @@ impl Map {
     /// Streams all entries whose key starts with `prefix`, in ascending order of their keys. The stream ends after an
     /// error.
     pub fn entries_with_prefix(&self, prefix: impl Into<String>) -> BoxStream<'static, Result<Entry>> {
-        listing::list(&self.handle, prefix.into())
+        listing::list(&self.handle, Span::from(..).prefix(prefix))
     }
 
-    /// As [`Map::entries`], for the keys in a range. Keys are ordered by their bytes.
+    /// As [`Map::entries`], for the keys in a range or a [`Span`]. Keys are ordered by their bytes.
     ///
     /// ```
     /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
-    /// use futures::{StreamExt as _, TryStreamExt as _};
+    /// use futures::TryStreamExt as _;
+    /// use synod_client::Span;
     ///
-    /// let first_ten: Vec<_> = group.map("users").entries_in("a".."n").take(10).try_collect().await?;
+    /// let span = Span::from("a".."n").limit(10);
+    /// let first_ten: Vec<_> = group.map("users").entries_in(span).try_collect().await?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn entries_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<Entry>> {
-        listing::list_in(&self.handle, Span::new(range))
+    pub fn entries_in(&self, range: impl Into<Span>) -> BoxStream<'static, Result<Entry>> {
+        listing::list(&self.handle, range.into())
     }
 
     /// Subscribes to all changes from now on. See [`Events`] to filter them.
@@ -320,10 +320,12 @@ impl Listed for Entry {
         &self.key
     }
 
-    fn list(prefix: &str, start: &str) -> List {
+    fn list(Span { prefix, start, end, limit }: Span) -> List {
         List::MapList(wire::ListRequest {
-            prefix: prefix.to_owned(),
-            start: start.to_owned(),
+            prefix,
+            start,
+            end,
+            limit: wire_limit(limit),
             ..Default::default()
         })
     }

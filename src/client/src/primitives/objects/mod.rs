@@ -4,7 +4,6 @@ mod get;
 mod put;
 
 use std::fmt;
-use std::ops::RangeBounds;
 use std::time::{Duration, SystemTime};
 
 use futures::stream::BoxStream;
@@ -21,7 +20,7 @@ pub use self::get::Object;
 pub use self::put::Put;
 pub use super::options::Options;
 use super::pages;
-use super::span::Span;
+use super::span::{Span, wire_limit};
 use crate::error::{Error, Result};
 use crate::events::{Events, Filter};
 use crate::handle::handle;
@@ -158,28 +157,26 @@ impl Objects {
     /// Streams the descriptions of all objects whose names start with `prefix`, in the order of their names. The stream ends
     /// after an error.
     pub fn list(&self, prefix: impl Into<String>) -> BoxStream<'static, Result<Info>> {
-        self.list_after(prefix.into(), String::new())
+        self.list_in(Span::from(..).prefix(prefix))
     }
 
-    /// As [`Objects::list`], for the names in a range such as `"a".."n"`.
-    pub fn list_in<'a>(&self, range: impl RangeBounds<&'a str>) -> BoxStream<'static, Result<Info>> {
-        let span = Span::new(range);
-        let objects = self.list_after(String::new(), span.after());
-        span.select(objects, |object| object.name.as_str())
-    }
-
-    fn list_after(&self, prefix: String, after: String) -> BoxStream<'static, Result<Info>> {
+    /// As [`Objects::list`], for the names in a range such as `"a".."n"`, or in a [`Span`].
+    pub fn list_in(&self, range: impl Into<Span>) -> BoxStream<'static, Result<Info>> {
         let handle = self.handle.clone();
-        pages::pages(after, move |after| {
-            let (handle, prefix) = (handle.clone(), prefix.clone());
-            Box::pin(async move {
-                let list = Read::ObjectsList(wire::ListRequest { primitive: None, prefix, after, limit: 0 });
-                let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
-                let wire::ListResponse { objects, more } = page.unwrap_or_default();
-                let next = objects.last().map(|object| object.name.clone()).filter(|_| more);
-                Ok((objects.into_iter().map(info).collect::<Result<_>>()?, next))
-            })
-        })
+        pages::in_span::<Info>(
+            range.into(),
+            |object| object.name.as_str(),
+            move |Span { start, end, limit, .. }| {
+                let (handle, limit) = (handle.clone(), wire_limit(limit));
+                Box::pin(async move {
+                    let list =
+                        Read::ObjectsList(wire::ListRequest { start, end, limit, ..Default::default() });
+                    let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
+                    let wire::ListResponse { objects, more } = page.unwrap_or_default();
+                    Ok((objects.into_iter().map(info).collect::<Result<_>>()?, more))
+                })
+            },
+        )
     }
 
     /// Deletes an object. Returns whether it existed.

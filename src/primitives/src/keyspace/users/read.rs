@@ -10,11 +10,10 @@ use synod_proto::keyspace::v1::{
 };
 
 use super::{Access, ROOT, Settings, find_role, find_user, role_not_found, user_not_found};
-use crate::collection::just_after;
 use crate::context::{Failure, Outcome, View};
 use crate::keys::Record;
 use crate::keyspace::record::Header;
-use crate::page::Page;
+use crate::page::{Page, first_key};
 use crate::query::Execute;
 
 impl Execute for CheckIdentityRequest {
@@ -92,7 +91,7 @@ impl Execute for ListUsersRequest {
         let contents = view.within(header.contents);
         let record = if self.roles { Record::Role } else { Record::User };
         let mut page = Page::new(0);
-        for pair in contents.scan_from(record, &just_after(&self.after)) {
+        for pair in contents.scan_from(record, &first_key("", &self.after)) {
             let (subkey, _) = pair?;
             // The settings have an empty name.
             if subkey.is_empty() {
