@@ -220,4 +220,7 @@ async fn list_move_takes_and_adds_values_at_the_given_ends() {
     ];
     check(&synod, &steps).await;
     assert_eq!(column(&synod, "list values done", "value").await, json!(["b", "a", "c"]));
+    for part in ["--from 1 --to 2", "--from 1 --limit 1"] {
+        assert_eq!(column(&synod, &format!("list values done {part}"), "value").await, json!(["a"]));
+    }
 }

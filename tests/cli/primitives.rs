@@ -114,6 +114,8 @@ async fn maps(synod: &Synod) {
     let two = synod.json(&["map", "list", "users", "--prefix", "a", "--limit", "2"]).await;
     assert_eq!((two.as_array().unwrap().len(), &two[0]["value"]), (1, &json!("4")));
     assert_eq!(synod.json(&["map", "list", "users", "--limit", "2"]).await[1]["key"], "bob");
+    let one = synod.json(&["map", "list", "users", "--from", "carol", "--to", "dave"]).await;
+    assert_eq!((one.as_array().unwrap().len(), &one[0]["key"]), (1, &json!("carol")));
     assert_eq!(synod.json(&["map", "remove", "users", "bob"]).await["removed"], true);
     assert_eq!(synod.json(&["map", "remove", "users", "bob"]).await["removed"], false);
     assert_eq!(synod.json(&["map", "clear", "users"]).await, json!({ "removed": 4 }));

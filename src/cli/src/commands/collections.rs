@@ -1,10 +1,12 @@
-//! What the commands of lists, multimaps, queues and objects share.
+//! What the commands of collections share.
 
 use std::num::NonZeroU64;
+use std::ops::{Bound, Range};
 use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Arg;
+use synod_client::Span;
 use synod_client::list::{End, Options};
 
 use super::records::Value;
@@ -37,6 +39,40 @@ pub(super) fn default_ttl_help(item: &'static str) -> impl FnOnce(Arg) -> Arg {
 impl From<Limits> for Options {
     fn from(Limits { max_len, default_ttl }: Limits) -> Self {
         Self { max_len, default_ttl }
+    }
+}
+
+/// The part of a collection to list.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct Part {
+    /// First key, name, index or position to list [default: the first].
+    #[arg(long, value_name = "START")]
+    from: Option<String>,
+    /// End of the range, which is not listed [default: no end].
+    #[arg(long, value_name = "END")]
+    to: Option<String>,
+    /// Maximum number of items [default: no limit].
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) limit: Option<usize>,
+}
+
+impl Part {
+    /// The range and the limit, for a collection that is sorted by strings.
+    pub(super) fn span(&self) -> Span {
+        let from = Bound::Included(self.from.as_deref().unwrap_or_default());
+        let to = self.to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        Span::from((from, to)).limit(self.limit.unwrap_or(usize::MAX))
+    }
+
+    /// The range, for a collection that is sorted by numbers.
+    pub(super) fn numbers(&self) -> Result<Range<u64>, Failure> {
+        let number = |option: &str, text: Option<&str>, default: u64| {
+            let Some(text) = text else { return Ok(default) };
+            text.parse::<u64>()
+                .map_err(|_| Failure::usage(format!("invalid {option} {text:?}: use a number from 0 on")))
+        };
+        Ok(number("--from", self.from.as_deref(), 0)?..number("--to", self.to.as_deref(), u64::MAX)?)
     }
 }
 

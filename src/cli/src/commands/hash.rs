@@ -7,6 +7,7 @@ use synod_client::Hash;
 use synod_client::hash::{Change, Field as HashField};
 
 use super::caches::{self, Limits};
+use super::collections::Part;
 use super::records::{self, Added, Cleared, Condition, Count, Number, Show, Text};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -59,9 +60,8 @@ enum Verb {
     Fields {
         #[command(flatten)]
         at: Key,
-        /// Maximum number of fields.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Remove fields of a key.
     Remove {
@@ -98,9 +98,8 @@ enum Verb {
     Keys {
         /// Name of the hash.
         name: String,
-        /// Maximum number of keys.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Print the number of keys.
     Len {
@@ -231,8 +230,8 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
             let HashField { value, version, .. } = found;
             show.print(printing, &synod_client::Versioned { value, version })?;
         }
-        Verb::Fields { at, limit } => {
-            records::list(printing, hash.fields(at.key), limit, Field::from).await?;
+        Verb::Fields { at, part } => {
+            records::list(printing, hash.fields_in(at.key, part.span()), None, Field::from).await?;
         }
         Verb::Remove { at, fields } => {
             printer.result(&Cleared { removed: hash.remove(at.key, fields).await? }, "")?;
@@ -249,7 +248,7 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
         Verb::Delete { at } => {
             printer.result(&Cleared { removed: hash.delete(at.key).await? }, "")?;
         }
-        Verb::Keys { limit, .. } => records::list(printing, hash.keys(), limit, Text).await?,
+        Verb::Keys { part, .. } => records::list(printing, hash.keys_in(part.span()), None, Text).await?,
         Verb::Len { .. } => Count::print(hash.len().await?, printing)?,
         Verb::Configure { limits, .. } => hash.configure(limits.into()).await?,
         Verb::Stats { .. } => caches::print(printing, hash.stats().await?)?,

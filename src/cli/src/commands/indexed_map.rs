@@ -4,7 +4,7 @@ use serde::Serialize;
 use synod_client::IndexedMap;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
 
-use super::collections::{self, Limits};
+use super::collections::{self, Limits, Part};
 use super::records::{self, Cleared, Condition, Count, Show};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -62,12 +62,8 @@ enum Verb {
     List {
         /// Name of the indexed map.
         name: String,
-        /// List only entries after this index.
-        #[arg(long, value_name = "INDEX", default_value_t = 0)]
-        after: u64,
-        /// Maximum number of entries.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Print the entry with the largest index; exit code 3 if there is none.
     Last {
@@ -225,8 +221,8 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
             let MapEntry { value, version, .. } = found.ok_or_else(missing)?;
             show.print(printing, &synod_client::Versioned { value, version })?;
         }
-        Verb::List { after, limit, .. } => {
-            records::list(printing, map.entries(after), limit, Entry::from).await?;
+        Verb::List { part, .. } => {
+            records::list(printing, map.entries_in(part.numbers()?, part.limit), None, Entry::from).await?;
         }
         Verb::Last { before, .. } => {
             let found = map.last_before(before.unwrap_or(u64::MAX)).await?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use synod_client::list::Change;
 use synod_client::{List, Version};
 
-use super::collections::{self, Limits, Route};
+use super::collections::{self, Limits, Part, Route};
 use super::records::{self, Cleared, Condition, Count, Show, Value};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -77,12 +77,8 @@ enum Verb {
     Values {
         /// Name of the list.
         name: String,
-        /// Position of the first value.
-        #[arg(long, value_name = "POSITION", default_value_t = 0)]
-        from: u64,
-        /// Maximum number of values.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Remove the value at a position.
     Remove {
@@ -219,8 +215,11 @@ async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure
             let value = found.ok_or_else(missing)?;
             show.print(printing, &synod_client::Versioned { value, version })?;
         }
-        Verb::Values { from, limit, .. } => {
-            records::list(printing, list.values(from), limit, |value| Value::new(&value)).await?;
+        Verb::Values { part, .. } => {
+            let range = part.numbers()?;
+            let count = part.limit.map_or(u64::MAX, |limit| limit as u64);
+            let values = list.values_in(range.start..range.end.min(range.start.saturating_add(count)));
+            records::list(printing, values, None, |value| Value::new(&value)).await?;
         }
         Verb::Remove { position, .. } => drop(list.remove(position).await?),
         Verb::Trim { start, end, .. } => list.trim(start..end).await?,

@@ -7,7 +7,7 @@ use serde::Serialize;
 use synod_client::MultiMap;
 use synod_client::multimap::Change;
 
-use super::collections::{self, Limits};
+use super::collections::{self, Limits, Part};
 use super::records::{self, Added, Cleared, Contained, Count, Text, Value};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
@@ -47,9 +47,8 @@ enum Verb {
         name: String,
         /// The key.
         key: String,
-        /// Maximum number of values.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Print whether a key has a value: true, or false with exit code 4.
     Contains {
@@ -77,9 +76,8 @@ enum Verb {
     Keys {
         /// Name of the multimap.
         name: String,
-        /// Maximum number of keys.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Print the number of keys.
     Len {
@@ -192,7 +190,9 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
         Verb::Replace(Values { key, values, .. }) => {
             printer.result(&Cleared { removed: map.replace(key, values).await? }, "")?;
         }
-        Verb::Get { key, limit, .. } => records::list(printing, map.get(key), limit, Text).await?,
+        Verb::Get { key, part, .. } => {
+            records::list(printing, map.get_in(key, part.span()), None, Text).await?
+        }
         Verb::Contains { key, value, .. } => {
             return Contained::print(map.contains(key, value).await?, printing);
         }
@@ -206,7 +206,7 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
             print_values(map.intersection(keys).await?, printing).await?
         }
         Verb::Difference(Keys { keys, .. }) => print_values(map.difference(keys).await?, printing).await?,
-        Verb::Keys { limit, .. } => records::list(printing, map.keys(), limit, Text).await?,
+        Verb::Keys { part, .. } => records::list(printing, map.keys_in(part.span()), None, Text).await?,
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Version { key, .. } => versions::print(map.version(key).await?, printing)?,

@@ -11,7 +11,7 @@ use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
-use super::collections::{self, Limits};
+use super::collections::{self, Limits, Part};
 use super::records;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -73,9 +73,8 @@ enum Verb {
         /// List only objects whose names have this prefix.
         #[arg(long, default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Maximum number of objects.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Delete an object, if it exists.
     Delete {
@@ -216,8 +215,8 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
             let info = Info::from(found.ok_or_else(|| missing(&objects, &object.object))?);
             printer.table(&info, std::slice::from_ref(&info))?;
         }
-        Verb::List { prefix, limit, .. } => {
-            records::list(printing, objects.list(prefix), limit, Info::from).await?;
+        Verb::List { prefix, part, .. } => {
+            records::list(printing, objects.list_in(part.span().prefix(prefix)), None, Info::from).await?;
         }
         Verb::Delete { object, condition } => {
             let deleted = match condition.if_version {

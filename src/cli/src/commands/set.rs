@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::Set;
 use synod_client::set::{Change as SetChange, Options};
 
-use super::records::{Cleared, Contained, Count};
+use super::collections::Part;
+use super::records::{self, Cleared, Contained, Count};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
@@ -59,9 +59,8 @@ enum Verb {
         /// List only elements with this prefix.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Maximum number of elements.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
     },
     /// Print the number of elements.
     Len {
@@ -177,14 +176,8 @@ async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
         Verb::Contains { item } => {
             return Contained::print(set.contains(item.element).await?, printing);
         }
-        Verb::List { prefix, limit, .. } => {
-            let mut rows = printer.rows()?;
-            let mut elements = set.elements_with_prefix(prefix);
-            for _ in 0..limit.unwrap_or(usize::MAX) {
-                let Some(element) = elements.try_next().await? else { break };
-                rows.push(&Listed(element))?;
-            }
-            rows.end()?;
+        Verb::List { prefix, part, .. } => {
+            records::list(printing, set.elements_in(part.span().prefix(prefix)), None, Listed).await?;
         }
         Verb::Version { item } => versions::print(set.version(item.element).await?, printing)?,
         Verb::Configure { default_ttl, .. } => set.configure(Options { default_ttl }).await?,

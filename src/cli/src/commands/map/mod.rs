@@ -4,13 +4,13 @@ mod transaction;
 mod watch;
 mod write;
 
-use futures::TryStreamExt as _;
 use serde::Serialize;
 use synod_client::Map;
 use synod_client::map::Entry;
 
 use super::caches::{self, Limits};
-use super::records::{Cleared, Count, Number, Show};
+use super::collections::Part;
+use super::records::{self, Cleared, Count, Number, Show};
 use crate::exit::{Exit, Failure};
 use crate::output::{Encoding, Printing, RecordValue, Row};
 use crate::target::{Access, Target};
@@ -62,9 +62,8 @@ enum Verb {
         /// List only keys with this prefix.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Maximum number of entries.
-        #[arg(long, value_name = "NUMBER")]
-        limit: Option<usize>,
+        #[command(flatten)]
+        part: Part,
         #[command(flatten)]
         encoding: Encoding,
     },
@@ -171,14 +170,9 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             let value = map.increment(entry.key, by).await?;
             printer.result(&Number { value }, &value.to_string())?;
         }
-        Verb::List { prefix, limit, encoding, .. } => {
-            let mut rows = printer.rows()?;
-            let mut entries = map.entries_with_prefix(prefix);
-            for _ in 0..limit.unwrap_or(usize::MAX) {
-                let Some(entry) = entries.try_next().await? else { break };
-                rows.push(&Listed::new(entry, encoding))?;
-            }
-            rows.end()?;
+        Verb::List { prefix, part, encoding, .. } => {
+            let entries = map.entries_in(part.span().prefix(prefix));
+            records::list(printing, entries, None, |entry| Listed::new(entry, encoding)).await?;
         }
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
