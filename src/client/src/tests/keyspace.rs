@@ -7,13 +7,14 @@ mod example;
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{FutureExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 
 use super::cluster::{Cluster, Shape, soon};
 use super::proxy::Proxy;
 use crate::Client;
-use crate::keyspace::{Condition, Keys};
+use crate::keyspace::{Condition, Keys, Step};
 
 #[tokio::test]
 async fn example_sees_what_it_has_written() {
@@ -150,4 +151,54 @@ async fn blocked_program_keeps_its_lock_and_its_temporary_key() {
     assert!(held.lost().now_or_never().is_none());
     assert!(keyspace.transaction().when(held.condition()).await.unwrap().succeeded);
     assert!(keyspace.get("member").await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn nested_transactions_choose_their_branches_and_write_in_one_revision() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("config");
+    let before = keyspace.put("old", "1").await.unwrap();
+    let inner = Step::transaction(
+        vec![Condition::missing("old")],
+        vec![Step::put("wrong", "")],
+        vec![Step::get(Keys::one("old")), Step::delete(Keys::one("old")), Step::put("b", "2")],
+    );
+    // The condition does not see the earlier put.
+    let outer = Step::transaction(vec![Condition::missing("a")], vec![inner], vec![Step::put("wrong", "")]);
+    let transaction = keyspace.transaction().then(Step::put("a", "1")).then(outer);
+    let done = transaction.then(Step::get(Keys::one("b"))).await.unwrap();
+    assert_eq!((done.succeeded, done.revision, done.deleted), (true, before + 1, 1));
+    assert_eq!(done.nested_succeeded, [true, false]);
+    let read: Vec<_> = done.entries.into_iter().map(|entry| entry.key).collect();
+    assert_eq!(read, ["old", "b"]);
+    let stored: Vec<_> = keyspace.range(Keys::all()).try_collect().await.unwrap();
+    let stored: Vec<_> = stored.into_iter().map(|entry| (entry.key, entry.revision)).collect();
+    assert_eq!(stored, [(Bytes::from("a"), before + 1), (Bytes::from("b"), before + 1)]);
+}
+
+#[tokio::test]
+async fn transaction_with_more_than_32_nested_levels_is_rejected() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("config");
+    let nest = |step: Step| Step::transaction(Vec::new(), vec![step], Vec::new());
+    let deepest = (0..32).fold(Step::put("a", "1"), |step, _| nest(step));
+    let error = keyspace.transaction().then(nest(deepest.clone())).await.unwrap_err();
+    assert_eq!(error.code(), ErrorCode::Invalid);
+    assert!(error.message().contains("at most 32 levels"), "{error}");
+    assert_eq!(keyspace.transaction().then(deepest).await.unwrap().nested_succeeded, [true; 32]);
+}
+
+#[tokio::test]
+async fn key_that_a_transaction_puts_with_a_lease_ends_with_the_lease() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("members");
+    let lease = keyspace.lease(Duration::from_secs(600)).await.unwrap();
+    let leased = Step::put_with_lease("leased", "", &lease);
+    let transaction = keyspace.transaction().then(Step::put("plain", "")).then(leased);
+    let revision = transaction.clone().await.unwrap().revision;
+    assert_eq!(keyspace.get("leased").await.unwrap().unwrap().lease, Some(lease.id()));
+    lease.revoke().await.unwrap();
+    assert_eq!(transaction.await.unwrap_err().code(), ErrorCode::NotFound);
+    assert_eq!(keyspace.get("leased").await.unwrap(), None);
+    assert_eq!(keyspace.get("plain").await.unwrap().unwrap().revision, revision);
 }

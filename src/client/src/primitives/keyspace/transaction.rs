@@ -16,6 +16,9 @@ use synod_types::ErrorCode;
 use super::{Entry, Keys, Keyspace, Lease};
 use crate::error::{Error, Result};
 
+/// Maximum number of levels of nested transactions. A server cannot decode about 50 levels.
+const NESTING_MAX: usize = 32;
+
 /// A condition of a transaction.
 #[derive(Clone, Debug)]
 pub struct Condition(etcd::Compare);
@@ -72,6 +75,13 @@ impl Step {
         Self(Request::RequestPut(etcd::PutRequest { key, value, ..Default::default() }))
     }
 
+    /// Sets a key that is deleted when the lease ends. If the lease has ended, the whole transaction fails with
+    /// [`ErrorCode::NotFound`].
+    pub fn put_with_lease(key: impl Into<Bytes>, value: impl Into<Bytes>, lease: &Lease) -> Self {
+        let (key, value, lease) = (key.into(), value.into(), lease.id());
+        Self(Request::RequestPut(etcd::PutRequest { key, value, lease, ..Default::default() }))
+    }
+
     /// Deletes keys.
     pub fn delete(Keys { key, range_end }: Keys) -> Self {
         Self(Request::RequestDeleteRange(etcd::DeleteRangeRequest { key, range_end, prev_kv: false }))
@@ -81,19 +91,65 @@ impl Step {
     pub fn get(Keys { key, range_end }: Keys) -> Self {
         Self(Request::RequestRange(etcd::RangeRequest { key, range_end, ..Default::default() }))
     }
+
+    /// A nested transaction: executes `then` if all conditions hold, and `otherwise` if not. At most 32 levels can be nested.
+    ///
+    /// The conditions see the keys as they were before the outermost transaction, without the changes of earlier steps.
+    pub fn transaction(when: Vec<Condition>, then: Vec<Self>, otherwise: Vec<Self>) -> Self {
+        Self(Request::RequestTxn(etcd::TxnRequest {
+            compare: when.into_iter().map(|condition| condition.0).collect(),
+            success: then.into_iter().map(Self::into_operation).collect(),
+            failure: otherwise.into_iter().map(Self::into_operation).collect(),
+        }))
+    }
+
+    fn into_operation(self) -> etcd::RequestOp {
+        etcd::RequestOp { request: Some(self.0) }
+    }
 }
 
-/// The result of a transaction.
+/// Whether a transaction contains more than this many levels of nested ones.
+fn is_deeper(transaction: &etcd::TxnRequest, levels: usize) -> bool {
+    transaction.success.iter().chain(&transaction.failure).any(|operation| match &operation.request {
+        Some(Request::RequestTxn(nested)) => levels == 0 || is_deeper(nested, levels - 1),
+        _ => false,
+    })
+}
+
+/// The result of a transaction. The entries and the deleted keys include those of nested transactions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transacted {
-    /// Whether all conditions held.
+    /// Whether all conditions of the outermost transaction held.
     pub succeeded: bool,
+    /// Whether all conditions held, for each [nested transaction](Step::transaction) that was executed, in the order of their
+    /// starts.
+    pub nested_succeeded: Vec<bool>,
     /// The revision after the transaction.
     pub revision: i64,
     /// The keys that were read, in the order of the steps.
     pub entries: Vec<Entry>,
     /// Number of deleted keys.
     pub deleted: u64,
+}
+
+impl Transacted {
+    fn add_responses(&mut self, responses: Vec<etcd::ResponseOp>) {
+        for response in responses {
+            match response.response {
+                Some(Response::ResponseRange(found)) => {
+                    self.entries.extend(found.kvs.into_iter().map(Entry::from));
+                }
+                Some(Response::ResponseDeleteRange(found)) => {
+                    self.deleted += u64::try_from(found.deleted).unwrap_or(0);
+                }
+                Some(Response::ResponseTxn(nested)) => {
+                    self.nested_succeeded.push(nested.succeeded);
+                    self.add_responses(nested.responses);
+                }
+                Some(Response::ResponsePut(_)) | None => {}
+            }
+        }
+    }
 }
 
 /// A pending transaction. Awaiting it executes all of its steps atomically, in one revision.
@@ -117,13 +173,13 @@ impl Transaction {
 
     /// Adds a step that is executed if all conditions hold.
     pub fn then(mut self, step: Step) -> Self {
-        self.request.success.push(etcd::RequestOp { request: Some(step.0) });
+        self.request.success.push(step.into_operation());
         self
     }
 
     /// Adds a step that is executed if a condition does not hold.
     pub fn otherwise(mut self, step: Step) -> Self {
-        self.request.failure.push(etcd::RequestOp { request: Some(step.0) });
+        self.request.failure.push(step.into_operation());
         self
     }
 }
@@ -134,23 +190,17 @@ impl IntoFuture for Transaction {
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
+            if is_deeper(&self.request, NESTING_MAX) {
+                let message = format!("transactions are nested too deeply: use at most {NESTING_MAX} levels");
+                return Err(Error::new(ErrorCode::Invalid, message));
+            }
             let request = wire::TransactRequest { transaction: Some(self.request), ..Default::default() };
             let handle = self.keyspace.handle;
             let transact = Write::KeyspaceTransact(request);
             let done: wire::TransactResponse = handle.write(handle.name_partition(), transact).await?;
             let mut result =
                 Transacted { succeeded: done.succeeded, revision: done.revision, ..Default::default() };
-            for response in done.responses {
-                match response.response {
-                    Some(Response::ResponseRange(found)) => {
-                        result.entries.extend(found.kvs.into_iter().map(Entry::from));
-                    }
-                    Some(Response::ResponseDeleteRange(found)) => {
-                        result.deleted += u64::try_from(found.deleted).unwrap_or(0);
-                    }
-                    _ => {}
-                }
-            }
+            result.add_responses(done.responses);
             Ok(result)
         }
         .boxed()
