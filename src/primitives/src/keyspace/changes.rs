@@ -34,6 +34,7 @@ impl Execute for ChangesRequest {
             revision: header.revision,
             compacted_revision: header.compacted,
             users_index: header.users_index,
+            first_write_index: header.contents,
             ..Default::default()
         };
         let after = self.after_revision.max(0);

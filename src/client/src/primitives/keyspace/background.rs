@@ -60,7 +60,7 @@ impl Keyspace {
         keys: Keys,
         mut function: impl FnMut(Result<Change>) -> bool + Send + 'static,
     ) -> Result<Callback> {
-        let mut changes = self.watch(keys, Some(watch::current_revision(self.clone()).await?));
+        let mut changes = watch::start(self.clone(), keys).await?;
         let mut task = JoinSet::new();
         task.spawn(async move { while changes.next().await.is_some_and(&mut function) {} });
         Ok(Callback(task))

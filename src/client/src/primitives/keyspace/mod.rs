@@ -313,7 +313,10 @@ impl Keyspace {
     ///
     /// No change is lost or repeated. The stream ends after an error:
     /// [`ErrorCode::Compacted`](synod_types::ErrorCode::Compacted) if some of the changes were
-    /// compacted, or the keyspace was deleted.
+    /// compacted, or the keyspace was deleted, even while the watch was disconnected.
+    ///
+    /// A watch after a future revision waits for that revision. The revisions of a deleted keyspace start again, so do not
+    /// pass one from before a deletion.
     pub fn watch(&self, keys: Keys, after_revision: Option<i64>) -> BoxStream<'static, Result<Change>> {
         watch::watch(self.clone(), keys, after_revision)
     }
