@@ -202,3 +202,21 @@ async fn key_that_a_transaction_puts_with_a_lease_ends_with_the_lease() {
     assert_eq!(keyspace.get("leased").await.unwrap(), None);
     assert_eq!(keyspace.get("plain").await.unwrap().unwrap().revision, revision);
 }
+
+#[tokio::test]
+async fn watch_rejects_the_empty_key_as_get_does() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("config");
+    keyspace.put("a", "1").await.unwrap();
+    let mut changes = keyspace.watch(Keys::one(""), Some(1));
+    for error in [
+        keyspace.get("").await.unwrap_err(),
+        changes.try_next().await.unwrap_err(),
+        keyspace.on_change(Keys::one(""), |_| true).await.unwrap_err(),
+    ] {
+        assert_eq!(error.code(), ErrorCode::Invalid);
+        assert!(error.message().contains("key is not provided"), "{error}");
+    }
+    assert_eq!(changes.try_next().await.unwrap(), None);
+    assert_eq!(keyspace.watch(Keys::prefix(""), Some(1)).try_next().await.unwrap().unwrap().key, "a");
+}

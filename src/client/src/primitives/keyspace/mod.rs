@@ -104,7 +104,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// One key.
+    /// One key. Requests reject an empty key with [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid).
     pub fn one(key: impl Into<Bytes>) -> Self {
         Self { key: key.into(), range_end: Bytes::new() }
     }

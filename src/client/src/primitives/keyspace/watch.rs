@@ -84,6 +84,10 @@ impl Watch {
 
     /// Reads the next changes. Returns whether they are the last ones.
     async fn read(&mut self) -> Result<bool> {
+        // On the wire, this would select all keys.
+        if self.keys.key.is_empty() && self.keys.range_end.is_empty() {
+            return Err(Error::new(ErrorCode::Invalid, "key is not provided: use at least one byte"));
+        }
         let after_revision = self.after.unwrap_or(i64::MAX);
         let (key, range_end) = (self.keys.key.clone(), self.keys.range_end.clone());
         let request = wire::ChangesRequest { after_revision, key, range_end, ..Default::default() };
