@@ -8,7 +8,8 @@ use crate::derives::JsonSchema;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyspaceOptions {
-    /// Number of versions of each key that remain after a compaction. 1 to 64. Defaults to 1.
+    /// Number of versions of each key that remain after a compaction. A write removes no versions: also set `maxAgeMs` to compact
+    /// automatically. 1 to 64. Defaults to 1.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 64))]
     pub history: u32,

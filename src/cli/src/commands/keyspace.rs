@@ -90,7 +90,8 @@ enum Verb {
     Configure {
         /// Name of the keyspace.
         name: String,
-        /// Number of versions of each key that remain after a compaction: 1 to 64 [default: unchanged, initially 1].
+        /// Number of versions of each key that remain after a compaction: 1 to 64. A write removes no versions: add --max-age
+        /// to compact automatically [default: unchanged, initially 1].
         #[arg(long, value_name = "NUMBER")]
         history: Option<u32>,
         /// Time from the replacement of a revision until it is compacted, at least 1s [default: unchanged, initially no limit].

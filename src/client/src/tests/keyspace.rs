@@ -11,10 +11,10 @@ use bytes::Bytes;
 use futures::{FutureExt as _, TryStreamExt as _};
 use synod_types::ErrorCode;
 
-use super::cluster::{Cluster, Shape, soon};
+use super::cluster::{Cluster, Shape, soon, until};
 use super::proxy::Proxy;
 use crate::Client;
-use crate::keyspace::{Condition, Keys, Step};
+use crate::keyspace::{Condition, Keys, Options, Step};
 
 #[tokio::test]
 async fn example_sees_what_it_has_written() {
@@ -219,4 +219,22 @@ async fn watch_rejects_the_empty_key_as_get_does() {
     }
     assert_eq!(changes.try_next().await.unwrap(), None);
     assert_eq!(keyspace.watch(Keys::prefix(""), Some(1)).try_next().await.unwrap().unwrap().key, "a");
+}
+
+#[tokio::test]
+async fn history_is_trimmed_by_the_maximum_age_and_not_by_writes() {
+    let client = Client::embedded().await.unwrap();
+    let keyspace = client.default_group().await.unwrap().keyspace("settings");
+    keyspace.configure(Options { history: 2, max_age: None }).await.unwrap();
+    for key in ["a", "a", "a", "a", "b"] {
+        keyspace.put(key, "").await.unwrap();
+    }
+    let revisions = async || {
+        let versions: Vec<_> = keyspace.history("a").try_collect().await.unwrap();
+        versions.iter().map(|version| version.revision).collect::<Vec<_>>()
+    };
+    assert_eq!(revisions().await, [5, 4, 3, 2]);
+    keyspace.configure(Options { history: 2, max_age: Some(Duration::from_secs(1)) }).await.unwrap();
+    let kept = until("the compaction", async || Some(revisions().await).filter(|kept| kept.len() < 4)).await;
+    assert_eq!(kept, [5, 4]);
 }

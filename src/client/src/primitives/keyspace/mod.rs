@@ -52,11 +52,30 @@ handle! {
 }
 
 /// Options of a keyspace.
+///
+/// For a bucket that trims itself, set both options. Here, each key keeps its 5 newest versions, and other versions are removed
+/// about a minute after they were replaced:
+///
+/// ```
+/// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
+/// use std::time::Duration;
+///
+/// use synod_client::keyspace::Options;
+///
+/// let options = Options { history: 5, max_age: Some(Duration::from_secs(60)) };
+/// group.keyspace("settings").configure(options).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// How many versions of each key remain after a [compaction](Keyspace::compact), for [`Keyspace::history`]: 1 to 64.
+    ///
+    /// A compaction applies this number, not a write: until then, a key keeps all its versions. Set [`Options::max_age`] to
+    /// compact automatically. Versions from the compacted revision on remain in addition. A key whose deletion is compacted
+    /// keeps no earlier versions.
     pub history: u32,
-    /// Time from the replacement of a revision until it is compacted: 1 second to 10 years.
+    /// Time from the replacement of a revision until it is compacted: 1 second to 10 years. Current values do not expire.
     pub max_age: Option<Duration>,
 }
 
