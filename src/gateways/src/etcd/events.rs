@@ -1,35 +1,40 @@
-//! Events, encoded once for all watches, and the responses that contain them.
+//! Events, encoded once for all watches.
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use prost::Message as _;
-use prost::encoding::{self, WireType};
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
-use synod_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use synod_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use synod_proto::etcd::mvccpb::{self, event::EventType};
 use synod_proto::keyspace::v1 as keyspace;
 use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{DecodeBuf, Decoder};
+
+use super::watch_memory::{Held, WatchMemory};
 
 /// Size of a fragment. A single event can be larger.
 const FRAGMENT_BYTES: usize = 1 << 20;
-
-/// The field number of `WatchResponse.events`.
-const EVENTS: u32 = 11;
 
 /// The events of a revision.
 pub(super) struct Revision {
     pub(super) revision: i64,
     pub(super) events: Vec<Event>,
+    held: Held,
 }
 
 impl Revision {
-    pub(super) fn new(keyspace::Revision { revision, events }: keyspace::Revision) -> Self {
-        Self { revision, events: events.iter().map(Event::new).collect() }
+    pub(super) fn new(
+        keyspace::Revision { revision, events }: keyspace::Revision,
+        memory: &WatchMemory,
+    ) -> Self {
+        let events: Vec<Event> = events.iter().map(Event::new).collect();
+        let bytes =
+            events.iter().map(|event| size_of::<Event>() + event.key.len() + event.encoded.len()).sum();
+        Self { revision, events, held: memory.hold(bytes) }
     }
 
     /// The size in memory.
     pub(super) fn bytes(&self) -> usize {
-        self.events.iter().map(|event| size_of::<Event>() + event.key.len() + event.encoded.len()).sum()
+        self.held.bytes()
     }
 }
 
@@ -85,44 +90,10 @@ pub(super) fn split(events: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     parts
 }
 
-/// A response without events, and its encoded events.
-pub(super) type Outgoing = (WatchResponse, Vec<Bytes>);
+/// Decodes the requests of a stream of watches.
+pub(super) struct WatchDecoder;
 
-/// The messages of a stream of watches.
-pub(super) struct WatchCodec;
-
-impl Codec for WatchCodec {
-    type Encode = Outgoing;
-    type Decode = WatchRequest;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for WatchCodec {
-    type Item = Outgoing;
-    type Error = Status;
-
-    fn encode(&mut self, (response, events): Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(response.encoded_len() + encoding::bytes::encoded_len_repeated(EVENTS, &events));
-        response.encode_raw(buffer);
-        for event in events {
-            encoding::encode_key(EVENTS, WireType::LengthDelimited, buffer);
-            encoding::encode_varint(event.len() as u64, buffer);
-            buffer.put_slice(&event);
-        }
-        Ok(())
-    }
-}
-
-impl Decoder for WatchCodec {
+impl Decoder for WatchDecoder {
     type Item = WatchRequest;
     type Error = Status;
 

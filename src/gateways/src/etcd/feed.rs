@@ -13,6 +13,7 @@ use synod_types::{Error, ErrorCode, Index};
 use tokio::sync::watch;
 
 use super::events::Revision;
+use super::watch_memory::WatchMemory;
 
 /// Maximum size of the changes that are kept. Slower watches read theirs from the replica.
 const RECENT_BYTES_MAX: usize = 32 << 20;
@@ -61,10 +62,10 @@ fn lock(recent: &Mutex<Recent>) -> MutexGuard<'_, Recent> {
 
 impl Feed {
     /// Starts to follow a keyspace.
-    pub(super) fn start(keyspace: Primitive) -> Arc<Self> {
+    pub(super) fn start(keyspace: Primitive, memory: WatchMemory) -> Arc<Self> {
         let (sender, progress) = watch::channel(Progress::default());
         let recent = Arc::<Mutex<Recent>>::default();
-        let follower = Follower { keyspace, recent: recent.clone(), progress: sender };
+        let follower = Follower { keyspace, recent: recent.clone(), progress: sender, memory };
         tokio::spawn(follower.run());
         Arc::new(Self { recent, progress })
     }
@@ -93,6 +94,7 @@ struct Follower {
     keyspace: Primitive,
     recent: Arc<Mutex<Recent>>,
     progress: watch::Sender<Progress>,
+    memory: WatchMemory,
 }
 
 impl Follower {
@@ -131,7 +133,9 @@ impl Follower {
                 }
                 let is_last = page.through_revision == page.revision;
                 seen = page.through_revision;
-                page.changes.into_iter().for_each(|change| lock(&self.recent).push(Revision::new(change)));
+                for change in page.changes {
+                    lock(&self.recent).push(Revision::new(change, &self.memory));
+                }
                 self.progress.send_if_modified(|progress| {
                     let before = (progress.revision, progress.users_index);
                     (progress.revision, progress.users_index) = (seen, page.users_index);

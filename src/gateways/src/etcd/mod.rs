@@ -30,6 +30,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod metrics;
+mod outbox;
 mod queue;
 mod session;
 mod watch;

@@ -89,7 +89,7 @@ impl Gateway {
         if let Some(feed) = feed.upgrade().filter(|feed| feed.is_running()) {
             return Ok(feed);
         }
-        let started = Feed::start(self.keyspace()?.clone());
+        let started = Feed::start(self.keyspace()?.clone(), self.watch_memory.clone());
         *feed = Arc::downgrade(&started);
         Ok(started)
     }

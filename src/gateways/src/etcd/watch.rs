@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -16,18 +18,17 @@ use synod_proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchR
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{ErrorCode, Index};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::server::Grpc;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use super::FRAME_BYTES_MAX;
 use super::errors::status;
-use super::events::{Outgoing, Revision, WatchCodec, split};
+use super::events::{Revision, WatchDecoder};
 use super::feed::{Feed, Progress};
+use super::outbox::{End, Outbox};
 use super::session::{Gateway, Session};
-use super::watch_memory::WatchMemory;
+use super::watch_memory::{Held, WatchMemory};
 
 /// Interval of progress notifications.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
@@ -43,45 +44,39 @@ const LAG_MAX: i64 = 100;
 /// Size from which on a response with several revisions is complete.
 const RESPONSE_BYTES: usize = 64 << 10;
 
-/// Number of responses that wait for a slow client. After that, its watches wait.
-const RESPONSES_MAX: usize = 16;
-
 /// Maximum number of watches of a stream.
 const WATCHES_MAX: usize = 100_000;
-
-type Responses = ReceiverStream<Result<Outgoing, Status>>;
 
 /// Serves a stream. The generated server would encode each event again for each watch.
 pub(super) async fn serve(
     State(gateway): State<Arc<Gateway>>,
     request: axum::extract::Request,
 ) -> axum::response::Response {
-    let method = tower::service_fn(move |request| std::future::ready(gateway.watch(request)));
-    let mut server = Grpc::new(WatchCodec).max_decoding_message_size(FRAME_BYTES_MAX);
-    server.streaming(method, request).await.into_response()
+    let request = request.map(|body| Streaming::new_request(WatchDecoder, body, None, Some(FRAME_BYTES_MAX)));
+    match gateway.watch(Request::from_http(request)) {
+        Ok(body) => ([(CONTENT_TYPE, "application/grpc")], body).into_response(),
+        Err(status) => status.into_http::<Body>(),
+    }
 }
 
 impl Gateway {
-    fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Responses>, Status> {
+    fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Body, Status> {
+        if request.metadata().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
+            return Err(Status::unimplemented("compressed requests are not supported: turn compression off"));
+        }
         // Clients reconnect during the election after a crash. On "no leader", Kubernetes would rebuild all its caches.
         let session = self.session_without_leader(&request)?;
         let feed = self.feed()?;
-        let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
+        let (outbox, body) = Outbox::new(self.watch_memory.clone());
         let (progress, memory) = (feed.progress(), self.watch_memory.clone());
         let (watches, next_id, users_index) = (BTreeMap::new(), 0, 0);
-        let watches = Watches {
-            session,
-            feed,
-            progress,
-            responses,
-            watches,
-            memory,
-            next_id,
-            users_index,
-            next_min: 0,
-        };
-        tokio::spawn(watches.run(request.into_inner()));
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        let watches =
+            Watches { session, feed, progress, outbox, watches, memory, next_id, users_index, next_min: 0 };
+        tokio::spawn(async move {
+            let (outbox, status) = watches.run(request.into_inner()).await;
+            outbox.end(status).await;
+        });
+        Ok(body)
     }
 }
 
@@ -95,15 +90,12 @@ struct Watcher {
     _memory: OwnedSemaphorePermit,
 }
 
-/// Why a stream ends: an error for the client, or none if the client is gone.
-type End = Option<Status>;
-
 /// All watches of one stream.
 struct Watches {
     session: Session,
     feed: Arc<Feed>,
     progress: watch::Receiver<Progress>,
-    responses: mpsc::Sender<Result<Outgoing, Status>>,
+    outbox: Outbox,
     watches: BTreeMap<i64, Watcher>,
     memory: WatchMemory,
     next_id: i64,
@@ -114,11 +106,10 @@ struct Watches {
 }
 
 impl Watches {
-    async fn run(mut self, requests: Streaming<WatchRequest>) {
-        if let Err(Some(status)) = self.serve(requests).await {
-            // The client might be gone.
-            let _ = self.responses.send(Err(resumable(status))).await;
-        }
+    /// Serves the stream, and frees its watches. Returns the status that ends it.
+    async fn run(mut self, requests: Streaming<WatchRequest>) -> (Outbox, Status) {
+        let error = self.serve(requests).await.err().flatten();
+        (self.outbox, error.map_or_else(|| Status::ok(""), resumable))
     }
 
     async fn serve(&mut self, mut requests: Streaming<WatchRequest>) -> Result<(), End> {
@@ -132,6 +123,7 @@ impl Watches {
         let mut expired = std::pin::pin!(self.session.keyspace.expired());
         loop {
             self.deliver().await?;
+            self.outbox.flush().await?;
             tokio::select! {
                 request = requests.next(), if has_requests => match request {
                     Some(Ok(request)) => self.handle(request).await?,
@@ -147,13 +139,13 @@ impl Watches {
                     Err(_) => missing += 1,
                 },
                 error = &mut expired => return Err(Some(status(error))),
-                () = self.responses.closed() => return Ok(()),
+                () = self.outbox.closed() => return Ok(()),
             }
         }
     }
 
-    async fn send(&self, response: WatchResponse) -> Result<(), End> {
-        self.responses.send(Ok((response, Vec::new()))).await.map_err(|_| None)
+    async fn send(&mut self, response: WatchResponse) -> Result<(), End> {
+        self.outbox.send(response).await
     }
 
     fn header(&self, revision: i64) -> Option<ResponseHeader> {
@@ -232,14 +224,14 @@ impl Watches {
         id
     }
 
-    async fn reject(&self, cancel_reason: String) -> Result<(), End> {
+    async fn reject(&mut self, cancel_reason: String) -> Result<(), End> {
         let header = self.header(self.progress.borrow().revision);
         let (watch_id, created, canceled) = (-1, true, true);
         self.send(WatchResponse { header, watch_id, created, canceled, cancel_reason, ..Default::default() })
             .await
     }
 
-    async fn cancel_compacted(&self, watch_id: i64, compact_revision: i64) -> Result<(), End> {
+    async fn cancel_compacted(&mut self, watch_id: i64, compact_revision: i64) -> Result<(), End> {
         let header = self.header(0);
         self.send(WatchResponse { header, watch_id, canceled: true, compact_revision, ..Default::default() })
             .await
@@ -273,17 +265,24 @@ impl Watches {
         let first = self.watches.values().map(|watcher| watcher.next).min();
         self.next_min = first.unwrap_or(i64::MAX);
         let Some(first) = first.filter(|first| *first <= revision) else { return Ok(revision) };
-        let recent = self.feed.since(first);
+        let recent = self.recent(first);
         let behind: Vec<i64> =
             self.watches.iter().filter(|(_, watcher)| watcher.next <= revision).map(|(id, _)| *id).collect();
         let count = behind.len() as i64;
         for id in behind {
             match &recent {
-                Some(changes) => self.deliver_recent(id, changes, revision, count).await?,
+                Some((changes, _)) => self.deliver_recent(id, changes, revision, count).await?,
                 None => self.catch_up(id, revision).await?,
             }
         }
         Ok(revision)
+    }
+
+    /// The changes of the feed from a revision on, with the memory of their list.
+    fn recent(&self, first: i64) -> Option<(Vec<Arc<Revision>>, Held)> {
+        let changes = self.feed.since(first)?;
+        let held = self.memory.hold(size_of_val(changes.as_slice()));
+        Some((changes, held))
     }
 
     /// Ends the watches that the user must no longer have.
@@ -316,7 +315,9 @@ impl Watches {
         let (mut events, mut bytes, mut last, mut is_idle) = (Vec::new(), 0, next, watcher.is_idle);
         for change in changes.iter().filter(|change| (next..=revision).contains(&change.revision)) {
             if bytes > RESPONSE_BYTES || (bytes > 0 && !is_lagging) {
-                self.send_events(id, std::mem::take(&mut events), last, request.fragment).await?;
+                let response =
+                    WatchResponse { header: self.header(last), watch_id: id, ..Default::default() };
+                self.outbox.send_events(response, std::mem::take(&mut events), request.fragment).await?;
                 bytes = 0;
             }
             for event in change.events.iter().filter_map(|event| event.selected(request)) {
@@ -326,7 +327,9 @@ impl Watches {
             last = change.revision;
         }
         if !events.is_empty() {
-            self.send_events(id, events, revision, request.fragment).await?;
+            let response =
+                WatchResponse { header: self.header(revision), watch_id: id, ..Default::default() };
+            self.outbox.send_events(response, events, request.fragment).await?;
         }
         if let Some(watcher) = self.watches.get_mut(&id) {
             (watcher.next, watcher.is_idle) = (revision + 1, is_idle);
@@ -340,9 +343,11 @@ impl Watches {
             && watcher.next <= revision
         {
             let (next, request) = (watcher.next, watcher.request.clone());
-            if let Some(changes) = self.feed.since(next) {
+            if let Some((changes, _held)) = self.recent(next) {
                 return self.deliver_recent(id, &changes, revision, 1).await;
             }
+            self.outbox.flush().await?;
+            let reader = self.memory.wait_for_space().await.map_err(Some)?;
             let page = match self.changes(next - 1, &request).await {
                 Ok(page) => page,
                 // The feed reports soon that permissions have changed. Then the watch ends.
@@ -353,10 +358,16 @@ impl Watches {
                 return Ok(());
             }
             if page.compacted_revision > next {
+                drop(reader);
                 self.watches.remove(&id);
                 return self.cancel_compacted(id, page.compacted_revision).await;
             }
-            let changes: Vec<_> = page.changes.into_iter().map(Revision::new).map(Arc::new).collect();
+            let changes: Vec<_> = page
+                .changes
+                .into_iter()
+                .map(|change| Arc::new(Revision::new(change, &self.memory)))
+                .collect();
+            drop(reader);
             self.deliver_recent(id, &changes, page.through_revision, 1).await?;
         }
         Ok(())
@@ -370,24 +381,6 @@ impl Watches {
         let (key, range_end) = (range.key.clone(), range.range_end.clone());
         let request = ChangesRequest { after_revision, key, range_end, ..Default::default() };
         self.session.renewed().read_here(Operation::KeyspaceChanges(request), Index(0)).await.map_err(status)
-    }
-
-    /// Sends the events of complete revisions, of which the last one is `revision`.
-    async fn send_events(
-        &self,
-        watch_id: i64,
-        events: Vec<Bytes>,
-        revision: i64,
-        can_split: bool,
-    ) -> Result<(), End> {
-        let fragments = if can_split { split(events) } else { vec![events] };
-        let count = fragments.len();
-        for (position, events) in fragments.into_iter().enumerate() {
-            let (header, fragment) = (self.header(revision), position + 1 < count);
-            let response = WatchResponse { header, watch_id, fragment, ..Default::default() };
-            self.responses.send(Ok((response, events))).await.map_err(|_| None)?;
-        }
-        Ok(())
     }
 
     /// Sends progress notifications to the watches that have requested them, and had no events since the last ones.

@@ -1,11 +1,18 @@
-//! The limit on the memory of all watches of a node. A client can open thousands of streams, and keys can be large.
+//! The limits on the memory of all watches of a node. A client can open thousands of streams, and keys can be large.
+//!
+//! Changes count once, for as long as the feed or any stream keeps them. Only streams that wait for their clients keep them
+//! for long, so these streams end when memory is full.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_proto::etcd::etcdserverpb::WatchCreateRequest;
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
 
 /// Maximum size of all watches.
 const BYTES_MAX: usize = 128 << 20;
@@ -13,21 +20,86 @@ const BYTES_MAX: usize = 128 << 20;
 /// Size of a watch without its keys.
 const WATCH_BYTES: usize = 256;
 
-/// The bytes that are left.
+/// Size of all changes from which on no stream reads more from the replica, and stalled streams end.
+const CHANGES_BYTES_FULL: usize = 128 << 20;
+
+/// Size of all changes from which on no stream can wait for its client. The feed adds changes also while memory is full.
+const CHANGES_BYTES_MAX: usize = 512 << 20;
+
+/// How many streams read from the replica at the same time. The size of a page is not known before.
+const READERS_MAX: usize = 4;
+
+/// How long a stream waits until it can read from the replica, and how often it checks the memory.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The memory of all watches of a node.
 #[derive(Clone)]
-pub(super) struct WatchMemory(Arc<Semaphore>);
+pub(super) struct WatchMemory {
+    /// The bytes that are left for watches.
+    watches: Arc<Semaphore>,
+    /// The bytes of all changes.
+    changes: Arc<AtomicUsize>,
+    readers: Arc<Semaphore>,
+}
 
 impl Default for WatchMemory {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BYTES_MAX)))
+        let (watches, readers) = (Arc::new(Semaphore::new(BYTES_MAX)), Arc::new(Semaphore::new(READERS_MAX)));
+        Self { watches, changes: Arc::default(), readers }
+    }
+}
+
+/// Bytes that count as changes until this is dropped.
+pub(super) struct Held {
+    all: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Held {
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 impl WatchMemory {
+    /// Counts changes, or a list that refers to them.
+    pub(super) fn hold(&self, bytes: usize) -> Held {
+        self.changes.fetch_add(bytes, Ordering::Relaxed);
+        Held { all: self.changes.clone(), bytes }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.changes.load(Ordering::Relaxed) >= CHANGES_BYTES_FULL
+    }
+
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.changes.load(Ordering::Relaxed) >= CHANGES_BYTES_MAX
+    }
+
+    /// Waits until a stream can read a page of changes from the replica. Keep the result until the page is counted.
+    pub(super) async fn wait_for_space(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let waiting = async {
+            let reader = self.readers.clone().acquire_owned().await.ok();
+            while self.is_full() {
+                sleep(CHECK_INTERVAL).await;
+            }
+            reader
+        };
+        let reader = timeout(READ_TIMEOUT, waiting).await.ok().flatten();
+        reader.ok_or_else(|| Status::unavailable("too many watches read past events: resume the watches"))
+    }
+
     /// Reserves the memory of a watch until the result is dropped. `None` if the limit is reached.
     pub(super) fn reserve(&self, watch: &mut WatchCreateRequest) -> Option<OwnedSemaphorePermit> {
         let bytes = WATCH_BYTES + watch.key.len() + watch.range_end.len();
-        let reserved = self.0.clone().try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
+        let reserved = self.watches.clone().try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
         // A decoded key keeps the whole buffer of its request.
         watch.key = Bytes::copy_from_slice(&watch.key);
         watch.range_end = Bytes::copy_from_slice(&watch.range_end);

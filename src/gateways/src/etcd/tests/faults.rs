@@ -11,6 +11,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Delete, DeleteResponse};
 use synod_types::PrimitiveKind;
 use tonic::Code;
+use tonic::transport::Endpoint;
 
 use super::super::session::Gateway;
 use super::{Clients, Server, Watching};
@@ -162,6 +163,50 @@ async fn watches_of_all_streams_share_a_limit_in_bytes() {
     first.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 }));
     assert!(first.next().await.unwrap().canceled);
     assert!(!second.create(&key, "").await.canceled);
+}
+
+/// Opens a stream that watches the key `a` from revision 2 on.
+async fn watch_from_start(clients: &mut Clients) -> Watching {
+    let mut watching = Watching::open(clients, "").await;
+    let create = WatchCreateRequest { key: "a".into(), start_revision: 2, ..Default::default() };
+    watching.send(RequestUnion::CreateRequest(create));
+    assert!(watching.next().await.unwrap().created);
+    watching
+}
+
+/// Checks that the revisions 2 to 5 come once each and in order, until the stream ends with an error.
+async fn read_revisions(watching: &mut Watching, value: &Bytes) -> Result<(), Code> {
+    for revision in 2..=5 {
+        let events = watching.next().await.map_err(|status| status.code())?.events;
+        let found: Vec<_> = events.into_iter().filter_map(|event| event.kv).collect();
+        assert_eq!(found.iter().map(|key| key.mod_revision).collect::<Vec<_>>(), [revision]);
+        assert!(found[0].value == *value, "the value of revision {revision} is different");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn unread_watch_streams_end_at_the_memory_limit_and_others_continue() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    let value: Bytes = (0..=250_u8).cycle().take(1_000_000).collect();
+    for _ in 2..=5 {
+        let put = PutRequest { key: "a".into(), value: value.clone(), ..Default::default() };
+        clients.kv.put(put).await.unwrap();
+    }
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).unwrap();
+    let endpoint =
+        endpoint.initial_stream_window_size(65_535_u32).initial_connection_window_size(64_u32 << 20);
+    let (mut slow, mut unread) = (Clients::new(endpoint.connect_lazy()), Vec::new());
+    // Each stream keeps a page of 3 MB: two values, and a previous one.
+    for _ in 0..55 {
+        unread.push(watch_from_start(&mut slow).await);
+    }
+    assert_eq!(read_revisions(&mut watch_from_start(&mut clients).await, &value).await, Ok(()));
+    let results = unread.iter_mut().map(|watching| read_revisions(watching, &value));
+    let results = futures::future::join_all(results).await;
+    assert!(results.contains(&Err(Code::Unavailable)), "no stream has ended");
+    assert!(results.iter().all(|result| matches!(result, Ok(()) | Err(Code::Unavailable))), "{results:?}");
 }
 
 #[tokio::test]

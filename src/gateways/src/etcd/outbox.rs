@@ -1,0 +1,163 @@
+//! The responses of a stream of watches, on their way to the transport.
+//!
+//! The transport keeps its data until the client reads it, even after the stream has ended. So it gets only small parts, and
+//! the task of the stream keeps the rest. The task can then free the rest by ending, also in the middle of a response.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::HeaderMap;
+use bytes::{BufMut as _, Bytes, BytesMut};
+use futures::StreamExt as _;
+use http_body_util::BodyExt as _;
+use prost::Message as _;
+use prost::encoding::{self, WireType};
+use synod_proto::etcd::etcdserverpb::WatchResponse;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::events::split;
+use super::watch_memory::WatchMemory;
+
+/// Size from which on a part is complete.
+const PART_BYTES: usize = 32 << 10;
+
+/// While memory is full, a stream ends if the transport takes no part for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A list of events up to this length does not count as memory.
+const FEW_EVENTS: usize = 128;
+
+/// The field number of `WatchResponse.events`.
+const EVENTS: u32 = 11;
+
+/// Why a stream ends: an error for the client, or none if the client is gone.
+pub(super) type End = Option<Status>;
+
+/// Writes the body of a gRPC response. After an error, call only [`Outbox::end`].
+pub(super) struct Outbox {
+    /// The next part.
+    buffer: BytesMut,
+    parts: mpsc::Sender<Bytes>,
+    trailers: oneshot::Sender<HeaderMap>,
+    memory: WatchMemory,
+}
+
+impl Outbox {
+    pub(super) fn new(memory: WatchMemory) -> (Self, Body) {
+        let (parts, receiver) = mpsc::channel::<Bytes>(1);
+        let (trailers, ended) = oneshot::channel::<HeaderMap>();
+        let body = Body::from_stream(ReceiverStream::new(receiver).map(Ok::<Bytes, Infallible>));
+        let body = body.with_trailers(async move { ended.await.ok().map(Ok::<HeaderMap, axum::Error>) });
+        (Self { buffer: BytesMut::with_capacity(8 << 10), parts, trailers, memory }, Body::new(body))
+    }
+
+    /// Adds a response without events.
+    pub(super) async fn send(&mut self, response: WatchResponse) -> Result<(), End> {
+        self.write(&response, &[]).await
+    }
+
+    /// Adds a response with the encoded events of complete revisions.
+    pub(super) async fn send_events(
+        &mut self,
+        mut response: WatchResponse,
+        events: Vec<Bytes>,
+        can_split: bool,
+    ) -> Result<(), End> {
+        let _held =
+            (events.len() > FEW_EVENTS).then(|| self.memory.hold(events.capacity() * size_of::<Bytes>()));
+        let fragments = if can_split { split(events) } else { vec![events] };
+        for (position, events) in fragments.iter().enumerate() {
+            response.fragment = position + 1 < fragments.len();
+            self.write(&response, events).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, response: &WatchResponse, events: &[Bytes]) -> Result<(), End> {
+        let length = response.encoded_len() + encoding::bytes::encoded_len_repeated(EVENTS, events);
+        let too_large = |_| Some(Status::out_of_range("the response is too large: request fragments"));
+        let length = u32::try_from(length).map_err(too_large)?;
+        // Not compressed.
+        self.buffer.put_u8(0);
+        self.buffer.put_u32(length);
+        response.encode_raw(&mut self.buffer);
+        for event in events {
+            encoding::encode_key(EVENTS, WireType::LengthDelimited, &mut self.buffer);
+            encoding::encode_varint(event.len() as u64, &mut self.buffer);
+            let mut rest: &[u8] = event;
+            while let Some((first, later)) =
+                rest.split_at_checked(PART_BYTES.saturating_sub(self.buffer.len()))
+            {
+                self.buffer.put_slice(first);
+                rest = later;
+                self.flush().await?;
+                self.buffer.reserve(PART_BYTES);
+            }
+            self.buffer.put_slice(rest);
+        }
+        if self.buffer.len() >= PART_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    /// Passes everything that was added to the transport. Call it before waiting for anything else.
+    pub(super) async fn flush(&mut self) -> Result<(), End> {
+        if self.buffer.is_empty() {
+            return Ok(());
+        }
+        if self.parts.capacity() == 0 {
+            self.wait_for_client().await?;
+        }
+        self.parts.try_send(self.buffer.split().freeze()).map_err(|_| None)
+    }
+
+    async fn wait_for_client(&self) -> Result<(), End> {
+        while !self.memory.is_exceeded() {
+            match timeout(STALL_TIMEOUT, self.parts.reserve()).await {
+                Ok(permit) => return permit.map(drop).map_err(|_| None),
+                Err(_) if self.memory.is_full() => break,
+                Err(_) => {}
+            }
+        }
+        Err(Some(Status::unavailable("the node has no memory for unread events: resume the watches")))
+    }
+
+    /// Waits until the client is gone.
+    pub(super) async fn closed(&self) {
+        self.parts.closed().await;
+    }
+
+    /// Ends the stream after everything that was added. Waits for the client without a limit, so free all else first.
+    pub(super) async fn end(self, status: Status) {
+        let mut trailers = HeaderMap::new();
+        // Fails only for invalid metadata. Clients treat trailers without a status as an error.
+        let _ = status.add_header(&mut trailers);
+        // The client might be gone.
+        let _ = self.trailers.send(trailers);
+        if !self.buffer.is_empty() {
+            let _ = self.parts.send(self.buffer.freeze()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use tonic::Code;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stream_that_must_wait_ends_at_once_only_far_above_the_limit() {
+        for (bytes, expected) in [(128 << 20, None), (512 << 20, Some(Code::Unavailable))] {
+            let memory = WatchMemory::default();
+            let _held = memory.hold(bytes);
+            let (mut outbox, _body) = Outbox::new(memory);
+            let events = vec![Bytes::from(vec![0_u8; 3 * PART_BYTES])];
+            let sent = outbox.send_events(WatchResponse::default(), events, false).now_or_never();
+            assert_eq!(sent.map(|sent| sent.unwrap_err().unwrap().code()), expected);
+        }
+    }
+}
