@@ -1,5 +1,8 @@
 //! Automatic compaction: forgets revisions that are older than a maximum age. Every node remembers when it has seen which
 //! revision, and the node with the leader compacts.
+//!
+//! The option `max_age_ms` of the keyspace belongs to its users. If the gateway set it, a later change of the gateway's age
+//! could not be told apart from their choice, and the options of a declared keyspace would replace it.
 
 use std::collections::VecDeque;
 use std::sync::Weak;
