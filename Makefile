@@ -1,9 +1,9 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build test lint doc generate dev image e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench goclient ci
+.PHONY: help build test lint doc generate dev image e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench etcdclients ci
 
 help: ## List the targets.
-	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 12
+	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
 
 build: ## Build the optimized binary with the operator, as in the image.
 	cargo build --profile dist --package synod --features operator
@@ -72,9 +72,9 @@ bench: ## Compare the performance with etcd (needs Go): make bench ARGUMENTS="--
 	cargo build --profile dist --package synod
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
 
-goclient: ## Check errors and bad input with the Go client of etcd (needs Go).
+etcdclients: ## Test with etcdctl and with etcd clients for Go, Python and Rust (needs Go and Python).
 	cargo build --profile dist --package synod
-	SYNOD="$(CURDIR)/target/dist/synod" go test -C tests/bench/etcd -count 1 ./errors
+	SYNOD="$(CURDIR)/target/dist/synod" tests/bench/etcd/clients/run
 
 ci: ## Run all checks of CI.
 	.ci/run

@@ -8,6 +8,8 @@
 //! | `get KEY` | the value |
 //! | `put KEY VALUE` | `ok` |
 //! | `swap KEY EXPECTED VALUE` | `true` or `false` |
+//!
+//! `make etcdclients` does this with the programs in `tests/bench/etcd/clients`.
 
 use std::cell::{Cell, RefCell};
 use std::process::Stdio;

@@ -1,10 +1,9 @@
-// Checks that the Go client of etcd recognizes the errors of Synod, and what bad input does: `make goclient`.
+// Checks that the Go client of etcd recognizes the errors of Synod, and what bad input does.
 // The variable SYNOD is the path of the program.
-package errors
+package main
 
 import (
 	"bufio"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -28,15 +27,6 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-var ctx = context.Background()
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 // Returns a check of the result of a call. The client maps an error only if it has the exact text.
 func fails(t *testing.T, expected error) func(any, error) {
 	return func(_ any, err error) {
@@ -47,8 +37,8 @@ func fails(t *testing.T, expected error) func(any, error) {
 	}
 }
 
-// Starts a group. Returns the address of its first node, and its directory.
-func start(t *testing.T, spec string, arguments ...string) (string, string) {
+// Starts a group. Returns the addresses of its nodes, and its directory.
+func start(t *testing.T, spec string, arguments ...string) ([]string, string) {
 	dir := t.TempDir()
 	manifest := filepath.Join(dir, "group.yaml")
 	text := "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: store}\nspec: {partitions: 1, etcd: {}, " + spec + "}"
@@ -59,7 +49,7 @@ func start(t *testing.T, spec string, arguments ...string) (string, string) {
 	t.Cleanup(func() { _, _ = dev.Process.Signal(os.Interrupt), dev.Wait() })
 	for lines.Scan() {
 		if words := strings.Fields(lines.Text()); len(words) == 2 && words[0] == "etcd" {
-			return strings.Split(words[1], ",")[0], dir + "/data/default/store"
+			return strings.Split(words[1], ","), dir + "/data/default/store"
 		}
 	}
 	panic("synod dev has ended")
@@ -80,8 +70,8 @@ func puts(first, count int, value string) []v3.Op {
 }
 
 func TestKeysAndLeases(t *testing.T) {
-	address, _ := start(t, "replicas: 1, limits: {stateBytes: 16777216}")
-	c := connect(t, address, "")
+	addresses, _ := start(t, "replicas: 1, limits: {stateBytes: 16777216}")
+	c := connect(t, addresses[0], "")
 	fails(t, rpc.ErrEmptyKey)(c.Put(ctx, "", ""))
 	fails(t, rpc.ErrKeyNotFound)(c.Put(ctx, "a", "", v3.WithIgnoreValue()))
 	fails(t, rpc.ErrValueProvided)(c.Put(ctx, "a", "1", v3.WithIgnoreValue()))
@@ -124,8 +114,8 @@ func TestKeysAndLeases(t *testing.T) {
 }
 
 func TestUsers(t *testing.T) {
-	address, _ := start(t, "replicas: 1")
-	c := connect(t, address, "")
+	addresses, _ := start(t, "replicas: 1")
+	c := connect(t, addresses[0], "")
 	fails(t, rpc.ErrAuthNotEnabled)(c.Authenticate(ctx, "root", "root"))
 	fails(t, rpc.ErrRootUserNotExist)(c.AuthEnable(ctx))
 	must(c.UserAdd(ctx, "root", "root"))
@@ -148,13 +138,13 @@ func TestUsers(t *testing.T) {
 	must(c.AuthEnable(ctx))
 	fails(t, rpc.ErrAuthFailed)(c.Authenticate(ctx, "root", "wrong"))
 	fails(t, rpc.ErrInvalidAuthToken)(c.Put(metadata.AppendToOutgoingContext(ctx, "token", "wrong"), "a", ""))
-	fails(t, rpc.ErrPermissionDenied)(connect(t, address, "alice").Put(ctx, "a", ""))
-	fails(t, rpc.ErrInvalidAuthMgmt)(connect(t, address, "root").UserDelete(ctx, "root"))
+	fails(t, rpc.ErrPermissionDenied)(connect(t, addresses[0], "alice").Put(ctx, "a", ""))
+	fails(t, rpc.ErrInvalidAuthMgmt)(connect(t, addresses[0], "root").UserDelete(ctx, "root"))
 }
 
 func TestLostMajority(t *testing.T) {
-	address, dir := start(t, "replicas: 3")
-	c := connect(t, address, "")
+	addresses, dir := start(t, "replicas: 3")
+	c := connect(t, addresses[0], "")
 	must(c.Put(ctx, "a", ""))
 	watch := c.Watch(v3.WithRequireLeader(ctx), "b", v3.WithCreatedNotify())
 	<-watch
@@ -174,8 +164,8 @@ func TestLostMajority(t *testing.T) {
 }
 
 func TestMillionKeysAreStreamedOrRejected(t *testing.T) {
-	address, _ := start(t, "replicas: 1, limits: {transactionOperations: 5000}")
-	c := connect(t, address, "")
+	addresses, _ := start(t, "replicas: 1, limits: {transactionOperations: 5000}")
+	c := connect(t, addresses[0], "")
 	for first := 0; first < 1_000_000; first += 5_000 {
 		must(c.Txn(ctx).Then(puts(first, 5_000, strings.Repeat("x", 150))...).Commit())
 	}
@@ -206,10 +196,10 @@ func TestHTTP1OverTLS(t *testing.T) {
 	for name, block := range map[string]*pem.Block{"ca.crt": certificate, "tls.crt": certificate, "tls.key": key} {
 		must(0, os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(block), 0o600))
 	}
-	address, _ := start(t, "replicas: 1", "--etcd-tls-dir", dir)
+	addresses, _ := start(t, "replicas: 1", "--etcd-tls-dir", dir)
 	transport := other.Client().Transport.(*http.Transport)
 	transport.TLSClientConfig = &tls.Config{RootCAs: transport.TLSClientConfig.RootCAs, NextProtos: []string{"http/1.1"}}
-	if response := must(other.Client().Get(address + "/version")); response.StatusCode != http.StatusOK {
+	if response := must(other.Client().Get(addresses[0] + "/version")); response.StatusCode != http.StatusOK {
 		t.Error(response.Status)
 	}
 }
