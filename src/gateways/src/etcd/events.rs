@@ -42,7 +42,7 @@ impl Revision {
 pub(super) struct Event {
     pub(super) key: Bytes,
     pub(super) is_deletion: bool,
-    encoded: Bytes,
+    encoded: Vec<u8>,
     /// Where the previous version starts, which is the last field.
     previous_at: usize,
 }
@@ -53,14 +53,14 @@ impl Event {
             // A decoded key keeps the whole buffer of its page.
             key: event.kv.as_ref().map(|kv| Bytes::copy_from_slice(&kv.key)).unwrap_or_default(),
             is_deletion: event.r#type() == EventType::Delete,
-            encoded: event.encode_to_vec().into(),
+            encoded: event.encode_to_vec(),
             previous_at: mvccpb::Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv: None }
                 .encoded_len(),
         }
     }
 
     /// The encoded event as a watch gets it, or `None` if the watch has not asked for it.
-    pub(super) fn selected(&self, request: &WatchCreateRequest) -> Option<Bytes> {
+    pub(super) fn selected(&self, request: &WatchCreateRequest) -> Option<&[u8]> {
         let is_in_range = match &*request.range_end {
             [] => self.key == request.key,
             [0] => self.key >= request.key,
@@ -70,12 +70,12 @@ impl Event {
         if !is_in_range || request.filters.contains(&excluded.into()) {
             return None;
         }
-        Some(if request.prev_kv { self.encoded.clone() } else { self.encoded.slice(..self.previous_at) })
+        if request.prev_kv { Some(&self.encoded) } else { self.encoded.get(..self.previous_at) }
     }
 }
 
 /// Splits events into parts of about [`FRAGMENT_BYTES`].
-pub(super) fn split(events: Vec<Bytes>) -> Vec<Vec<Bytes>> {
+pub(super) fn split(events: Vec<&[u8]>) -> Vec<Vec<&[u8]>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for event in events {
         if bytes > 0 && bytes + event.len() > FRAGMENT_BYTES {

@@ -64,11 +64,11 @@ impl Outbox {
     pub(super) async fn send_events(
         &mut self,
         mut response: WatchResponse,
-        events: Vec<Bytes>,
+        events: Vec<&[u8]>,
         can_split: bool,
     ) -> Result<(), End> {
         let _held =
-            (events.len() > FEW_EVENTS).then(|| self.memory.hold(events.capacity() * size_of::<Bytes>()));
+            (events.len() > FEW_EVENTS).then(|| self.memory.hold(events.capacity() * size_of::<&[u8]>()));
         let fragments = if can_split { split(events) } else { vec![events] };
         for (position, events) in fragments.iter().enumerate() {
             response.fragment = position + 1 < fragments.len();
@@ -77,8 +77,9 @@ impl Outbox {
         Ok(())
     }
 
-    async fn write(&mut self, response: &WatchResponse, events: &[Bytes]) -> Result<(), End> {
-        let length = response.encoded_len() + encoding::bytes::encoded_len_repeated(EVENTS, events);
+    async fn write(&mut self, response: &WatchResponse, events: &[&[u8]]) -> Result<(), End> {
+        let field_bytes = |event: &&[u8]| 1 + encoding::encoded_len_varint(event.len() as u64) + event.len();
+        let length = response.encoded_len() + events.iter().map(field_bytes).sum::<usize>();
         let too_large = |_| Some(Status::out_of_range("the response is too large: request fragments"));
         let length = u32::try_from(length).map_err(too_large)?;
         // Not compressed.
@@ -155,8 +156,8 @@ mod tests {
             let memory = WatchMemory::default();
             let _held = memory.hold(bytes);
             let (mut outbox, _body) = Outbox::new(memory);
-            let events = vec![Bytes::from(vec![0_u8; 3 * PART_BYTES])];
-            let sent = outbox.send_events(WatchResponse::default(), events, false).now_or_never();
+            let event = vec![0_u8; 3 * PART_BYTES];
+            let sent = outbox.send_events(WatchResponse::default(), vec![&event], false).now_or_never();
             assert_eq!(sent.map(|sent| sent.unwrap_err().unwrap().code()), expected);
         }
     }

@@ -1,7 +1,7 @@
 //! The connections of gateways, with fewer system calls for each request.
 //!
-//! Clients of other protocols spread unary calls over many connections, so most packets contain one call. System calls then cost
-//! more than the calls themselves, on both sides. Two measures save about half of them:
+//! Clients of other protocols spread unary calls over many connections, so most packets contain one call. Two measures save about
+//! a third of their system calls, on both sides:
 //! - Several HTTP/2 frames with data share a write. The HTTP/2 library would write and flush each one alone.
 //! - The [pings](pings) that the Go client sends after each response are answered late, so it sends fewer.
 
@@ -78,6 +78,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GatewayStream<S> {
         if self.collected.len() + bytes > COLLECTED_BYTES_MAX {
             ready!(self.poll_send_collected(context))?;
         }
+        self.pings.written(bytes, context);
         self.expects_more = has_data && bytes <= COLLECTED_BYTES_MAX;
         if self.collected.is_empty() && !self.expects_more {
             return Pin::new(&mut self.stream).poll_write_vectored(context, parts);

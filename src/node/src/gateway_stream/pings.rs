@@ -1,7 +1,8 @@
 //! Delays the pings with which gRPC for Go estimates the bandwidth-delay product.
 //!
-//! That client sends such a ping after every response, unless one is unanswered. With a delay, it sends 10 per second. Its
-//! receive window still grows during a large transfer, at the end of the delay. Pings that test the connection are not delayed.
+//! That client sends such a ping after every response, unless one is unanswered. With a delay, it sends 10 per second. The
+//! delay ends early during a large transfer, because the client would otherwise overestimate its receive window. Pings that test
+//! the connection are not delayed.
 //!
 //! Frames are those of RFC 9113, section 4.1.
 
@@ -14,6 +15,9 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 pub(super) const DELAY: Duration = Duration::from_millis(100);
+
+/// The delay ends when the server has written this much. The client enlarges its window if it receives 43 KiB before the answer.
+pub(super) const WRITTEN_BYTES_MAX: usize = 16 << 10;
 
 /// The whole frame of such a ping.
 pub(super) const PING: [u8; 17] = [0, 0, 8, 6, 0, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
@@ -47,11 +51,13 @@ pub(super) struct Pings {
     is_in_header_block: bool,
     /// Completes when the ping that was taken out is due.
     delayed: Option<Pin<Box<Sleep>>>,
+    /// What the server has written during the delay.
+    written_bytes: usize,
 }
 
 impl Default for Pings {
     fn default() -> Self {
-        Self { position: Position::Preface(0), is_in_header_block: false, delayed: None }
+        Self { position: Position::Preface(0), is_in_header_block: false, delayed: None, written_bytes: 0 }
     }
 }
 
@@ -66,7 +72,10 @@ impl Pings {
         let before = buffer.filled().len();
         loop {
             let can_insert = self.is_between_frames() && buffer.remaining() >= PING.len();
-            if can_insert && self.delayed.take_if(|due| due.as_mut().poll(context).is_ready()).is_some() {
+            let is_due = |delay: &mut Pin<Box<Sleep>>| {
+                self.written_bytes >= WRITTEN_BYTES_MAX || delay.as_mut().poll(context).is_ready()
+            };
+            if can_insert && self.delayed.take_if(is_due).is_some() {
                 buffer.put_slice(&PING);
                 return Poll::Ready(Ok(()));
             }
@@ -81,6 +90,16 @@ impl Pings {
         }
     }
 
+    /// Counts a write of the server. The same task must read and write.
+    pub(super) fn written(&mut self, bytes: usize, context: &Context<'_>) {
+        if self.delayed.is_some() && self.written_bytes < WRITTEN_BYTES_MAX {
+            self.written_bytes += bytes;
+            if self.written_bytes >= WRITTEN_BYTES_MAX {
+                context.waker().wake_by_ref();
+            }
+        }
+    }
+
     const fn is_between_frames(&self) -> bool {
         matches!(self.position, Position::Header(_, 0)) && !self.is_in_header_block
     }
@@ -90,7 +109,7 @@ impl Pings {
         let (mut next, mut end) = (0, read.len());
         while let Some(rest @ [first, ..]) = read.get(next..end) {
             if self.is_between_frames() && self.delayed.is_none() && rest.starts_with(&PING) {
-                self.delayed = Some(Box::pin(sleep(DELAY)));
+                (self.delayed, self.written_bytes) = (Some(Box::pin(sleep(DELAY))), 0);
                 read.copy_within(next + PING.len()..end, next);
                 end -= PING.len();
             } else {

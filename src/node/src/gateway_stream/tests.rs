@@ -2,7 +2,7 @@ use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::time::{Instant, timeout};
 
-use super::pings::{DELAY, PING, PREFACE};
+use super::pings::{DELAY, PING, PREFACE, WRITTEN_BYTES_MAX};
 use super::*;
 
 fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
@@ -35,6 +35,17 @@ async fn ping_of_the_go_client_arrives_after_the_delay_and_other_frames_at_once(
     }
     drop(client);
     assert_eq!(server.read(&mut [0; 17]).await.unwrap(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_transfer_ends_the_delay_of_a_ping() {
+    let (mut client, mut server) = connect(1 << 20);
+    client.write_all(&[PREFACE, &PING].concat()).await.unwrap();
+    assert_eq!(available(&mut server), PREFACE);
+    server.write_all(&[0; WRITTEN_BYTES_MAX - 1]).await.unwrap();
+    assert_eq!(available(&mut server), b"");
+    server.write_all(&[0]).await.unwrap();
+    assert_eq!(available(&mut server), PING);
 }
 
 #[tokio::test(start_paused = true)]
