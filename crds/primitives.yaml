@@ -193,7 +193,7 @@ spec:
                 properties:
                   history:
                     default: 1
-                    description: Number of versions of each key that remain after a compaction. 1 to 64. Defaults to 1.
+                    description: 'Number of versions of each key that remain after a compaction. A write removes no versions: also set `maxAgeMs` to compact automatically. 1 to 64. Defaults to 1.'
                     maximum: 64
                     minimum: 1
                     type: integer
