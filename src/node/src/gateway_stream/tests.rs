@@ -1,3 +1,5 @@
+//! Tests of delayed pings and collected writes.
+
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::time::{Instant, timeout};
