@@ -165,7 +165,7 @@ impl World {
         self.operator.pending.is_some() || self.operator.last_arrival >= self.now
     }
 
-    /// Whether an election after a change would need a replica that runs on damaged data. No operator can know that, so
+    /// Whether an election after a change would need a replica with damaged data. No operator can know that, so
     /// such a run would have more faults than a partition tolerates.
     fn depends_on_damaged_disk(&self, request: &Admin) -> bool {
         let mut voters: BTreeSet<MemberId> = self.checker.membership().voters.iter().copied().collect();
@@ -175,9 +175,11 @@ impl World {
             _ => return false,
         };
         let votes = |node: &&Node| node.working().is_some_and(|process| voters.contains(&process.member));
-        let (damaged, whole): (Vec<_>, Vec<_>) =
-            self.nodes.iter().filter(votes).partition(|node| node.is_damaged);
-        !damaged.is_empty() && whole.len() < self.checker.election_quorum(voters.len())
+        let whole = self.nodes.iter().filter(votes).filter(|node| !node.is_damaged).count();
+        // A replica that has just stopped can still count as running in an observation.
+        let is_damaged_voter =
+            |node: &Node| node.is_damaged && node.data_of.is_some_and(|member| voters.contains(&member));
+        self.nodes.iter().any(is_damaged_voter) && whole < self.checker.election_quorum(voters.len())
     }
 
     /// The leader with the highest term that is currently visible.
