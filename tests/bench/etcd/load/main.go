@@ -14,6 +14,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -143,6 +144,13 @@ func addVersions(ctx context.Context, connected []*clientv3.Client, values *valu
 	return err
 }
 
+// A member of etcd rejects writes while it lags behind with applying them. They time out if its disk is slow.
+func isOverloaded(err error) bool {
+	return err != nil && slices.ContainsFunc(
+		[]string{"too many requests", "request timed out", "leader changed", "no leader"},
+		func(text string) bool { return strings.HasPrefix(err.Error(), "etcdserver: "+text) })
+}
+
 // Calls do for the numbers below count, many at a time.
 func forEach(count int64, connected []*clientv3.Client, do func(*clientv3.Client, *rand.Rand, int64) error) error {
 	var next atomic.Int64
@@ -158,8 +166,7 @@ func forEach(count int64, connected []*clientv3.Client, do func(*clientv3.Client
 				}
 				client := connected[i%len(connected)]
 				err := do(client, random, number)
-				// A member of etcd rejects writes while it lags behind with applying them.
-				for attempt := 0; attempt < 600 && err != nil && err.Error() == "etcdserver: too many requests"; attempt++ {
+				for attempt := 0; attempt < 600 && isOverloaded(err); attempt++ {
 					time.Sleep(100 * time.Millisecond)
 					err = do(client, random, number)
 				}
