@@ -7,7 +7,7 @@
 //!      protocol        name of the replication protocol; can be missing for Raft
 //!      log/            the write-ahead log
 //!      snapshots/      the newest two snapshots
-//!      chunks/         large values of the current state; not durable
+//!      chunks/         large values and past versions of the current state; not durable
 //! ```
 //!
 //! Everything here is synchronous and accesses files through a [`Disk`], so the simulator runs the same code.

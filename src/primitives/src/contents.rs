@@ -30,6 +30,8 @@ const RECORDS: Steps = Steps { table: Table::Data, continues: PrimitiveId(1), at
 /// Each chunk can be a file, and removing files takes longer.
 const CHUNKS: Steps = Steps { table: Table::Chunks, continues: PrimitiveId(2), at_once: 16, pause_ms: 10 };
 
+const ARCHIVE: Steps = Steps { table: Table::Archive, continues: PrimitiveId(3), ..RECORDS };
+
 /// Removes the records of the table `Data` whose keys start with `prefix`. Sets a timer if there are more than one step can
 /// remove.
 pub(crate) fn discard(
@@ -49,13 +51,24 @@ pub(crate) fn discard_chunks(
     step(store, environment, &CHUNKS, prefix)
 }
 
+/// As [`discard`], for the table `Archive`.
+pub(crate) fn discard_archived(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    prefix: Vec<u8>,
+) -> Result<(), Fault> {
+    step(store, environment, &ARCHIVE, prefix)
+}
+
 /// Continues a removal if `timer` belongs to one. Returns whether it does.
 pub(crate) fn timer_fired(
     store: &mut dyn StateStore,
     environment: &Environment<'_>,
     timer: &Due,
 ) -> Result<bool, Fault> {
-    let Some(steps) = [&RECORDS, &CHUNKS].into_iter().find(|steps| steps.continues == timer.primitive) else {
+    let Some(steps) =
+        [&RECORDS, &CHUNKS, &ARCHIVE].into_iter().find(|steps| steps.continues == timer.primitive)
+    else {
         return Ok(false);
     };
     step(store, environment, steps, timer.subkey.clone())?;

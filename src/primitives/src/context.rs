@@ -312,6 +312,21 @@ impl<'a> Context<'a> {
         contents::discard_chunks(self.store, &self.environment, self.records.get().to_be_bytes().to_vec())
     }
 
+    /// Sets a structured record in the table `Archive`.
+    pub(crate) fn archive(&mut self, key: &[u8], message: &impl Message) -> Result<(), Fault> {
+        self.store.put(Table::Archive, key, &encode(message)).map(drop)
+    }
+
+    /// Removes a record of the table `Archive`.
+    pub(crate) fn delete_archived(&mut self, key: &[u8]) -> Result<(), Fault> {
+        self.store.delete(Table::Archive, key).map(drop)
+    }
+
+    /// Removes all records of `contents` in the table `Archive`, however many there are.
+    pub(crate) fn discard_archived(&mut self, contents: u64) -> Result<(), Fault> {
+        contents::discard_archived(self.store, &self.environment, contents.to_be_bytes().to_vec())
+    }
+
     /// The options with which the primitive was created.
     pub(crate) fn options(&self) -> Outcome<Option<Options>> {
         let description = registry::description_of(&*self.store, self.primitive)?;

@@ -18,6 +18,7 @@
 //! | `Data` | primitive(8) record(1) subkey | see below | all primitive types |
 //! | `Data` | contents(8) record(1) subkey | see below | types that can be cleared at once, see `contents.rs` |
 //! | `Chunks` | contents(8) content(8) number(8) | the bytes of the chunk, without a format byte | objects |
+//! | `Archive` | contents(8) key, escaped, revision(8) | as the `Item` of a keyspace; empty if the key was deleted in this revision | keyspaces |
 //!
 //! Contents of `Data` for each primitive type and [`Record`]. A value in braces is a format byte of 1, then a protobuf
 //! message with these fields in this order. `?` marks an optional field. A timer is the message {deadline ms, index}.
@@ -74,7 +75,6 @@
 //! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
-//! | keyspace | `Version` | key, escaped, revision(8) | as `Item`; empty if the key was deleted in this revision |
 //! | keyspace | `Change` | revision(8) number(4) of the last change | 1, key; or 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes |
 //! | keyspace | `Holder` | lease(8) | {TTL ms, time ms of the last renewal, whether it has ended, timer} |
 //! | keyspace | `Request` | lease(8) key | 1 |
@@ -101,7 +101,8 @@
 //! the item. Flag 8: the item does not exist. A lease is the message {length ms, deadline ms, index}.
 //!
 //! The timer of primitive 0 ends the session in its subkey. The timer of primitive 1 removes the records with the prefix in its
-//! subkey, and that of primitive 2 the chunks. The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
+//! subkey, that of primitive 2 the chunks, and that of primitive 3 the records of `Archive`.
+//! The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
 //!
 //! Subkeys in `Ownership` are request IDs, candidates, and the subkeys of requests that wait for a queue or stream. Subkeys in `Timers` depend on the primitive type:
 //! - value: none
@@ -146,7 +147,7 @@ pub enum Record {
     Fence = 9,
     /// Messages that were delivered too often.
     Dead = 10,
-    /// Earlier versions of the keys of a keyspace. The version of a sketch.
+    /// The version of a sketch.
     Version = 11,
     /// The changes of a keyspace, by revision. The message IDs of a stream, by sequence number.
     Change = 12,

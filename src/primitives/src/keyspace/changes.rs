@@ -5,6 +5,7 @@ use prost::Message as _;
 use synod_proto::etcd::mvccpb::event::EventType;
 use synod_proto::etcd::mvccpb::{Event, KeyValue};
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, Revision};
+use synod_storage::state::Table;
 
 use super::change_log;
 use super::history::{at, current, version};
@@ -12,7 +13,6 @@ use super::interval::Interval;
 use super::record::{Header, key_value};
 use super::users::Access;
 use crate::context::{Outcome, View};
-use crate::keys::Record;
 use crate::page::BYTES_MAX;
 use crate::query::Execute;
 
@@ -74,7 +74,7 @@ fn event(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Event> {
     let found = match current(view, key)?.filter(|found| found.mod_revision == revision) {
         Some(found) => Some(found),
         None => {
-            let stored = view.get(Record::Version, &version(key, revision))?;
+            let stored = view.store.get(Table::Archive, &version(view.primitive, key, revision))?;
             let stored = stored.map(|stored| key_value(key.to_vec(), stored)).transpose()?;
             stored.filter(|found| found.version > 0)
         }

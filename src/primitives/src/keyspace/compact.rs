@@ -1,16 +1,16 @@
 //! Forgets old revisions. The command takes effect at once, and removes the first old versions. Timers remove the others.
 
 use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
-use synod_storage::state::{KeyRange, Table};
+use synod_storage::state::Table;
 use synod_types::ErrorCode;
 
-use super::history::version;
+use super::history::{revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};
 use super::users::Access;
 use super::{age, change_log};
 use crate::apply::Apply;
 use crate::context::{Context, Failure, Outcome};
-use crate::keys::{self, Record, Timer};
+use crate::keys::Timer;
 use crate::timers::StoredTimer;
 
 /// How many changes one step forgets: as many as there are new revisions since the last step, within these bounds. So a
@@ -100,17 +100,16 @@ pub(super) fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()>
 /// remains. These versions have no changes any more, so there are at most `HISTORY_MAX`.
 fn forget(contents: &mut Context<'_>, key: &[u8], revision: i64, kept: usize) -> Outcome<()> {
     let view = contents.view();
-    let at = |revision| keys::data(view.primitive, Record::Version, &version(key, revision));
-    let range = KeyRange::between(at(0), at(revision + 1));
-    let versions: Vec<_> = view.store.scan(Table::Data, range).collect::<Result<_, _>>()?;
-    let kept = match versions.last().filter(|(last, _)| last.ends_with(&revision.to_be_bytes())) {
+    let versions: Vec<_> =
+        view.store.keys(Table::Archive, versions_before(&view, key, revision + 1)).collect();
+    let kept = match versions.last().filter(|last| revision_of(last) == revision) {
         // The record of a deletion is empty.
-        Some((_, own)) if **own == [1] => 0,
+        Some(own) if view.store.get(Table::Archive, own)?.is_some_and(|own| *own == [1]) => 0,
         Some(_) => kept + 1,
         None => kept,
     };
-    for (forgotten, _) in versions.iter().rev().skip(kept) {
-        contents.delete(Record::Version, keys::subkey(forgotten))?;
+    for forgotten in versions.iter().rev().skip(kept) {
+        contents.delete_archived(forgotten)?;
     }
     Ok(())
 }

@@ -1,40 +1,45 @@
-//! The versions of keys. The current one is the record `Item`, earlier ones are records `Version`, whose subkeys are the key
-//! and the revision that has written the version.
+//! The versions of keys. The current one is the record `Item`, earlier ones are in the table `Archive`.
 
 use std::iter::Peekable;
 
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_storage::state::{Blob, Fault};
+use synod_storage::state::{Blob, Fault, KeyRange, Table};
+use synod_types::PrimitiveId;
 
 use super::interval::{Interval, successor};
 use super::record::key_value;
 use crate::context::{Outcome, View};
 use crate::keys::Record;
 
-/// The start of the subkeys of all versions of a key. 0 bytes of the key are escaped, and another one ends it. So the versions
-/// of a key are neighbors, and keys are in their own order. The first byte of a revision is never 255.
-pub(super) fn versions(key: &[u8]) -> Vec<u8> {
-    let mut subkey = Vec::with_capacity(key.len() + 9);
+/// The key of a version in `Archive`: contents, key and revision. 0 bytes of the key are escaped, and another one ends it. So the
+/// versions of a key are neighbors, and keys are in their own order. The first byte of a revision is never 255.
+pub(super) fn version(contents: PrimitiveId, key: &[u8], revision: i64) -> Vec<u8> {
+    let mut version = Vec::with_capacity(key.len() + 17);
+    version.extend_from_slice(&contents.get().to_be_bytes());
     for part in key.split_inclusive(|byte| *byte == 0) {
-        subkey.extend_from_slice(part);
+        version.extend_from_slice(part);
         if part.ends_with(&[0]) {
-            subkey.push(u8::MAX);
+            version.push(u8::MAX);
         }
     }
-    subkey.push(0);
-    subkey
+    version.push(0);
+    version.extend_from_slice(&revision.to_be_bytes());
+    version
 }
 
-/// The subkey of a version.
-pub(super) fn version(key: &[u8], revision: i64) -> Vec<u8> {
-    let mut subkey = versions(key);
-    subkey.extend_from_slice(&revision.to_be_bytes());
-    subkey
+/// The earlier versions of a key that were written before a revision.
+pub(super) fn versions_before(view: &View<'_>, key: &[u8], revision: i64) -> KeyRange {
+    KeyRange::between(version(view.primitive, key, 0), version(view.primitive, key, revision))
 }
 
-/// The key in the subkey of a version.
-fn key_of(subkey: &[u8]) -> Vec<u8> {
-    let escaped = subkey.get(..subkey.len().saturating_sub(9)).unwrap_or_default();
+/// The revision that has written a version.
+pub(super) fn revision_of(version: &[u8]) -> i64 {
+    version.last_chunk().copied().map_or(0, i64::from_be_bytes)
+}
+
+/// The key that a version belongs to.
+fn key_of(version: &[u8]) -> Vec<u8> {
+    let escaped = version.get(8..version.len().saturating_sub(9)).unwrap_or_default();
     let (mut key, mut is_escape) = (Vec::with_capacity(escaped.len()), false);
     for &byte in escaped {
         if !is_escape {
@@ -60,12 +65,8 @@ pub(super) fn at(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Option<K
 
 /// As [`at`], for a key whose current version is later.
 fn earlier(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Option<KeyValue>> {
-    let Some((subkey, stored)) = view.last_before(Record::Version, &version(key, revision + 1))? else {
-        return Ok(None);
-    };
-    if key_of(&subkey) != key {
-        return Ok(None);
-    }
+    let last = view.store.scan_back(Table::Archive, versions_before(view, key, revision + 1)).next();
+    let Some((_, stored)) = last.transpose()? else { return Ok(None) };
     // A deleted key has version 0.
     Ok(Some(key_value(key.to_vec(), stored)?).filter(|found| found.version > 0))
 }
@@ -89,9 +90,10 @@ pub(super) fn scan<'a>(
 }
 
 /// The first key from `start` on that has an earlier version.
-fn past_key(view: &View<'_>, interval: &Interval, start: &[u8]) -> Result<Option<Vec<u8>>, Fault> {
-    let first = view.scan_from(Record::Version, &version(start, 0)).next().transpose()?;
-    Ok(first.map(|(subkey, _)| key_of(&subkey)).filter(|key| interval.reaches(key)))
+fn past_key(view: &View<'_>, interval: &Interval, start: &[u8]) -> Option<Vec<u8>> {
+    let all = KeyRange::prefix(view.primitive.get().to_be_bytes());
+    let first = view.store.keys(Table::Archive, all.starting_at(version(view.primitive, start, 0))).next();
+    first.map(|version| key_of(&version)).filter(|key| interval.reaches(key))
 }
 
 /// The keys at a past revision.
@@ -101,13 +103,13 @@ struct Past<'a, I: Iterator<Item = Result<(Vec<u8>, Blob), Fault>>> {
     revision: i64,
     items: Peekable<I>,
     /// The next key with an earlier version.
-    next_past: Result<Option<Vec<u8>>, Fault>,
+    next_past: Option<Vec<u8>>,
 }
 
 impl<I: Iterator<Item = Result<(Vec<u8>, Blob), Fault>>> Past<'_, I> {
     /// The version of the next key, or `None` after the last one.
     fn step(&mut self) -> Outcome<Option<KeyValue>> {
-        let past = self.next_past.clone()?;
+        let past = self.next_past.clone();
         let is_past = |key: &Vec<u8>| past.as_ref().is_none_or(|past| key <= past);
         let item =
             self.items.next_if(|item| item.as_ref().map_or(true, |(key, _)| is_past(key))).transpose()?;
@@ -148,10 +150,10 @@ mod tests {
         let mut last = Vec::new();
         for key in keys {
             for revision in [0, 1, 256, i64::MAX] {
-                let subkey = version(key, revision);
-                assert!(subkey > last, "{key:?} {revision}");
-                assert_eq!(key_of(&subkey), key);
-                last = subkey;
+                let version = version(PrimitiveId(7), key, revision);
+                assert!(version > last, "{key:?} {revision}");
+                assert_eq!((key_of(&version), revision_of(&version)), (key.to_vec(), revision));
+                last = version;
             }
         }
     }

@@ -12,9 +12,10 @@
 //! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
 //!
 //! Records: `Header`; `Queue`, revisions for the compaction by age.
-//! In the [contents](crate::contents): `Item`, the current version of each key; `Version`, the earlier ones;
+//! In the [contents](crate::contents): `Item`, the current version of each key;
 //! `Change`, the keys that each revision has changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
+//! The earlier versions of keys are in the table `Archive`.
 
 mod age;
 mod budget;
@@ -209,6 +210,7 @@ impl StateMachine for Keyspace {
             return Ok(());
         }
         context.discard_contents(header.contents)?;
+        context.discard_archived(header.contents)?;
         header.cancel_compaction(context)?;
         emit(context, 0);
         Ok(())

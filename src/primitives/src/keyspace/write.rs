@@ -108,7 +108,7 @@ impl<'c, 'a> Writer<'c, 'a> {
         if previous.lease != 0 {
             contents.delete(Record::Request, &of_lease(previous.lease, key))?;
         }
-        contents.write(Record::Version, &version(key, revision), &KeyValue::default())?;
+        contents.archive(&version(contents.view().primitive, key, revision), &KeyValue::default())?;
         Ok(contents.delete(Record::Item, key)?)
     }
 
@@ -120,7 +120,7 @@ impl<'c, 'a> Writer<'c, 'a> {
         change_log::add(&mut contents, revision, number, key)?;
         if let Some(previous) = previous {
             let kept = KeyValue { key: Bytes::new(), value: previous.value.clone(), ..*previous };
-            contents.write(Record::Version, &version(key, previous.mod_revision), &kept)?;
+            contents.archive(&version(contents.view().primitive, key, previous.mod_revision), &kept)?;
         }
         Ok(revision)
     }

@@ -196,7 +196,7 @@ fn writer_and_reader_reject_invalid_calls() {
     assert!(disk.list(Path::new(DIR)).unwrap().is_empty(), "no file is left");
     write(&store, 1, &state(), 50).unwrap();
     let reader = store.reader(id(1)).unwrap();
-    assert_eq!(reader.load(&mut state(), &mut |_, _, _| Ok(())), Err(SnapshotError::NotEmpty { keys: 32 }));
+    assert_eq!(reader.load(&mut state(), &mut |_, _, _| Ok(())), Err(SnapshotError::NotEmpty { keys: 36 }));
     let rejected = reader.load(&mut MemoryStore::default(), &mut |_, _, _| Err("not mine".into()));
     assert_eq!(rejected.unwrap_err().to_string(), "invalid record in section 200 of the snapshot: not mine");
 }
@@ -343,7 +343,7 @@ fn blob() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #[test]
     fn load_restores_the_written_state_and_sections(
-        writes in prop::collection::vec((0usize..8, prop::collection::vec(0u8..5, 0..4), blob()), 0..80),
+        writes in prop::collection::vec((0..Table::ALL.len(), prop::collection::vec(0u8..5, 0..4), blob()), 0..80),
         sections in prop::collection::vec((128u8.., blob(), blob()), 0..20),
         header in blob(),
         step_bytes in 0u64..300,

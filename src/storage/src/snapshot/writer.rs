@@ -29,6 +29,8 @@ pub struct SnapshotWriter {
     /// The tables still to be written, and the last key written of the first of them.
     tables: &'static [Table],
     last_key: Option<Blob>,
+    /// The next part of the archive.
+    archive_from: u64,
 }
 
 /// The tables in the order in which they are written.
@@ -50,7 +52,7 @@ impl SnapshotWriter {
         let start = [id.index.get().to_le_bytes(), id.term.get().to_le_bytes()].concat();
         blocks.write(BlockKind::Header, &[&start, &meta.header[..]].concat())?;
         let footer = Footer { hash: state.hash(), ..Footer::default() };
-        Ok(Self { id, state, blocks, temporary, footer, tables: &TABLES, last_key: None })
+        Ok(Self { id, state, blocks, temporary, footer, tables: &TABLES, last_key: None, archive_from: 0 })
     }
 
     /// Writes about `bytes_max` more bytes of the state, and at least one pair.
@@ -60,6 +62,21 @@ impl SnapshotWriter {
     pub fn step(&mut self, bytes_max: u64) -> Result<Progress> {
         let mut bytes = 0;
         while let Some((table, later)) = self.tables.split_first() {
+            if *table == Table::Archive {
+                let Some(part) = self.state.archive_part(self.archive_from)? else {
+                    self.tables = later;
+                    continue;
+                };
+                for (key, value) in &part.pairs {
+                    bytes += self.blocks.record(*table as u8, key, value)?;
+                }
+                self.footer.pairs += part.pairs.len() as u64;
+                self.archive_from = part.next;
+                if bytes >= bytes_max {
+                    return Ok(Progress::More);
+                }
+                continue;
+            }
             let range = match self.last_key.take() {
                 // The smallest key that is greater than the last one.
                 Some(last) => KeyRange::all().starting_at([&last[..], &[0]].concat()),

@@ -16,7 +16,7 @@ use super::range::Bounds;
 use super::{Blob, Fault, Table, hash, is_large};
 use crate::disk::{self, Disk, DiskError, remove_if_exists};
 
-/// A directory for large values. Several stores can share it.
+/// A directory for the values that are not in memory. Several stores can share it.
 pub struct ChunkDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -45,7 +45,7 @@ impl ChunkDir {
         self.load_error.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    fn write(self: &Arc<Self>, value: &[u8]) -> disk::Result<ChunkFile> {
+    pub(super) fn write(self: &Arc<Self>, value: &[u8]) -> disk::Result<ChunkFile> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let file = ChunkFile { dir: self.clone(), number };
         self.disk.create(&file.path())?.write_at(0, value)?;
@@ -53,8 +53,8 @@ impl ChunkDir {
     }
 }
 
-/// A file with one value. Removed when dropped.
-struct ChunkFile {
+/// A file with one value, or with a segment of the archive. Removed when dropped.
+pub(super) struct ChunkFile {
     dir: Arc<ChunkDir>,
     number: u64,
 }
@@ -64,9 +64,9 @@ impl ChunkFile {
         self.dir.path.join(format!("{:016x}.chunk", self.number))
     }
 
-    fn read(&self, bytes: usize) -> disk::Result<Vec<u8>> {
+    pub(super) fn read(&self, offset: u64, bytes: usize) -> disk::Result<Vec<u8>> {
         let mut value = vec![0; bytes];
-        let read = self.dir.disk.open(&self.path())?.read_at(0, &mut value)?;
+        let read = self.dir.disk.open(&self.path())?.read_at(offset, &mut value)?;
         value.truncate(read);
         Ok(value)
     }
@@ -100,7 +100,8 @@ impl Chunk {
             Place::Memory(value) => return Ok(value.clone()),
             Place::File(file) => file,
         };
-        let value = file.read(self.bytes).map_err(|error| Fault(format!("cannot read a chunk: {error}")))?;
+        let value =
+            file.read(0, self.bytes).map_err(|error| Fault(format!("cannot read a chunk: {error}")))?;
         if hash::pair(Table::Chunks, key, &value) != self.hash {
             return Err(Fault(format!("the chunk in \"{}\" is damaged", file.path().display())));
         }

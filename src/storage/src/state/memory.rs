@@ -5,27 +5,31 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 
+use super::archive::{Archive, Place};
 use super::chunks::{Chunk, Chunks};
 use super::pair::{Key, Pair};
 use super::range::Bounds;
 use super::{
-    Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
-    disk_bytes, memory_bytes, pair_bytes,
+    ArchivePart, Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore,
+    Table, disk_bytes, memory_bytes, pair_bytes,
 };
 
-/// A [`StateStore`] in memory, except for large values in [`Table::Chunks`] if it has a directory for them. Its only
-/// faults are a key of 4 GiB or more, a file that cannot be read, and before the first commit one that cannot be written. A snapshot shares the tree's nodes until they are
+/// A [`StateStore`] in memory. With a directory, it keeps large values of [`Table::Chunks`] and older ones of
+/// [`Table::Archive`] in files. A snapshot shares the tree's nodes until they are written.
+///
+/// Its only faults are a key of 4 GiB or more, a file that cannot be read, and before the first commit a chunk that cannot be
 /// written.
 #[derive(Clone, Default)]
 pub struct MemoryStore {
     tables: Tables,
     chunks: Chunks,
+    archive: Archive,
     hash: StateHash,
     bytes: u64,
     disk_bytes: u64,
 }
 
-/// One tree for each table except `Chunks`, which keeps small tables shallow.
+/// One tree for each table except `Chunks` and `Archive`, which keeps small tables shallow.
 #[derive(Clone, Default)]
 struct Tables {
     meta: OrdSet<Pair>,
@@ -38,7 +42,7 @@ struct Tables {
 }
 
 impl Tables {
-    /// The tree of a table; none for `Chunks`.
+    /// The tree of a table; none for `Chunks` and `Archive`.
     const fn get(&self, table: Table) -> Option<&OrdSet<Pair>> {
         Some(match table {
             Table::Meta => &self.meta,
@@ -48,7 +52,7 @@ impl Tables {
             Table::Ownership => &self.ownership,
             Table::Timers => &self.timers,
             Table::Data => &self.data,
-            Table::Chunks => return None,
+            Table::Chunks | Table::Archive => return None,
         })
     }
 
@@ -61,15 +65,15 @@ impl Tables {
             Table::Ownership => &mut self.ownership,
             Table::Timers => &mut self.timers,
             Table::Data => &mut self.data,
-            Table::Chunks => return None,
+            Table::Chunks | Table::Archive => return None,
         })
     }
 }
 
 impl MemoryStore {
-    /// Creates an empty store that keeps large values in a directory.
+    /// Creates an empty store that keeps large values and past versions in a directory.
     pub fn with_chunks_in(dir: Arc<ChunkDir>) -> Self {
-        Self { chunks: Chunks::in_dir(dir), ..Self::default() }
+        Self { chunks: Chunks::in_dir(dir.clone()), archive: Archive::in_dir(dir), ..Self::default() }
     }
 
     /// Updates hash and size after a pair was removed. Returns whether there was one.
@@ -87,6 +91,21 @@ impl MemoryStore {
         self.bytes -= memory_bytes(Table::Chunks, key.len(), chunk.bytes);
         self.disk_bytes -= disk_bytes(chunk.bytes);
         true
+    }
+
+    /// As [`MemoryStore::removed`], for the archive.
+    fn archived_removed(&mut self, key: &[u8], place: Option<Place>) -> bool {
+        let Some(place) = place else { return false };
+        self.hash.remove_hash(place.hash);
+        self.bytes -= memory_bytes(Table::Archive, key.len(), place.value_bytes as usize);
+        true
+    }
+
+    fn put_archived(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+        let (place, old) = self.archive.put(key, value)?;
+        self.hash.add_hash(place.hash);
+        self.bytes += pair_bytes(Table::Archive, key, value);
+        Ok(self.archived_removed(key, old))
     }
 
     fn put_chunk(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
@@ -109,6 +128,7 @@ impl StateRead for MemoryStore {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Blob>, Fault> {
         match self.tables.get(table) {
             Some(tree) => Ok(tree.get(&Key(key)).map(Pair::value)),
+            None if table == Table::Archive => self.archive.get(key),
             None => self.chunks.get(key),
         }
     }
@@ -121,6 +141,7 @@ impl StateRead for MemoryStore {
                 let pairs = pairs.take_while(move |pair| range.ends_after(pair.key_slice()));
                 Box::new(pairs.map(|pair| Ok((pair.key(), pair.value()))))
             }
+            (Some(bounds), None) if table == Table::Archive => Box::new(self.archive.range(bounds)),
             (Some(bounds), None) => Box::new(self.chunks.range(bounds)),
             (None, _) => Box::new(std::iter::empty()),
         }
@@ -132,6 +153,7 @@ impl StateRead for MemoryStore {
                 let pairs = pairs_in(tree, bounds);
                 Box::new(pairs.rev().map(|pair| Ok((pair.key(), pair.value()))))
             }
+            (Some(bounds), None) if table == Table::Archive => Box::new(self.archive.range(bounds).rev()),
             (Some(bounds), None) => Box::new(self.chunks.range(bounds).rev()),
             (None, _) => Box::new(std::iter::empty()),
         }
@@ -140,6 +162,7 @@ impl StateRead for MemoryStore {
     fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a> {
         match (range.bounds(), self.tables.get(table)) {
             (Some(bounds), Some(tree)) => Box::new(pairs_in(tree, bounds).map(Pair::key)),
+            (Some(bounds), None) if table == Table::Archive => Box::new(self.archive.keys(bounds)),
             (Some(bounds), None) => Box::new(self.chunks.keys(bounds)),
             (None, _) => Box::new(std::iter::empty()),
         }
@@ -147,7 +170,7 @@ impl StateRead for MemoryStore {
 
     fn len(&self) -> u64 {
         let trees = Table::ALL.iter().filter_map(|table| self.tables.get(*table));
-        trees.map(|tree| tree.len() as u64).sum::<u64>() + self.chunks.len() as u64
+        trees.map(|tree| tree.len() as u64).sum::<u64>() + (self.chunks.len() + self.archive.len()) as u64
     }
 
     fn bytes(&self) -> u64 {
@@ -165,6 +188,9 @@ impl StateRead for MemoryStore {
 
 impl StateStore for MemoryStore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+        if table == Table::Archive {
+            return self.put_archived(key, value);
+        }
         let Some(tree) = self.tables.get_mut(table) else { return self.put_chunk(key, value) };
         let old = tree.insert(Pair::new(key, value)?);
         self.hash.add(table, key, value);
@@ -173,6 +199,10 @@ impl StateStore for MemoryStore {
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault> {
+        if table == Table::Archive {
+            let old = self.archive.remove(key)?;
+            return Ok(self.archived_removed(key, old));
+        }
         let Some(tree) = self.tables.get_mut(table) else {
             let old = self.chunks.remove(key);
             return Ok(self.chunk_removed(key, old.as_deref()));
@@ -191,7 +221,11 @@ impl StateStore for MemoryStore {
     }
 }
 
-impl StateSnapshot for MemoryStore {}
+impl StateSnapshot for MemoryStore {
+    fn archive_part(&self, from: u64) -> Result<Option<ArchivePart>, Fault> {
+        self.archive.part(from)
+    }
+}
 
 #[cfg(test)]
 mod tests;

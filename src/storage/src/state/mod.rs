@@ -10,6 +10,7 @@
 //! - Taking a snapshot is O(1), and a snapshot never changes.
 //! - Every access can [`Fault`], because the state is not necessarily in memory.
 
+mod archive;
 mod chunks;
 mod hash;
 mod memory;
@@ -55,11 +56,13 @@ pub enum Table {
     Data = 7,
     /// The chunks of large contents. An engine can keep their values outside of memory.
     Chunks = 8,
+    /// The past versions of keys. They are rarely read: an engine can keep their values outside of memory.
+    Archive = 9,
 }
 
 impl Table {
     /// All tables, in the order of their numbers.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Meta,
         Self::Registry,
         Self::Sessions,
@@ -68,6 +71,7 @@ impl Table {
         Self::Timers,
         Self::Data,
         Self::Chunks,
+        Self::Archive,
     ];
 
     /// The table with this number, if there is one.
@@ -86,7 +90,8 @@ const LARGE_BYTES: usize = 4_096;
 /// Memory that replaces such a value, approximately.
 const HANDLE_BYTES: usize = 128;
 
-/// The size of a pair in memory, as counted by [`StateRead::bytes`].
+/// The size of a pair in memory, as counted by [`StateRead::bytes`]. A pair in [`Table::Archive`] counts in full: its file
+/// must fit into the cache of the operating system, or reads would wait for the disk.
 pub const fn pair_bytes(table: Table, key: &[u8], value: &[u8]) -> u64 {
     memory_bytes(table, key.len(), value.len())
 }
@@ -171,4 +176,19 @@ pub trait StateStore: StateRead + Send {
 }
 
 /// The content of a store at one moment.
-pub trait StateSnapshot: StateRead + Send + Sync {}
+pub trait StateSnapshot: StateRead + Send + Sync {
+    /// Returns a part of [`Table::Archive`], or none after the last part. Pass 0 for the first part. Unlike a scan, this reads
+    /// files from start to end, and returns the pairs in no defined order.
+    ///
+    /// # Errors
+    /// [`Fault`] if the engine cannot read.
+    fn archive_part(&self, from: u64) -> Result<Option<ArchivePart>, Fault>;
+}
+
+/// Pairs of [`Table::Archive`] with about 256 KiB.
+pub struct ArchivePart {
+    /// The keys and values.
+    pub pairs: Vec<(Blob, Blob)>,
+    /// The argument that returns the next part.
+    pub next: u64,
+}

@@ -27,7 +27,7 @@ fn files(dir: &Path) -> usize {
 fn check(mut store: MemoryStore, writes: &[Write]) {
     let mut model: BTreeMap<(Table, Vec<u8>), Vec<u8>> = BTreeMap::new();
     for (table, key, value) in writes {
-        let table = Table::from_number(table % 8 + 1).unwrap();
+        let table = Table::from_number(table % 9 + 1).unwrap();
         let existed = match value {
             Some(value) => {
                 let existed = model.insert((table, key.clone()), value.clone()).is_some();
@@ -78,8 +78,8 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn writes() -> impl Strategy<Value = Vec<Write>> {
-    // Half of the writes are for chunks.
-    let table = prop_oneof![any::<u8>(), Just(7)];
+    // Most writes are for the tables with files.
+    let table = prop_oneof![any::<u8>(), Just(7), Just(8)];
     // Some keys differ around the words that are compared as numbers.
     let key = (prop::sample::select(vec![0, 0, 6, 7, 14, 15]), prop::collection::vec(0u8..4, 0..3));
     let key = key.prop_map(|(common, end)| [vec![1; common], end].concat());

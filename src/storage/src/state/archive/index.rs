@@ -1,0 +1,167 @@
+//! An ordered map from keys to the places of their values, with little memory for each key.
+//!
+//! Neighbors share a page, in which each key omits the prefix that it shares with the key before it. The versions of a key
+//! differ only in their last bytes, so most entries have about 40 bytes, regardless of the length of the key.
+
+use std::ops::{Bound, Range, RangeBounds};
+
+use imbl::OrdSet;
+
+use crate::fields::Fields;
+use crate::state::pair::{Key, Pair};
+use crate::state::range::Bounds;
+use crate::state::{Blob, Fault};
+
+/// A page is split if it has more entries, or more bytes in its keys.
+const PAGE_ENTRIES_MAX: usize = 16;
+const PAGE_KEY_BYTES_MAX: usize = 4_096;
+
+/// Space for an entry with a typical key.
+const ENTRY_BYTES: usize = 96;
+
+/// Where a value is.
+#[derive(Clone, Copy)]
+pub(in crate::state) struct Place {
+    /// The position of its record in the segments.
+    pub(super) position: u64,
+    pub(in crate::state) value_bytes: u32,
+    /// The hash of the key and the value. It also verifies the file.
+    pub(in crate::state) hash: u128,
+}
+
+/// The map.
+#[derive(Clone, Default)]
+pub(super) struct Index {
+    /// The key of a page is that of its last entry. No page is empty.
+    pages: OrdSet<Pair>,
+    len: usize,
+}
+
+impl Index {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<Place> {
+        let page = Page::decode(self.page_from(key)?);
+        page.entries().find(|(own, _)| *own == key).map(|(_, place)| place)
+    }
+
+    /// Sets or removes the place of a key. Returns the previous one.
+    pub(super) fn set(&mut self, key: &[u8], place: Option<Place>) -> Result<Option<Place>, Fault> {
+        let stored = self.page_from(key).or(self.pages.get_max()).cloned();
+        let page = stored.as_ref().map(Page::decode).unwrap_or_default();
+        let mut entries = Vec::with_capacity(PAGE_ENTRIES_MAX + 1);
+        entries.extend(page.entries());
+        let found = entries.binary_search_by_key(&key, |(own, _)| own);
+        let old = found.ok().map(|at| entries.remove(at).1);
+        if let (Some(place), Ok(at) | Err(at)) = (place, found) {
+            entries.insert(at, (key, place));
+        }
+        if let Some(stored) =
+            stored.filter(|stored| entries.last().is_none_or(|(last, _)| *last != stored.key_slice()))
+        {
+            self.pages.remove(&stored);
+        }
+        let is_large = entries.len() > PAGE_ENTRIES_MAX || page.keys.len() + key.len() > PAGE_KEY_BYTES_MAX;
+        let (first, second) = entries.split_at(if is_large { entries.len() / 2 } else { 0 });
+        for page in [encode(first)?, encode(second)?].into_iter().flatten() {
+            self.pages.insert(page);
+        }
+        self.len = self.len + usize::from(place.is_some()) - usize::from(old.is_some());
+        Ok(old)
+    }
+
+    pub(super) fn range<'a>(
+        &'a self,
+        (start, end): Bounds<'_>,
+    ) -> impl DoubleEndedIterator<Item = (Blob, Place)> + use<'a> {
+        let last = match end {
+            Bound::Included(end) | Bound::Excluded(end) => self.page_from(end),
+            Bound::Unbounded => None,
+        };
+        let last = last.map_or(Bound::Unbounded, |last| Bound::Included(Key(last.key_slice())));
+        let pages = self.pages.range::<_, Key<'_>>((start.map(Key), last));
+        let owned = (start.map(<[u8]>::to_vec), end.map(<[u8]>::to_vec));
+        pages.flat_map(move |stored| {
+            let bounds = (owned.0.as_ref().map(Vec::as_slice), owned.1.as_ref().map(Vec::as_slice));
+            let Page { keys, mut entries } = Page::decode(stored);
+            entries.retain(|(key, _)| {
+                keys.get(key.clone()).is_some_and(|key| RangeBounds::<[u8]>::contains(&bounds, key))
+            });
+            let entries = entries.into_iter();
+            entries.filter_map(move |(key, place)| Some((Pair::new(keys.get(key)?, &[]).ok()?.key(), place)))
+        })
+    }
+
+    /// The first page that does not end before a key.
+    fn page_from(&self, key: &[u8]) -> Option<&Pair> {
+        self.pages.get_next(&Key(key))
+    }
+}
+
+/// A decoded page.
+#[derive(Default)]
+struct Page {
+    keys: Vec<u8>,
+    /// Where each key is in `keys`, and the place of its value.
+    entries: Vec<(Range<usize>, Place)>,
+}
+
+impl Page {
+    fn decode(stored: &Pair) -> Self {
+        let mut keys = Vec::with_capacity((PAGE_ENTRIES_MAX + 1) * ENTRY_BYTES);
+        keys.extend_from_slice(stored.key_slice());
+        let mut entries = Vec::with_capacity(PAGE_ENTRIES_MAX);
+        let (mut fields, mut previous) = (Fields(stored.value_slice()), 0);
+        while let Some((shared, rest, place)) = read_entry(&mut fields) {
+            let start = keys.len();
+            keys.extend_from_within(previous..previous + shared);
+            keys.extend_from_slice(rest);
+            entries.push((start..keys.len(), place));
+            previous = start;
+        }
+        Self { keys, entries }
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (&[u8], Place)> {
+        self.entries.iter().filter_map(|(key, place)| Some((self.keys.get(key.clone())?, *place)))
+    }
+}
+
+fn read_entry<'a>(fields: &mut Fields<'a>) -> Option<(usize, &'a [u8], Place)> {
+    let (shared, rest_bytes) = (fields.u32()?, fields.u32()?);
+    let rest = fields.bytes(rest_bytes)?;
+    Some((
+        shared as usize,
+        rest,
+        Place { position: fields.u64()?, value_bytes: fields.u32()?, hash: fields.u128()? },
+    ))
+}
+
+/// The page with these entries, unless there are none. The first key shares its prefix with the key of the page.
+fn encode(entries: &[(&[u8], Place)]) -> Result<Option<Pair>, Fault> {
+    let Some((last, _)) = entries.last() else { return Ok(None) };
+    let (mut encoded, mut previous) = (Vec::with_capacity(entries.len() * ENTRY_BYTES), *last);
+    for (key, place) in entries {
+        let (shared, rest) = key.split_at(shared_bytes(key, previous));
+        // The segments have accepted the length of the key.
+        for part in [shared, rest] {
+            encoded.extend_from_slice(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_le_bytes());
+        }
+        encoded.extend_from_slice(rest);
+        encoded.extend_from_slice(&place.position.to_le_bytes());
+        encoded.extend_from_slice(&place.value_bytes.to_le_bytes());
+        encoded.extend_from_slice(&place.hash.to_le_bytes());
+        previous = key;
+    }
+    Pair::new(last, &encoded).map(Some)
+}
+
+/// The length of the common prefix.
+fn shared_bytes(own: &[u8], other: &[u8]) -> usize {
+    let words = own.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0);
+    let skipped = 8 * words.take_while(|(own, other)| own == other).count();
+    let bytes = own.iter().skip(skipped).zip(other.iter().skip(skipped));
+    skipped + bytes.take_while(|(own, other)| own == other).count()
+}

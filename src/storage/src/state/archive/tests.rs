@@ -1,0 +1,153 @@
+//! Tests of the archive. Its segments are much smaller here than in the program.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use proptest::prelude::*;
+
+use super::segments::{MEMORY_BYTES, SEGMENT_BYTES};
+use super::*;
+use crate::disk::{Disk as _, SimDisk};
+use crate::state::KeyRange;
+
+const DIR: &str = "/chunks";
+
+type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+
+fn on_disk() -> (Archive, SimDisk) {
+    let disk = SimDisk::new(1);
+    (Archive::in_dir(ChunkDir::open(Arc::new(disk.clone()), DIR.into()).unwrap()), disk)
+}
+
+fn files(disk: &SimDisk) -> Vec<PathBuf> {
+    disk.list(Path::new(DIR)).unwrap().iter().map(|name| Path::new(DIR).join(name)).collect()
+}
+
+fn file_bytes(disk: &SimDisk) -> u64 {
+    files(disk).iter().map(|path| disk.open(path).unwrap().size().unwrap()).sum()
+}
+
+/// Puts a pair whose record has 64 bytes.
+fn put(archive: &mut Archive, number: u64) {
+    archive.put(&number.to_be_bytes(), &number.to_le_bytes().repeat(6)).unwrap();
+}
+
+fn parts(archive: &Archive) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Fault> {
+    let (mut pairs, mut from) = (Vec::new(), 0);
+    while let Some(part) = archive.part(from)? {
+        pairs.extend(part.pairs.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
+        from = part.next;
+    }
+    Ok(pairs)
+}
+
+fn assert_matches(archive: &Archive, model: &Model, start: &[u8], end: &[u8]) {
+    assert_eq!(archive.len(), model.len());
+    let mut all = parts(archive).unwrap();
+    all.sort();
+    assert_eq!(all, Vec::from_iter(model.clone()));
+    for key in model.keys().map(Vec::as_slice).chain([start, end]) {
+        assert_eq!(archive.get(key).unwrap().as_deref(), model.get(key).map(Vec::as_slice));
+    }
+    let range = KeyRange::between(start, end);
+    let Some(bounds) = range.bounds() else { return };
+    let expected = || model.range::<[u8], _>(bounds).map(|(key, value)| (key.clone(), value.clone()));
+    let found =
+        || archive.range(bounds).map(Result::unwrap).map(|(key, value)| (key.to_vec(), value.to_vec()));
+    assert!(found().eq(expected()));
+    assert!(found().rev().eq(expected().rev()));
+}
+
+/// Keys that share prefixes. Some are so long that few fit into a page.
+fn key() -> impl Strategy<Value = Vec<u8>> {
+    let common = prop::sample::select(vec![0, 0, 0, 7, 8, 20, 1_500]);
+    (common, prop::collection::vec(0u8..3, 0..4)).prop_map(|(common, end)| [vec![1; common], end].concat())
+}
+
+fn writes() -> impl Strategy<Value = Vec<(Vec<u8>, Option<Vec<u8>>)>> {
+    prop::collection::vec((key(), prop::option::weighted(0.7, any::<Vec<u8>>())), 0..400)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn archive_and_its_copy_match_their_models(writes in writes(), start in key(), end in key()) {
+        let mut copies = vec![(on_disk().0, Model::new())];
+        for (number, (key, value)) in writes.iter().enumerate() {
+            if number == writes.len() / 2 {
+                copies.push(copies[0].clone());
+            }
+            let chosen = number % copies.len();
+            let (archive, model) = &mut copies[chosen];
+            let (old, expected) = match value {
+                Some(value) => (archive.put(key, value).unwrap().1, model.insert(key.clone(), value.clone())),
+                None => (archive.remove(key).unwrap(), model.remove(key)),
+            };
+            prop_assert_eq!(old.map(|old| old.hash), expected.map(|value| hash::pair(Table::Archive, key, &value)));
+        }
+        for (archive, model) in &copies {
+            assert_matches(archive, model, &start, &end);
+        }
+    }
+}
+
+#[test]
+fn only_the_newest_values_stay_in_memory() {
+    let (mut archive, disk) = on_disk();
+    (0..MEMORY_BYTES / 64).for_each(|number| put(&mut archive, number));
+    assert_eq!(file_bytes(&disk), 0);
+    (MEMORY_BYTES / 64..1_000).for_each(|number| put(&mut archive, number));
+    assert!(64_000 - file_bytes(&disk) <= MEMORY_BYTES + SEGMENT_BYTES);
+}
+
+#[test]
+fn files_are_removed_with_their_last_value_unless_a_snapshot_needs_them() {
+    let (mut archive, disk) = on_disk();
+    (0..100).for_each(|number| put(&mut archive, number));
+    let snapshot = archive.clone();
+    (0..100_u64).for_each(|number| assert!(archive.remove(&number.to_be_bytes()).unwrap().is_some()));
+    assert_eq!(parts(&snapshot).unwrap().len(), 100);
+    drop(snapshot);
+    assert_eq!(file_bytes(&disk), 0);
+}
+
+#[test]
+fn few_remaining_values_do_not_keep_their_files() {
+    let (mut archive, disk) = on_disk();
+    for number in 0..4_000_u64 {
+        put(&mut archive, number);
+        if let Some(old) = number.checked_sub(10).filter(|old| old % 4 != 0) {
+            archive.remove(&old.to_be_bytes()).unwrap();
+        }
+    }
+    let live_bytes = 64 * parts(&archive).unwrap().len() as u64;
+    assert!(file_bytes(&disk) <= 2 * live_bytes + MEMORY_BYTES, "{} for {live_bytes}", file_bytes(&disk));
+}
+
+#[test]
+fn damage_to_any_byte_of_a_file_is_a_fault() {
+    let (mut archive, disk) = on_disk();
+    (0..100).for_each(|number| put(&mut archive, number));
+    let (file, key) = (disk.open(&files(&disk)[0]).unwrap(), 0_u64.to_be_bytes());
+    for offset in 0..64 {
+        let mut byte = [0];
+        file.read_at(offset, &mut byte).unwrap();
+        file.write_at(offset, &[byte[0] ^ 1]).unwrap();
+        assert_eq!(parts(&archive), Err(damaged()), "byte {offset}");
+        assert_eq!(archive.get(&key).is_err(), offset >= 16, "byte {offset}");
+        file.write_at(offset, &byte).unwrap();
+    }
+    disk.remove(&files(&disk)[0]).unwrap();
+    assert!(archive.get(&key).is_err() && parts(&archive).is_err());
+}
+
+#[test]
+fn values_stay_in_memory_if_the_disk_cannot_store_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let chunks = ChunkDir::open(Arc::new(crate::disk::RealDisk), dir.path().into()).unwrap();
+    dir.close().unwrap();
+    let mut archive = Archive::in_dir(chunks);
+    (0..100).for_each(|number| put(&mut archive, number));
+    assert_eq!(parts(&archive).unwrap().len(), 100);
+}
