@@ -359,6 +359,13 @@ fn report(change: Change) -> Report<Record> {
     let (event, count) = match change {
         Change::Pushed { count } => ("pushed", count),
         Change::Delivered { count } => ("delivered", count),
+        Change::Popped { count } => ("popped", count),
+        Change::Acknowledged { count } => ("acknowledged", count),
+        Change::Returned { count } => ("returned", count),
+        Change::DeadLettered { count } => ("dead_lettered", count),
+        Change::Redriven { count } => ("redriven", count),
+        Change::Discarded { count } => ("discarded", count),
+        Change::DelayEnded => ("delay_ended", 1),
         Change::Expired => ("expired", 1),
         _ => ("cleared", 0),
     };
@@ -373,6 +380,8 @@ mod tests {
     #[test]
     fn change_is_printed_as_one_line() {
         assert_eq!(report(Change::Pushed { count: 3 }).text, "pushed 3");
+        assert_eq!(report(Change::Popped { count: 2 }).text, "popped 2");
+        assert_eq!(report(Change::Acknowledged { count: 1 }).text, "acknowledged 1");
         assert_eq!(report(Change::Cleared).text, "cleared");
     }
 }

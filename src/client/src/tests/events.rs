@@ -11,6 +11,7 @@ use crate::admin::Limits;
 use crate::counter::Change as CounterChange;
 use crate::hash::Change as HashChange;
 use crate::map::{Change as MapChange, Entry, Eviction, Options, Stats};
+use crate::queue::Change as QueueChange;
 use crate::set::Change as SetChange;
 use crate::value::Change as ValueChange;
 use crate::{Counter, Cursor, EventStream, Map, Version, Watched};
@@ -196,6 +197,28 @@ async fn cache_reports_evicted_entries() {
     assert_eq!(hash.stats().await.unwrap(), Stats { bytes: 3, hits: 0, misses: 0, ..expected });
     map.configure(Options::default()).await.unwrap();
     assert_eq!(map.stats().await.unwrap(), Stats::default());
+}
+
+#[tokio::test]
+async fn queue_reports_deliveries_and_removals() {
+    let (_cluster, group) = Cluster::with_group(Shape { nodes: 1, ..Shape::default() }).await;
+    let queue = group.queue("q");
+    queue.ensure().await.unwrap();
+    let mut events = queue.events().await.unwrap();
+    queue.push(["a", "b", "c"]).await.unwrap();
+    queue.pop(2).await.unwrap();
+    assert!(queue.receive().await.unwrap()[0].reject(None).await.unwrap());
+    assert!(queue.receive().await.unwrap()[0].acknowledge().await.unwrap());
+    for expected in [
+        QueueChange::Pushed { count: 3 },
+        QueueChange::Popped { count: 2 },
+        QueueChange::Delivered { count: 1 },
+        QueueChange::Returned { count: 1 },
+        QueueChange::Delivered { count: 1 },
+        QueueChange::Acknowledged { count: 1 },
+    ] {
+        assert_eq!(next(&mut events).await, expected);
+    }
 }
 
 async fn next<C>(events: &mut EventStream<C>) -> C {

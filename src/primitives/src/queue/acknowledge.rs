@@ -1,5 +1,6 @@
 //! `queue acknowledge`: removes received messages.
 
+use synod_proto::queue::v1::event::{Acknowledged, Event as EventKind};
 use synod_proto::queue::v1::{AcknowledgeRequest, AcknowledgeResponse};
 
 use super::transition::Transition;
@@ -20,6 +21,7 @@ impl Apply for AcknowledgeRequest {
                 acknowledged += 1;
             }
         }
+        transition.report(acknowledged, EventKind::Acknowledged(Acknowledged { count: acknowledged }));
         transition.finish()?;
         Ok(AcknowledgeResponse { acknowledged })
     }

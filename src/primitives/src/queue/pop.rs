@@ -1,5 +1,6 @@
 //! `queue pop`: removes and returns messages at once.
 
+use synod_proto::queue::v1::event::{Event as EventKind, Popped};
 use synod_proto::queue::v1::{PopRequest, PopResponse};
 
 use super::transition::Transition;
@@ -22,6 +23,8 @@ impl Apply for PopRequest {
             }
             transition.remove_ready(&message)?;
         }
+        let count = page.items.len() as u64;
+        transition.report(count, EventKind::Popped(Popped { count }));
         transition.finish()?;
         Ok(PopResponse { values: page.items })
     }

@@ -3,7 +3,6 @@
 use synod_proto::queue::v1::event::{Event as EventKind, Pushed};
 use synod_proto::queue::v1::{PushRequest, PushResponse};
 
-use super::MESSAGES;
 use super::record::Stored;
 use super::transition::Transition;
 use crate::apply::Apply;
@@ -40,9 +39,7 @@ impl Apply for PushRequest {
                 Some(delay_ms) => transition.delay(message, delay_ms)?,
             }
         }
-        if count > 0 {
-            super::emit(transition.context, MESSAGES, EventKind::Pushed(Pushed { count }));
-        }
+        transition.report(count, EventKind::Pushed(Pushed { count }));
         Ok(PushResponse { ready: transition.finish()?.ready })
     }
 }

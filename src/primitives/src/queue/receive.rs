@@ -1,5 +1,6 @@
 //! `queue receive`: delivers messages, or adds the request to those that wait.
 
+use synod_proto::queue::v1::event::{Event as EventKind, Received};
 use synod_proto::queue::v1::{ReceiveRequest, ReceiveResponse};
 
 use super::transition::Transition;
@@ -34,6 +35,8 @@ impl Apply for ReceiveRequest {
             waiting::check(transition.context, transition.header.waiting)?;
         }
         let messages = transition.deliver(count, self.visibility_ms, self.max_deliveries, self.back)?;
+        let received = messages.len() as u64;
+        transition.report(received, EventKind::Received(Received { count: received }));
         // Behind many dead letters, there can be a message that this command did not reach.
         let max_wait_ms = if transition.header.ready > 0 { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
         let waiting = messages.is_empty() && max_wait_ms > 0;

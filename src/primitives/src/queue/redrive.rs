@@ -1,5 +1,6 @@
 //! `queue redrive`: returns dead letters to the queue, or removes them.
 
+use synod_proto::queue::v1::event::{Discarded, Event as EventKind, Redriven};
 use synod_proto::queue::v1::{RedriveRequest, RedriveResponse};
 
 use super::record::Stored;
@@ -32,6 +33,12 @@ impl Apply for RedriveRequest {
                 transition.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })?;
             }
         }
+        let event = if self.discard {
+            EventKind::Discarded(Discarded { count: moved })
+        } else {
+            EventKind::Redriven(Redriven { count: moved })
+        };
+        transition.report(moved, event);
         let left = transition.header.dead;
         transition.finish()?;
         Ok(RedriveResponse { moved, left })

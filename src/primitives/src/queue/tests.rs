@@ -68,6 +68,15 @@ impl Queue {
         [len.ready, len.delayed, len.received, len.dead, len.waiting]
     }
 
+    /// The events since the last call.
+    fn events(&mut self) -> Vec<EventKind> {
+        let of_queue = |any| match any {
+            AnyEvent::Queue(Event { event }) => event,
+            _ => None,
+        };
+        self.machine.take_events().into_iter().filter_map(of_queue).collect()
+    }
+
     /// The requests that got a message since the last call, and those that ended without one.
     fn outcomes(&mut self) -> Vec<(String, Option<String>)> {
         let outcome = |event| match event {
@@ -289,4 +298,60 @@ fn each_request_receives_from_its_own_end() {
     let expected = [("r1", "d"), ("r2", "a")].map(|(id, value)| (id.to_owned(), Some(value.to_owned())));
     assert_eq!(queue.outcomes(), expected);
     assert_eq!(queue.receive(wait(true)).messages[0].value, "c");
+}
+
+#[test]
+fn pop_receive_and_acknowledge_emit_one_event_unless_they_change_nothing() {
+    let mut queue = Queue::new();
+    queue.add(&["a", "b", "c", "d"]);
+    queue.events();
+    queue.pop(2, false);
+    assert_eq!(queue.events(), [EventKind::Popped(event::Popped { count: 2 })]);
+    let messages = queue.receive(ReceiveRequest { count: 5, ..Default::default() }).messages;
+    assert_eq!(queue.events(), [EventKind::Received(event::Received { count: 2 })]);
+    let receipts = vec![messages[0].receipt, messages[1].receipt, messages[0].receipt];
+    let request = AcknowledgeRequest { receipts, ..Default::default() };
+    queue.machine.apply::<AcknowledgeResponse>(queue.id, Operation::QueueAcknowledge(request)).unwrap();
+    assert_eq!(queue.events(), [EventKind::Acknowledged(event::Acknowledged { count: 2 })]);
+    assert!(queue.pop(1, false).is_empty() && queue.take().is_none());
+    assert!(!queue.acknowledge(messages[0].receipt) && queue.reject(messages[0].receipt, None) == 0);
+    assert!(queue.events().is_empty());
+}
+
+#[test]
+fn events_report_the_return_of_a_message_before_its_expiry() {
+    let returned = || EventKind::Returned(event::Returned { count: 1 });
+    let mut queue = Queue::new();
+    queue.push(&["a"], PushRequest { delay_ms: Some(10), ttl_ms: Some(150), ..Default::default() });
+    queue.events();
+    queue.machine.advance_ms(10);
+    assert_eq!(queue.events(), [EventKind::DelayEnded(event::DelayEnded {})]);
+    queue.take().unwrap();
+    queue.events();
+    queue.machine.advance_ms(100);
+    assert_eq!(queue.events(), [returned()]);
+    let (receipt, _, _) = queue.take().unwrap();
+    queue.machine.advance_ms(50);
+    queue.events();
+    assert_eq!(queue.reject(receipt, None), 1);
+    assert_eq!(queue.events(), [returned(), EventKind::Expired(event::Expired {})]);
+}
+
+#[test]
+fn events_report_dead_letters_and_their_removal() {
+    for (discard, expected) in [
+        (false, EventKind::Redriven(event::Redriven { count: 2 })),
+        (true, EventKind::Discarded(event::Discarded { count: 2 })),
+    ] {
+        let mut queue = Queue::new();
+        queue.add(&["a", "b"]);
+        queue.receive(ReceiveRequest { count: 2, ..Default::default() });
+        queue.machine.advance_ms(100);
+        queue.events();
+        queue.receive(ReceiveRequest { max_deliveries: 1, ..Default::default() });
+        assert_eq!(queue.events(), [EventKind::DeadLettered(event::DeadLettered { count: 2 })]);
+        let redrive = Operation::QueueRedrive(RedriveRequest { discard, ..Default::default() });
+        queue.machine.apply::<RedriveResponse>(queue.id, redrive).unwrap();
+        assert_eq!(queue.events(), [expected]);
+    }
 }

@@ -1,6 +1,6 @@
 //! Timers of a queue: the end of waits, visibility timeouts, delays and TTLs.
 
-use synod_proto::queue::v1::event::{Event as EventKind, Expired};
+use synod_proto::queue::v1::event::{DelayEnded, Event as EventKind, Expired, Returned};
 
 use super::transition::{CONTINUE, Transition};
 use crate::context::{Context, Failure, Outcome};
@@ -23,7 +23,7 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         // The place of a ready message is longer than a receipt.
         let message = transition.contents().view().read(Record::Item, &subkey, "message")?;
         transition.remove_ready(&message.ok_or_else(|| Failure::unreadable("deadline of a message"))?)?;
-        super::emit(transition.context, super::MESSAGES, EventKind::Expired(Expired {}));
+        transition.report(1, EventKind::Expired(Expired {}));
         return transition.finish().map(drop);
     };
     let mut message = transition.expect_hidden(receipt)?;
@@ -35,6 +35,11 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         let visibility_ms = message.visibility_ms;
         transition.hide(message, receipt, restarted, visibility_ms)?;
     } else {
+        let event = match message.visibility_ms {
+            0 => EventKind::DelayEnded(DelayEnded {}),
+            _ => EventKind::Returned(Returned { count: 1 }),
+        };
+        transition.report(1, event);
         transition.add_ready(message)?;
     }
     transition.finish().map(drop)

@@ -1,8 +1,9 @@
 //! State transitions of a queue: messages change their place, and waiting requests get them.
 
+use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::options::OfType;
-use synod_proto::queue::v1::Message;
-use synod_proto::queue::v1::event::{Cleared, Delivered, Event as EventKind, Expired, GaveUp};
+use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
+use synod_proto::queue::v1::{Event, Message};
 use synod_types::LogTime;
 
 use super::record::{Header, Stored};
@@ -76,6 +77,13 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.context.within(self.header.contents)
     }
 
+    /// Emits an event about `count` messages, unless there are none. Waiting requests do not get it.
+    pub(super) fn report(&mut self, count: u64, event: EventKind) {
+        if count > 0 {
+            self.context.emit(super::MESSAGES, AnyEvent::Queue(Event { event: Some(event) }));
+        }
+    }
+
     fn next_receipt(&mut self) -> u64 {
         self.receipts += 1;
         self.context.environment.index.get().wrapping_mul(RECEIPTS_MAX).wrapping_add(self.receipts)
@@ -86,7 +94,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         let mut message = Stored { visibility_ms: 0, timer: None, ..message };
         if let Some(deadline) = message.deadline_ms.map(LogTime) {
             if deadline <= self.context.now() {
-                super::emit(self.context, super::MESSAGES, EventKind::Expired(Expired {}));
+                self.report(1, EventKind::Expired(Expired {}));
                 return Ok(());
             }
             message.timer = Some(deadlines::set(&mut self.contents(), deadline, &message.place())?.into());
@@ -164,7 +172,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         max_deliveries: u32,
         back: bool,
     ) -> Outcome<Vec<Message>> {
-        let mut page = Page::new(count);
+        let (mut page, mut dead) = (Page::new(count), 0);
         let until = self.context.now().plus_ms(visibility_ms);
         while self.receipts + 1 < RECEIPTS_MAX
             && let Some(mut message) = self.next_ready(back)?
@@ -176,6 +184,7 @@ impl<'c, 'a> Transition<'c, 'a> {
             if self.is_exhausted(&message, max_deliveries)? {
                 self.remove_ready(&message)?;
                 self.header.dead += 1;
+                dead += 1;
                 self.contents().write(Record::Dead, &receipt.to_be_bytes(), &message)?;
                 continue;
             }
@@ -185,6 +194,7 @@ impl<'c, 'a> Transition<'c, 'a> {
             self.remove_ready(&message)?;
             self.hide(message, receipt, until, visibility_ms)?;
         }
+        self.report(dead, EventKind::DeadLettered(DeadLettered { count: dead }));
         Ok(page.items)
     }
 

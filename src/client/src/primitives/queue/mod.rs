@@ -1,5 +1,6 @@
 //! The queue: byte strings that are delivered until they are acknowledged.
 
+mod change;
 mod receive;
 
 use std::num::NonZeroU64;
@@ -10,12 +11,11 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use synod_proto::primitive::v1::command::Operation as Write;
-use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::queue::v1 as wire;
-use synod_proto::queue::v1::event::Event as WireChange;
 
+pub use self::change::Change;
 pub use self::receive::Receive;
 pub use super::moves::End;
 use super::pages;
@@ -61,26 +61,6 @@ pub struct Options {
     pub default_ttl: Option<Duration>,
     /// The default of [`Receive::max_deliveries`]. 0: no limit.
     pub max_deliveries: u32,
-}
-
-/// A change of a [`Queue`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Change {
-    /// Messages were added.
-    Pushed {
-        /// Number of messages.
-        count: u64,
-    },
-    /// A client that waited got messages.
-    Delivered {
-        /// Number of messages.
-        count: u64,
-    },
-    /// A message was removed after its TTL.
-    Expired,
-    /// All messages were removed.
-    Cleared,
 }
 
 /// The number of messages in a [`Queue`].
@@ -300,18 +280,7 @@ impl Queue {
 
     /// Subscribes to all changes from now on. Use [`Queue::receive`] to wait for messages.
     pub fn events(&self) -> Events<Change> {
-        Events::new(&self.handle, |event| {
-            let WireEvent::Queue(wire::Event { event: Some(change) }) = event else { return None };
-            match change {
-                WireChange::Pushed(wire::event::Pushed { count }) => Some(Change::Pushed { count }),
-                WireChange::Delivered(wire::event::Delivered { messages, .. }) => {
-                    Some(Change::Delivered { count: messages.len() as u64 })
-                }
-                WireChange::Cleared(wire::event::Cleared {}) => Some(Change::Cleared),
-                WireChange::Expired(_) => Some(Change::Expired),
-                WireChange::GaveUp(_) => None,
-            }
-        })
+        Events::new(&self.handle, change::from_event)
     }
 }
 

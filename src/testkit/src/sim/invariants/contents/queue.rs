@@ -1,5 +1,5 @@
 //! A queue neither loses nor invents messages. A receipt is issued once, and ends at most one delivery. Higher priorities come
-//! first.
+//! first. The events alone determine the number of messages.
 
 use std::collections::BTreeSet;
 
@@ -31,6 +31,46 @@ struct Queue {
     deadlines_ms: Vec<u64>,
     /// The last command that added or removed messages. `None` after an expiry.
     changed_at: Option<u64>,
+    watched: Watched,
+}
+
+/// The number of messages that a watcher computes from the events.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Watched {
+    /// Ready and delayed messages.
+    queued: u64,
+    received: u64,
+    dead: u64,
+}
+
+impl Watched {
+    fn follow(&mut self, event: &QueueEvent) -> Verdict {
+        let Self { queued, received, dead } = self;
+        let (count, from, to) = match event {
+            QueueEvent::Pushed(it) => (it.count, None, Some(queued)),
+            QueueEvent::Popped(it) => (it.count, Some(queued), None),
+            QueueEvent::Expired(_) => (1, Some(queued), None),
+            QueueEvent::Received(it) => (it.count, Some(queued), Some(received)),
+            QueueEvent::Delivered(it) => (it.messages.len() as u64, Some(queued), Some(received)),
+            QueueEvent::Acknowledged(it) => (it.count, Some(received), None),
+            QueueEvent::Returned(it) => (it.count, Some(received), Some(queued)),
+            QueueEvent::DeadLettered(it) => (it.count, Some(queued), Some(dead)),
+            QueueEvent::Redriven(it) => (it.count, Some(dead), Some(queued)),
+            QueueEvent::Discarded(it) => (it.count, Some(dead), None),
+            QueueEvent::Cleared(_) => {
+                (*queued, *received, *dead) = (0, 0, 0);
+                return Ok(());
+            }
+            QueueEvent::DelayEnded(_) | QueueEvent::GaveUp(_) => return Ok(()),
+        };
+        if let Some(from) = from {
+            *from = from.checked_sub(count).ok_or("event about messages that no earlier event reported")?;
+        }
+        if let Some(to) = to {
+            *to += count;
+        }
+        require(count > 0, "event about no messages")
+    }
 }
 
 impl Queue {
@@ -69,7 +109,7 @@ impl Queue {
         }
         self.messages = self.messages.checked_sub(count).ok_or("more messages removed than pushed")?;
         if self.messages == 0 {
-            *self = Self { last_receipt: self.last_receipt, ..Self::default() };
+            *self = Self { last_receipt: self.last_receipt, watched: self.watched, ..Self::default() };
         }
         Ok(())
     }
@@ -119,14 +159,14 @@ impl Model for Queue {
     }
 
     fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
+        let Event::Queue(wire::Event { event: Some(event) }) = event else { return Ok(()) };
+        self.watched.follow(event)?;
         match event {
-            Event::Queue(wire::Event { event: Some(QueueEvent::Expired(_)) }) => {
+            QueueEvent::Expired(_) => {
                 check_due(self.deadlines_ms.pop(), now_ms)?;
                 self.remove(1, None)
             }
-            Event::Queue(wire::Event { event: Some(QueueEvent::Delivered(to)) }) => {
-                self.deliver(&to.messages)
-            }
+            QueueEvent::Delivered(to) => self.deliver(&to.messages),
             _ => Ok(()),
         }
     }
@@ -150,6 +190,8 @@ impl Model for Queue {
         }
         let len: wire::LenResponse = state.read(Read::QueueLen(Default::default()))?;
         same("messages", len.ready + len.delayed + len.received + len.dead, self.messages)?;
+        let stored = Watched { queued: len.ready + len.delayed, received: len.received, dead: len.dead };
+        same("messages according to the events", self.watched, stored)?;
         require(len.received <= self.receipts.len() as u64, "a message is hidden without a receipt")?;
         require(len.ready == 0 || len.waiting == 0, "a request waits although a message is ready")?;
         let ready = state.read::<wire::ListResponse>(Read::QueueList(Default::default()))?.messages;
