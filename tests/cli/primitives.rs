@@ -196,7 +196,12 @@ async fn collections(synod: &Synod) {
 async fn conditions(synod: &Synod) {
     let version = synod.ok(&["multimap", "version", "teams", "a"]).await;
     let add = format!("multimap add teams a 3 --if-version {version}");
+    synod.ok(&["hash", "set", "people", "alice", "role=admin"]).await;
+    let version = synod.json(&["hash", "get", "people", "alice", "role"]).await["version"].to_string();
+    let remove = format!("hash remove people alice role --if-version {version}");
     for (command, code, out) in [
+        (remove.as_str(), 0, ""),
+        (remove.as_str(), 4, ""),
         ("map transaction accounts put a 1 put b -2 ttl 1h check c 0", 0, ""),
         ("map transaction accounts put a 5 insert b 5", 4, ""),
         ("map transaction accounts put a", 2, ""),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::Hash;
-use synod_client::hash::{Change, Field as HashField};
+use synod_client::hash::{Change, Field as HashField, Remove};
 
 use super::caches::{self, Limits};
 use super::collections::Part;
@@ -70,6 +70,8 @@ enum Verb {
         /// Names of the fields.
         #[arg(required = true)]
         fields: Vec<String>,
+        #[command(flatten)]
+        condition: Condition,
     },
     /// Add to the number in a field and print the result.
     Increment {
@@ -233,8 +235,10 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
         Verb::Fields { at, part } => {
             records::list(printing, hash.fields_in(at.key, part.span()), None, Field::from).await?;
         }
-        Verb::Remove { at, fields } => {
-            printer.result(&Cleared { removed: hash.remove(at.key, fields).await? }, "")?;
+        Verb::Remove { at, fields, condition } => {
+            let remove =
+                condition.if_version.into_iter().fold(hash.remove(at.key, fields), Remove::if_version);
+            printer.result(&Cleared { removed: remove.await? }, "")?;
         }
         Verb::Increment { at, field, by } => {
             let value = hash.increment(at.key, field, by).await?;

@@ -191,21 +191,15 @@ impl Hash {
         )
     }
 
-    /// Removes fields of a key. Returns how many of them existed.
-    ///
-    /// # Errors
-    /// See [`Error`](crate::Error).
-    pub async fn remove<N: Into<String>>(
+    /// Removes fields of a key. Returns how many of them existed. Awaiting the result sends the write.
+    pub fn remove<N: Into<String>>(
         &self,
         key: impl Into<String>,
         names: impl IntoIterator<Item = N>,
-    ) -> Result<u64> {
+    ) -> Remove {
         let names = names.into_iter().map(Into::into).collect();
-        let request = wire::RemoveRequest { primitive: None, key: key.into(), names };
-        let partition = self.handle.partition_of(&request.key);
-        let remove = Write::HashRemove(request);
-        let response: Option<wire::RemoveResponse> = self.handle.write_if_exists(partition, remove).await?;
-        Ok(response.unwrap_or_default().removed)
+        let request = wire::RemoveRequest { key: key.into(), names, ..Default::default() };
+        Remove { handle: self.handle.clone(), request, expected: None }
     }
 
     /// Adds to the number in a field and returns the sum. Numbers are stored as by [`Map::increment`](crate::Map::increment).
@@ -357,6 +351,43 @@ impl IntoFuture for Set {
             let set = Write::HashSet(wire::SetRequest { expected_version, ..self.request });
             let response: wire::SetResponse = self.handle.write(partition, set).await?;
             Ok(response.added)
+        }
+        .boxed()
+    }
+}
+
+/// A pending [`Hash::remove`]. Awaiting it sends the write.
+#[derive(Clone, Debug)]
+#[must_use = "nothing is removed until it is awaited"]
+pub struct Remove {
+    handle: Handle,
+    request: wire::RemoveRequest,
+    expected: Option<Version>,
+}
+
+impl Remove {
+    /// Removes the field only if it has this version. Otherwise fails with
+    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict), also if it does not exist. Allowed only with one field.
+    pub const fn if_version(mut self, version: Version) -> Self {
+        self.expected = Some(version);
+        self
+    }
+}
+
+impl IntoFuture for Remove {
+    type Output = Result<u64>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        async move {
+            let partition = self.handle.partition_of(&self.request.key);
+            let expected_version = expected(self.expected)?;
+            let remove = Write::HashRemove(wire::RemoveRequest { expected_version, ..self.request });
+            let response: Option<wire::RemoveResponse> = match self.expected {
+                Some(_) => Some(self.handle.write(partition, remove).await?),
+                None => self.handle.write_if_exists(partition, remove).await?,
+            };
+            Ok(response.unwrap_or_default().removed)
         }
         .boxed()
     }

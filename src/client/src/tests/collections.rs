@@ -174,6 +174,21 @@ async fn configure_does_not_create_a_primitive_that_must_exist() {
 }
 
 #[tokio::test]
+async fn field_of_a_hash_is_removed_only_with_its_current_version() {
+    let (_client, group) = group(3).await;
+    let hash = group.hash("h");
+    let remove = |version| hash.remove("k", ["f"]).if_version(version);
+    assert_eq!(hash.remove("k", ["f"]).await.unwrap(), 0);
+    assert_eq!(remove(crate::Version(1)).await.unwrap_err().code(), ErrorCode::Conflict);
+    hash.set("k", [("f", "1")]).await.unwrap();
+    let old = hash.get("k", "f").await.unwrap().unwrap().version;
+    hash.set("k", [("f", "2")]).await.unwrap();
+    assert_eq!(remove(old).await.unwrap_err().code(), ErrorCode::Conflict);
+    let new = hash.get("k", "f").await.unwrap().unwrap().version;
+    assert_eq!(remove(new).await.unwrap(), 1);
+}
+
+#[tokio::test]
 async fn element_of_a_set_changes_only_with_its_current_version() {
     let (_client, group) = group(3).await;
     let set = group.set("s");

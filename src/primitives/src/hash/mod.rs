@@ -24,6 +24,7 @@ use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_types::ErrorCode;
 
 use crate::apply::Apply as _;
 use crate::cache::CacheEntries;
@@ -43,6 +44,24 @@ fn check<'a>(view: &View<'_>, key: &str, names: impl ExactSizeIterator<Item = &'
         bounds::name("name of the field", name, view.limits().key_bytes)?;
     }
     Ok(())
+}
+
+/// Rejects with `Invalid` if a request expects a version and does not have exactly one field.
+fn check_one_field(expected_version: u64, fields: usize) -> Outcome<()> {
+    if expected_version == 0 || fields == 1 {
+        return Ok(());
+    }
+    let message = "an expected version is allowed only with one field: change the fields one by one";
+    Err(Failure::rejected(ErrorCode::Invalid, message))
+}
+
+/// Rejects with `Conflict` if a field does not have the expected version. 0 accepts any version, and a missing field.
+fn check_version(expected: u64, found: Option<u64>) -> Outcome<()> {
+    if expected == 0 || found == Some(expected) {
+        return Ok(());
+    }
+    let found = found.map_or("the field does not exist".to_owned(), |found| format!("found version {found}"));
+    Err(Failure::rejected(ErrorCode::Conflict, format!("expected version {expected}, but {found}")))
 }
 
 fn field(element: Element) -> Outcome<Field> {

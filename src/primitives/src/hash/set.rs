@@ -20,10 +20,7 @@ impl Apply for SetRequest {
         for field in &self.fields {
             bounds::value(context.limits(), &field.value)?;
         }
-        if self.expected_version != 0 && self.fields.len() != 1 {
-            let message = "an expected version is allowed only with one field: set the fields one by one";
-            return Err(Failure::rejected(ErrorCode::Invalid, message));
-        }
+        super::check_one_field(self.expected_version, self.fields.len())?;
         let version = context.version().get();
         let ttl_ms = context.view().ttl_ms(self.ttl_ms);
         let deadline_ms = ttl_ms.map(|ttl_ms| context.now().plus_ms(ttl_ms).get());
@@ -63,12 +60,7 @@ fn check_condition(request: &SetRequest, view: &View<'_>, collection: &Collectio
             let message = format!("the field \"{}\" already exists, with version {version}", field.name);
             return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
         }
-        if request.expected_version != 0 && found != Some(request.expected_version) {
-            let found =
-                found.map_or("the field does not exist".to_owned(), |found| format!("found version {found}"));
-            let message = format!("expected version {}, but {found}", request.expected_version);
-            return Err(Failure::rejected(ErrorCode::Conflict, message));
-        }
+        super::check_version(request.expected_version, found)?;
     }
     Ok(())
 }

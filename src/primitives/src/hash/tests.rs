@@ -32,6 +32,12 @@ impl Hash {
         self.machine.apply(self.id, Operation::HashSet(SetRequest { key: "k".into(), ..request }))
     }
 
+    fn remove(&mut self, names: &[&str], expected_version: u64) -> Result<u64, ErrorCode> {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        let request = RemoveRequest { primitive: None, key: "k".into(), names, expected_version };
+        self.machine.apply(self.id, Operation::HashRemove(request)).map(|done: RemoveResponse| done.removed)
+    }
+
     fn increment(&mut self, delta: i64) -> Result<i64, ErrorCode> {
         let request = IncrementRequest { key: "k".into(), name: "n".into(), delta, ..Default::default() };
         self.machine
@@ -110,6 +116,21 @@ fn conditions_are_checked_for_all_fields_before_any_is_set() {
     let request = GetRequest { key: "k".into(), names, ..Default::default() };
     let found: GetResponse = hash.machine.query(hash.id, Query::HashGet(request)).unwrap();
     assert_eq!(found.fields.len(), 1);
+}
+
+#[test]
+fn remove_with_a_version_succeeds_only_if_the_field_has_it() {
+    let mut hash = Hash::new();
+    let both = vec![field("a", "1"), field("b", "1")];
+    let old = hash.set(SetRequest { fields: both, ..Default::default() }).unwrap().version;
+    let new = hash.set(SetRequest { fields: vec![field("a", "2")], ..Default::default() }).unwrap().version;
+    assert_eq!(hash.remove(&["a"], old), Err(ErrorCode::Conflict));
+    assert_eq!(hash.machine.last_error(), format!("expected version {old}, but found version {new}"));
+    assert_eq!(hash.remove(&["b", "a"], old), Err(ErrorCode::Invalid));
+    assert_eq!(hash.remove(&[], old), Err(ErrorCode::Invalid));
+    assert_eq!(hash.remove(&["b"], old), Ok(1), "a write of another field keeps the version");
+    assert_eq!(hash.remove(&["b"], old), Err(ErrorCode::Conflict));
+    assert_eq!(hash.fields(), [("a".to_owned(), Bytes::from("2"))]);
 }
 
 #[test]

@@ -64,6 +64,10 @@ impl Model for Hash {
             Write::HashSet(set) => self.change(set.key.clone(), |key| key.set(set, done)),
             Write::HashIncrement(add) => self.change(add.key, |key| key.increment(add.name, add.delta, done)),
             Write::HashRemove(remove) => self.change(remove.key, |key| {
+                for name in &remove.names {
+                    let version = key.fields.get(name).map_or(0, |(found, _)| found.version);
+                    require([0, version].contains(&remove.expected_version), "outdated version accepted")?;
+                }
                 let removed = remove.names.iter().filter_map(|name| key.fields.remove(name)).count() as u64;
                 done.returns(wire::RemoveResponse { removed })
             }),
