@@ -171,23 +171,36 @@ fn proposed(stored: &Configuration, observation: &Observation) -> Option<Configu
         let lacks_writes = observation.running().any(|(_, other)| {
             other.member != replica.member && other.term.get() == stored.term && other.commit > replica.last
         });
-        let is_complete = (is_of_primary || !lacks_writes) && !is_behind_backup(replica, stored, observation);
+        let is_complete =
+            (is_of_primary || !lacks_writes) && backup_ahead(replica, stored, observation).is_none();
         (is_valid && is_complete).then_some((is_of_primary, proposal))
     });
     proposals.max_by_key(|(is_of_primary, _)| *is_of_primary).map(|(_, proposal)| proposal.clone())
 }
 
-/// Whether a replica that does not lead must leave the next term to a backup with a more up-to-date log.
+/// The backup with the most up-to-date log, if a replica that does not lead is behind it and must leave the next term to it.
 ///
 /// After a crash, damage to the last write looks like an incomplete write, so a member can lack acknowledged entries. As the
 /// primary, it would replace them on all backups. The most up-to-date backup takes over when no primary sends heartbeats.
-fn is_behind_backup(replica: &Running, stored: &Configuration, observation: &Observation) -> bool {
+/// It cannot while its disk hangs. The wait has no time limit, because time does not show which entries were acknowledged.
+fn backup_ahead<'a>(
+    replica: &Running,
+    stored: &Configuration,
+    observation: &'a Observation,
+) -> Option<&'a Node> {
     let is_backup = |member: u64| member != stored.primary && stored.members.contains(&member);
+    let backups = observation.running().filter(|(_, it)| is_backup(it.member.get()));
+    let (node, backup) = backups.max_by_key(|(_, it)| (it.last_term, it.last))?;
+    let is_ahead = (backup.last_term, backup.last) > (replica.last_term, replica.last);
     // The log of a leader can grow between two responses.
-    replica.role != Role::Leader
-        && observation.running().any(|(_, other)| {
-            is_backup(other.member.get()) && (other.last_term, other.last) > (replica.last_term, replica.last)
-        })
+    (is_ahead && replica.role != Role::Leader).then_some(node)
+}
+
+/// The backup because of which the register does not accept the proposal of another replica.
+pub(super) fn awaited_backup(observation: &Observation) -> Option<&Node> {
+    let known = observation.configuration()?;
+    let mut proposers = observation.running().filter(|(_, it)| it.proposal.is_some());
+    proposers.find_map(|(_, it)| backup_ahead(it, known, observation))
 }
 
 /// A fence after everything that the register has ever contained. `None` unless every voter responds, because any of them

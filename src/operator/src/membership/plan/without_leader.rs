@@ -6,6 +6,7 @@ use super::{Action, Step, act, all_failed, all_stalled, names, wait, waiting};
 use crate::membership::bootstrap_configuration::BootstrapConfiguration;
 use crate::membership::observation::{Node, Observation, Replica};
 use crate::membership::quorum::{change_might_block, has_quorum};
+use crate::membership::register::awaited_backup;
 use crate::message::join_names;
 
 /// What to do when a majority has lost its data.
@@ -155,6 +156,12 @@ impl WithoutLeader<'_> {
     /// With protocol `Log`: checks whether a replica that can become the primary is available.
     pub(super) fn primary(&self) -> Option<Step> {
         self.observation.configuration()?;
+        if let Some(Node { name, .. }) = awaited_backup(self.observation) {
+            return wait(format!(
+                "electing a leader: waiting for {name}, which has the most up-to-date log; if it does not take over, \
+                 check its disk"
+            ));
+        }
         if has_quorum(self.observation) {
             return wait("electing a leader");
         }

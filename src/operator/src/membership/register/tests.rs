@@ -3,8 +3,8 @@
 use synod_types::{LogIndex, Term};
 
 use super::*;
-use crate::membership::has_quorum;
-use crate::membership::scenario::{configuration, observation};
+use crate::membership::scenario::{configuration, observation, summary};
+use crate::membership::{has_quorum, plan};
 
 /// Two voters. `change` applies to the second node.
 fn pair(nodes: &str, change: impl FnOnce(&mut Running)) -> [Observation; 1] {
@@ -207,4 +207,24 @@ fn member_with_a_shorter_log_leaves_the_next_term_to_a_backup() {
     assert_eq!(primary(restarted, [(2, 0), (1, 5), (2, 0)]), 1, "the longer log is from an earlier term");
     assert_eq!(primary("a=down b=backup:2 c=backup:3", [(2, 1), (2, 1), (2, 0)]), 2);
     assert_eq!(primary("a=head:1 b=backup:2 c=backup:3", [(2, 0), (2, 1), (2, 1)]), 1, "the primary leads");
+}
+
+#[test]
+fn restarted_primary_waits_for_a_backup_with_a_longer_log_and_the_status_names_it() {
+    let (stored, again) = ([configuration(5, 2, &[1, 2])], configuration(6, 3, &[1, 2]));
+    // Only the primary proposes. The backup has this many more entries.
+    let seen = |entries: u64| {
+        let mut seen = pair("a=backup:1 b=backup:2", |b| b.last = LogIndex(entries));
+        let Replica::Running(primary) = &mut seen[0].nodes[0].replica else { panic!("a runs") };
+        primary.proposal = Some(Box::new(again.clone()));
+        seen
+    };
+    let (longer, equal) = (seen(1), seen(0));
+    assert_eq!(next(&stored, &longer), stored);
+    assert_eq!(
+        summary(plan(&longer[0], None)),
+        "wait: electing a leader: waiting for b, which has the most up-to-date log; if it does not take over, check its disk"
+    );
+    assert_eq!(next(&stored, &equal), [again]);
+    assert_eq!(summary(plan(&equal[0], None)), "wait: electing a leader");
 }
