@@ -28,6 +28,9 @@ const PART_BYTES: usize = 32 << 10;
 /// While memory is full, a stream ends if the transport takes no part for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a stream that ends waits until the transport takes its last part.
+const END_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// A list of events up to this length does not count as memory.
 const FEW_EVENTS: usize = 128;
 
@@ -130,16 +133,19 @@ impl Outbox {
         self.parts.closed().await;
     }
 
-    /// Ends the stream after everything that was added. Waits for the client without a limit, so free all else first.
-    pub(super) async fn end(self, status: Status) {
+    /// Ends the stream after everything that was added. Waits for the client up to [`END_TIMEOUT`], so free all else first.
+    pub(super) async fn end(self, mut status: Status) {
+        if !self.buffer.is_empty()
+            && timeout(END_TIMEOUT, self.parts.send(self.buffer.freeze())).await.is_err()
+        {
+            status =
+                Status::unavailable("the client did not read the last events in time: resume the watches");
+        }
         let mut trailers = HeaderMap::new();
         // Fails only for invalid metadata. Clients treat trailers without a status as an error.
         let _ = status.add_header(&mut trailers);
         // The client might be gone.
         let _ = self.trailers.send(trailers);
-        if !self.buffer.is_empty() {
-            let _ = self.parts.send(self.buffer.freeze()).await;
-        }
     }
 }
 
@@ -159,6 +165,23 @@ mod tests {
             let event = vec![0_u8; 3 * PART_BYTES];
             let sent = outbox.send_events(WatchResponse::default(), vec![&event], false).now_or_never();
             assert_eq!(sent.map(|sent| sent.unwrap_err().unwrap().code()), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn end_waits_for_the_client_only_until_the_timeout() {
+        // An empty response has 5 bytes.
+        for (reads, bytes, code) in [(true, 10, Code::Ok), (false, 5, Code::Unavailable)] {
+            let (mut outbox, body) = Outbox::new(WatchMemory::default());
+            outbox.send(WatchResponse::default()).await.unwrap();
+            outbox.flush().await.unwrap();
+            outbox.send(WatchResponse::default()).await.unwrap();
+            let ending = tokio::spawn(outbox.end(Status::ok("")));
+            let wait = if reads { END_TIMEOUT / 2 } else { END_TIMEOUT * 2 };
+            assert_eq!(timeout(wait, ending).await.is_err(), reads);
+            let received = body.collect().await.unwrap();
+            assert_eq!(Status::from_header_map(received.trailers().unwrap()).unwrap().code(), code);
+            assert_eq!(received.to_bytes().len(), bytes);
         }
     }
 }
