@@ -1,6 +1,6 @@
 //! Compiles the `.proto` files with protox, which does not need `protoc`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,9 @@ const ETCD_PACKAGES: [&str; 3] = ["authpb", "etcdserverpb", "mvccpb"];
 
 /// The file with the operations of all primitive types. Their field numbers are 100 x primitive type + operation.
 const COMMANDS: &str = "synod/primitive/v1/command.proto";
+
+/// The type of the field that all requests for primitives have.
+const REFERENCE: &str = ".synod.primitive.v1.PrimitiveReference";
 
 /// The start of each method in a generated server.
 const METHOD_START: &str = "#[allow(non_camel_case_types)]";
@@ -59,6 +62,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         synod = synod.extern_path(format!(".{package}"), format!("crate::etcd::{package}"));
     }
     fs::write(out.join("packages.rs"), packages(&own))?;
+    let (fields, requests) = known_fields(&own);
+    fs::write(out.join("fields.rs"), fields)?;
     synod.compile_fds(own)?;
     // Replaces the files of these packages, which have no services.
     let etcd = descriptors.file.into_iter().filter(|file| is_etcd(file.name())).collect();
@@ -68,7 +73,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     generator().compile_fds(protox::compile(files("proto/atomix_2019")?, ["proto"])?)?;
     // The service `Runtime` has a method `connect`, like the clients with a transport.
     generator().build_transport(false).compile_fds(protox::compile(files("proto/atomix_v4")?, ["proto"])?)?;
-    share_server(&out)
+    share_server(&out, &requests)
 }
 
 /// The `.proto` files in a directory and below it, in a fixed order.
@@ -94,8 +99,40 @@ fn packages(descriptors: &FileDescriptorSet) -> String {
     names.into_iter().flat_map(|name| ["package!(", name, ");\n"]).collect()
 }
 
+/// The table of `src/known_fields.rs`, and the message ID of the request for the path of each method of a primitive.
+fn known_fields(descriptors: &FileDescriptorSet) -> (String, BTreeMap<String, usize>) {
+    let of_files = descriptors.file.iter().flat_map(|file| {
+        file.message_type.iter().map(move |it| (format!(".{}.{}", file.package(), it.name()), it))
+    });
+    let mut messages: Vec<_> = of_files.collect();
+    let mut next = 0_usize;
+    while let Some((outer, message)) = messages.get(next).cloned() {
+        messages.extend(message.nested_type.iter().map(|it| (format!("{outer}.{}", it.name()), it)));
+        next += 1;
+    }
+    let ids: BTreeMap<&str, usize> = messages.iter().map(|(name, _)| name.as_str()).zip(1..).collect();
+    let id = |name: &str| ids.get(name).copied().unwrap_or(0);
+    let (mut fields, mut with_reference) = (BTreeSet::new(), BTreeSet::new());
+    for (name, message) in &messages {
+        fields.extend(message.field.iter().map(|field| (id(name), field.number(), id(field.type_name()))));
+        if message.field.iter().any(|field| field.type_name() == REFERENCE) {
+            with_reference.insert(name.as_str());
+        }
+    }
+    let mut requests = BTreeMap::new();
+    for file in &descriptors.file {
+        for service in &file.service {
+            for method in service.method.iter().filter(|it| with_reference.contains(it.input_type())) {
+                let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
+                requests.insert(path, id(method.input_type()));
+            }
+        }
+    }
+    (format!("&{:?}", Vec::from_iter(fields)), requests)
+}
+
 /// Makes the generated methods use `src/server.rs`. If tonic generates other code one day, that module is reported as unused.
-fn share_server(out: &Path) -> Result<(), Box<dyn Error>> {
+fn share_server(out: &Path, requests: &BTreeMap<String, usize>) -> Result<(), Box<dyn Error>> {
     for file in fs::read_dir(out)? {
         let path = file?.path();
         if path.extension().is_none_or(|extension| extension != "rs") {
@@ -104,7 +141,11 @@ fn share_server(out: &Path) -> Result<(), Box<dyn Error>> {
         let generated = fs::read_to_string(&path)?;
         let mut parts = generated.split(METHOD_START);
         let mut code = parts.next().unwrap_or_default().to_owned();
-        code.extend(parts.map(|part| shared_method(part).unwrap_or_else(|| streaming_method(part))));
+        for part in parts {
+            // The last string before a method is its path.
+            let request = code.rsplit('"').nth(1).and_then(|path| requests.get(path)).copied().unwrap_or(0);
+            code.push_str(&shared_method(part, request).unwrap_or_else(|| streaming_method(part)));
+        }
         fs::write(path, code)?;
     }
     Ok(())
@@ -118,7 +159,7 @@ fn streaming_method(code: &str) -> String {
 }
 
 /// Replaces the method at the start of `code`. `None` if it has a stream of requests.
-fn shared_method(code: &str) -> Option<String> {
+fn shared_method(code: &str, request: usize) -> Option<String> {
     let (method, rest) = code.split_once("Ok(res)")?;
     let rest = rest.split_once("Box::pin(fut)")?.1;
     let shape =
@@ -127,7 +168,7 @@ fn shared_method(code: &str) -> Option<String> {
     Some(format!(
         "let method = crate::server::Method::new(
             self.inner.clone(), |service, request| <T as {handler}(service, request), crate::server::encode_{shape});
-        crate::server::{shape}(method, req, (self.max_decoding_message_size, self.max_encoding_message_size)){rest}"
+        crate::server::{shape}(method, req, {request}, (self.max_decoding_message_size, self.max_encoding_message_size)){rest}"
     ))
 }
 

@@ -14,6 +14,8 @@ pub mod atomix_v4;
 mod convert;
 mod envelopes;
 mod kind;
+#[cfg(feature = "grpc")]
+mod known_fields;
 mod limited;
 mod options;
 #[cfg(feature = "samples")]

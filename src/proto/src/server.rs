@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstEncoder;
 
 use crate::decode_request;
+use crate::known_fields::{self, MessageId};
 use crate::session::v1::{ClientFrame, ServerFrame};
 
 /// Initial size of the two buffers of each call. Most messages are smaller.
@@ -78,14 +79,16 @@ pub(crate) fn encode_server_streaming<A: Message>(
     Box::pin(responses.map(|response| response.map(encode_unary)))
 }
 
-/// Serves a call with one response. The limits are the maximum sizes of a request and of a response.
+/// Serves a call with one response. `message` is the type of a request that must not have unknown fields, or 0.
+/// The limits are the maximum sizes of a request and of a response.
 #[inline(never)]
 pub(crate) fn unary(
     method: Method<Vec<u8>>,
     request: http::Request<impl Body<Error: Into<StdError> + Send> + Send + 'static>,
+    message: MessageId,
     limits: (Option<usize>, Option<usize>),
 ) -> Served {
-    let mut grpc = Grpc::new(BytesCodec).apply_max_message_size_config(limits.0, limits.1);
+    let mut grpc = Grpc::new(BytesCodec(message)).apply_max_message_size_config(limits.0, limits.1);
     Box::pin(async move { Ok(grpc.unary(method, request).await) })
 }
 
@@ -94,9 +97,10 @@ pub(crate) fn unary(
 pub(crate) fn server_streaming(
     method: Method<impl Stream<Item = Result<Vec<u8>, Status>> + Send + 'static>,
     request: http::Request<impl Body<Error: Into<StdError> + Send> + Send + 'static>,
+    message: MessageId,
     limits: (Option<usize>, Option<usize>),
 ) -> Served {
-    let mut grpc = Grpc::new(BytesCodec).apply_max_message_size_config(limits.0, limits.1);
+    let mut grpc = Grpc::new(BytesCodec(message)).apply_max_message_size_config(limits.0, limits.1);
     Box::pin(async move { Ok(grpc.server_streaming(method, request).await) })
 }
 
@@ -119,8 +123,8 @@ impl<E: Stream<Item = Result<Vec<u8>, Status>>> ServerStreamingService<Bytes> fo
     }
 }
 
-/// Passes encoded messages on as they are.
-struct BytesCodec;
+/// Passes encoded messages on as they are. Rejects requests with fields that their type does not have.
+struct BytesCodec(MessageId);
 
 impl Codec for BytesCodec {
     type Encode = Vec<u8>;
@@ -129,11 +133,11 @@ impl Codec for BytesCodec {
     type Decoder = Self;
 
     fn encoder(&mut self) -> Self {
-        Self
+        Self(self.0)
     }
 
     fn decoder(&mut self) -> Self {
-        Self
+        Self(self.0)
     }
 }
 
@@ -156,7 +160,9 @@ impl Decoder for BytesCodec {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+        let request = buffer.copy_to_bytes(buffer.remaining());
+        known_fields::check(self.0, &request).map_err(rejected)?;
+        Ok(Some(request))
     }
 
     fn buffer_settings(&self) -> BufferSettings {

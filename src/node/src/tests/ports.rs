@@ -243,6 +243,39 @@ async fn invalid_calls_are_rejected_and_do_not_disturb_clients() {
 }
 
 #[tokio::test]
+async fn unary_request_for_a_primitive_is_rejected_if_it_has_an_unknown_field() {
+    const UNKNOWN: [u8; 3] = [0xf8, 0x07, 0];
+    let cluster = Cluster::of_partitions(1, 1).await;
+    let channel = cluster.channel(0).await;
+    let call = async |path: &str, parts: &[&[u8]]| {
+        let body = parts.concat();
+        raw(&channel, path, framed(u32::try_from(body.len()).unwrap(), &body)).await
+    };
+    let mut client = cluster.counter(0).await;
+    assert_eq!(increment(&mut client, "hits").await.unwrap(), 1);
+    let known = IncrementRequest { primitive: named("hits"), delta: 1 }.encode_to_vec();
+    let path = "/synod.counter.v1.Counter/Increment";
+    assert_eq!(call(path, &[&known, &UNKNOWN]).await, Some(Code::Unimplemented));
+    assert_eq!(
+        call(path, &[&known, &[0x0a, 3], &UNKNOWN]).await,
+        Some(Code::Unimplemented),
+        "in the reference"
+    );
+    assert_eq!(count(&mut client, "hits").await, 1);
+    assert_eq!(call(path, &[&[0x10, 0], &known]).await, None, "a known field with its default value");
+
+    for path in methods() {
+        let package = path.split('.').nth(1).unwrap();
+        if !["admin", "controller", "peer", "session"].contains(&package) {
+            assert_eq!(call(&path, &[&UNKNOWN]).await, Some(Code::Unimplemented), "{path}");
+        }
+    }
+    // A newer operator manages older nodes during an update.
+    let admin = connect(cluster.nodes[&0].admin_address()).await;
+    assert_eq!(raw(&admin, "/synod.admin.v1.Admin/Status", framed(3, &UNKNOWN)).await, None);
+}
+
+#[tokio::test]
 async fn too_large_requests_are_rejected_with_the_limit() {
     let cluster = Cluster::of_partitions(3, 1).await;
     let leader = cluster.leader().await;

@@ -3,7 +3,7 @@
 //! Every node that hosts a replica of the partition accepts a call, and the leader executes it. The partition is
 //! determined by the key in the request, by its field `partition`, or by the name of the primitive. The first write
 //! creates the primitive, unless the request has `existing` set. The request without its reference to the primitive is
-//! also the command in the log.
+//! also the command in the log. A request with a field that this version does not know is rejected as not supported.
 //!
 //! Writes with the metadata `synod-session` and `synod-sequence` belong to a session. They are executed once, even if
 //! they are sent several times, and the session owns the locks and candidacies that they acquire. `synod-acknowledged`
