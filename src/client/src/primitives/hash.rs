@@ -16,7 +16,7 @@ use synod_proto::primitive::v1::{LenRequest, LenResponse};
 use synod_types::Version;
 
 pub use super::cache::{Eviction, Options, Policy, Stats};
-use super::span::{Span, wire_limit};
+use super::span::Span;
 use super::{cache, expected, number, pages};
 use crate::clock::millis;
 use crate::error::Result;
@@ -171,17 +171,11 @@ impl Hash {
         pages::in_span::<Field>(
             range.into(),
             |field| field.name.as_str(),
-            move |Span { start, end, limit, .. }| {
+            move |start, end, limit| {
                 let (handle, key) = (handle.clone(), key.clone());
                 Box::pin(async move {
                     let partition = handle.partition_of(&key);
-                    let request = wire::FieldsRequest {
-                        key,
-                        start,
-                        end,
-                        limit: wire_limit(limit),
-                        ..Default::default()
-                    };
+                    let request = wire::FieldsRequest { key, start, end, limit, ..Default::default() };
                     let page: Option<wire::FieldsResponse> =
                         handle.read(partition, Read::HashFields(request)).await?;
                     let wire::FieldsResponse { fields, more, .. } = page.unwrap_or_default();

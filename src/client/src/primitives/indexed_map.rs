@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _};
 use synod_proto::indexed_map::v1 as wire;
 use synod_proto::indexed_map::v1::event::Event as WireChange;
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -15,7 +15,6 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::Version;
 
 pub use super::options::Options;
-use super::span::wire_limit;
 use super::{expected, pages};
 use crate::declare::ttl;
 use crate::error::Result;
@@ -206,18 +205,15 @@ impl IndexedMap {
     /// As [`IndexedMap::entries`], for the indexes in a range, and at most `limit` entries.
     pub fn entries_in(&self, range: Range<u64>, limit: Option<usize>) -> BoxStream<'static, Result<Entry>> {
         let (handle, end, limit) = (self.handle.clone(), Some(range.end), limit.unwrap_or(usize::MAX));
-        let first = (range.start.saturating_sub(1), limit);
-        let entries = pages::pages::<Entry, (u64, usize)>(first, move |(after, left)| {
+        pages::limited::<Entry, u64>(range.start.saturating_sub(1), limit, move |after, limit| {
             let handle = handle.clone();
             Box::pin(async move {
-                let request = wire::ListRequest { after, end, limit: wire_limit(left), ..Default::default() };
+                let request = wire::ListRequest { after, end, limit, ..Default::default() };
                 let wire::ListResponse { entries, more, .. } = list(&handle, request).await?;
-                let left = left.saturating_sub(entries.len());
-                let next = entries.last().map(|entry| (entry.index, left)).filter(|_| more);
+                let next = entries.last().map(|entry| entry.index).filter(|_| more);
                 Ok((entries.into_iter().map(Entry::from).collect(), next))
             })
-        });
-        entries.take(limit).boxed()
+        })
     }
 
     /// Returns the number of entries.

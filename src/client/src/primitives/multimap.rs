@@ -17,7 +17,7 @@ use synod_types::Version;
 
 pub use super::options::Options;
 use super::pages;
-use super::span::{Span, wire_limit};
+use super::span::Span;
 use super::versions::versioned;
 use crate::clock;
 use crate::error::Result;
@@ -152,12 +152,11 @@ impl MultiMap {
         range: impl Into<Span>,
     ) -> BoxStream<'static, Result<String>> {
         let (handle, key): (_, String) = (self.handle.clone(), key.into());
-        pages::in_span::<String>(range.into(), String::as_str, move |Span { start, end, limit, .. }| {
+        pages::in_span::<String>(range.into(), String::as_str, move |start, end, limit| {
             let (handle, key) = (handle.clone(), key.clone());
             Box::pin(async move {
                 let partition = handle.partition_of(&key);
-                let request =
-                    wire::GetRequest { key, start, end, limit: wire_limit(limit), ..Default::default() };
+                let request = wire::GetRequest { key, start, end, limit, ..Default::default() };
                 let page: Option<wire::GetResponse> =
                     handle.read(partition, Read::MultimapGet(request)).await?;
                 let wire::GetResponse { values, more, .. } = page.unwrap_or_default();

@@ -18,7 +18,7 @@ pub struct Span {
     pub(crate) start: String,
     /// The smallest key after the range.
     pub(crate) end: Option<String>,
-    /// A prefix of all keys in the range. The listing of a map waits only for transactions on such keys.
+    /// The prefix of the selected keys. The listing of a map waits only for transactions on such keys.
     pub(crate) prefix: String,
     pub(crate) limit: usize,
 }
@@ -40,20 +40,24 @@ impl<'a, R: RangeBounds<&'a str>> From<R> for Span {
 }
 
 impl Span {
-    /// Selects only the keys that start with `prefix`.
+    /// Selects only the keys that start with `prefix`. Replaces an earlier prefix.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        let prefix: String = prefix.into();
-        let mut stem = prefix.trim_end_matches(char::MAX).to_owned();
-        let next = stem.pop().and_then(|last| (last..=char::MAX).nth(1));
-        let end = self.end.into_iter().chain(next.map(|next| format!("{stem}{next}"))).min();
-        Self { start: self.start.max(prefix.clone()), end, prefix, limit: self.limit }
+        Self { prefix: prefix.into(), ..self }
     }
 
     /// Selects only the first `limit` keys.
     #[must_use]
     pub fn limit(self, limit: usize) -> Self {
         Self { limit, ..self }
+    }
+
+    /// The start and the end of the selected keys, for requests that have no prefix.
+    pub(crate) fn into_bounds(self) -> (String, Option<String>) {
+        let mut stem = self.prefix.trim_end_matches(char::MAX).to_owned();
+        let next = stem.pop().and_then(|last| (last..=char::MAX).nth(1));
+        let end = self.end.into_iter().chain(next.map(|next| format!("{stem}{next}"))).min();
+        (self.start.max(self.prefix), end)
     }
 }
 

@@ -20,7 +20,7 @@ pub use self::get::Object;
 pub use self::put::Put;
 pub use super::options::Options;
 use super::pages;
-use super::span::{Span, wire_limit};
+use super::span::Span;
 use crate::error::{Error, Result};
 use crate::events::{Events, Filter};
 use crate::handle::handle;
@@ -166,8 +166,8 @@ impl Objects {
         pages::in_span::<Info>(
             range.into(),
             |object| object.name.as_str(),
-            move |Span { start, end, limit, .. }| {
-                let (handle, limit) = (handle.clone(), wire_limit(limit));
+            move |start, end, limit| {
+                let handle = handle.clone();
                 Box::pin(async move {
                     let list =
                         Read::ObjectsList(wire::ListRequest { start, end, limit, ..Default::default() });
