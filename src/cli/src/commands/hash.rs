@@ -233,7 +233,7 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
             show.print(printing, &synod_client::Versioned { value, version })?;
         }
         Verb::Fields { at, part } => {
-            records::list(printing, hash.fields_in(at.key, part.span()), None, Field::from).await?;
+            records::list(printing, hash.fields_in(at.key, part.span()), Field::from).await?;
         }
         Verb::Remove { at, fields, condition } => {
             let remove =
@@ -252,7 +252,7 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
         Verb::Delete { at } => {
             printer.result(&Cleared { removed: hash.delete(at.key).await? }, "")?;
         }
-        Verb::Keys { part, .. } => records::list(printing, hash.keys_in(part.span()), None, Text).await?,
+        Verb::Keys { part, .. } => records::list(printing, hash.keys_in(part.span()), Text).await?,
         Verb::Len { .. } => Count::print(hash.len().await?, printing)?,
         Verb::Configure { limits, .. } => hash.configure(limits.into()).await?,
         Verb::Stats { .. } => caches::print(printing, hash.stats().await?)?,

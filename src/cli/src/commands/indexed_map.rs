@@ -222,7 +222,7 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
             show.print(printing, &synod_client::Versioned { value, version })?;
         }
         Verb::List { part, .. } => {
-            records::list(printing, map.entries_in(part.numbers()?, part.limit), None, Entry::from).await?;
+            records::list(printing, map.entries_in(part.numbers()?, part.limit), Entry::from).await?;
         }
         Verb::Last { before, .. } => {
             let found = map.last_before(before.unwrap_or(u64::MAX)).await?;

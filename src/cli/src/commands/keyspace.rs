@@ -244,14 +244,14 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
         }
         Verb::List { keys, at, limit, .. } => {
             let found = keyspace.range_at(Keys::prefix(keys.prefix), at.revision);
-            records::list(printing, found, limit, Entry::from).await?;
+            records::list(printing, records::limited(found, limit), Entry::from).await?;
         }
         Verb::Delete { key, prefix, .. } => {
             let keys = prefix.map_or_else(|| Keys::one(key.unwrap_or_default()), Keys::prefix);
             printer.result(&Cleared { removed: keyspace.delete(keys).await? }, "")?;
         }
         Verb::History { key, limit, .. } => {
-            records::list(printing, keyspace.history(key), limit, Version::from).await?;
+            records::list(printing, records::limited(keyspace.history(key), limit), Version::from).await?;
         }
         Verb::Configure { history, max_age, no_max_age, .. } => {
             let current = keyspace.options().await?;

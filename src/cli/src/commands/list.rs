@@ -219,7 +219,7 @@ async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure
             let range = part.numbers()?;
             let count = part.limit.map_or(u64::MAX, |limit| limit as u64);
             let values = list.values_in(range.start..range.end.min(range.start.saturating_add(count)));
-            records::list(printing, values, None, |value| Value::new(&value)).await?;
+            records::list(printing, values, |value| Value::new(&value)).await?;
         }
         Verb::Remove { position, .. } => drop(list.remove(position).await?),
         Verb::Trim { start, end, .. } => list.trim(start..end).await?,

@@ -190,9 +190,7 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
         Verb::Replace(Values { key, values, .. }) => {
             printer.result(&Cleared { removed: map.replace(key, values).await? }, "")?;
         }
-        Verb::Get { key, part, .. } => {
-            records::list(printing, map.get_in(key, part.span()), None, Text).await?
-        }
+        Verb::Get { key, part, .. } => records::list(printing, map.get_in(key, part.span()), Text).await?,
         Verb::Contains { key, value, .. } => {
             return Contained::print(map.contains(key, value).await?, printing);
         }
@@ -206,7 +204,7 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
             print_values(map.intersection(keys).await?, printing).await?
         }
         Verb::Difference(Keys { keys, .. }) => print_values(map.difference(keys).await?, printing).await?,
-        Verb::Keys { part, .. } => records::list(printing, map.keys_in(part.span()), None, Text).await?,
+        Verb::Keys { part, .. } => records::list(printing, map.keys_in(part.span()), Text).await?,
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
@@ -228,7 +226,7 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
 }
 
 async fn print_values(values: BTreeSet<String>, printing: Printing) -> Result<(), Failure> {
-    records::list(printing, futures::stream::iter(values.into_iter().map(Ok)), None, Text).await
+    records::list(printing, futures::stream::iter(values.into_iter().map(Ok)), Text).await
 }
 
 #[derive(Serialize)]

@@ -216,7 +216,7 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
             printer.table(&info, std::slice::from_ref(&info))?;
         }
         Verb::List { prefix, part, .. } => {
-            records::list(printing, objects.list_in(part.span().prefix(prefix)), None, Info::from).await?;
+            records::list(printing, objects.list_in(part.span().prefix(prefix)), Info::from).await?;
         }
         Verb::Delete { object, condition } => {
             let deleted = match condition.if_version {

@@ -306,7 +306,7 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
         }
         Verb::List { dead, limit, .. } => {
             let messages = if dead { queue.dead_letters() } else { queue.messages() };
-            records::list(printing, messages, limit, Message::from).await?;
+            records::list(printing, records::limited(messages, limit), Message::from).await?;
         }
         Verb::Status { .. } => {
             let Counts { ready, delayed, received, dead, waiting } = queue.counts().await?;

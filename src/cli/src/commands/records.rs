@@ -3,7 +3,8 @@
 use std::io::{IsTerminal as _, stdout};
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt as _};
+use futures::stream::Take;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use synod_client::Version;
 
@@ -85,20 +86,23 @@ impl Gone {
     }
 }
 
-/// Prints the items of a stream as a list, at most `limit`.
+/// Prints the items of a stream as a list.
 pub(super) async fn list<T, R: Row>(
     printing: Printing,
     mut items: impl Stream<Item = synod_client::Result<T>> + Unpin,
-    limit: Option<usize>,
     row: impl Fn(T) -> R,
 ) -> Result<(), Failure> {
     let mut printer = printing.printer();
     let mut rows = printer.rows()?;
-    for _ in 0..limit.unwrap_or(usize::MAX) {
-        let Some(item) = items.try_next().await? else { break };
+    while let Some(item) = items.try_next().await? {
         rows.push(&row(item))?;
     }
     rows.end()
+}
+
+/// The first `limit` items of a stream, or all of them.
+pub(super) fn limited<S: Stream>(items: S, limit: Option<usize>) -> Take<S> {
+    items.take(limit.unwrap_or(usize::MAX))
 }
 
 /// A string in a list, for output.
@@ -180,6 +184,13 @@ pub(super) struct Cleared {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn stream_is_limited_only_if_there_is_a_limit() {
+        for (limit, expected) in [(None, 3), (Some(2), 2), (Some(0), 0)] {
+            assert_eq!(limited(futures::stream::iter(0..3), limit).count().await, expected);
+        }
+    }
 
     #[test]
     fn version_must_be_greater_than_zero() {

@@ -177,7 +177,7 @@ async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             return Contained::print(set.contains(item.element).await?, printing);
         }
         Verb::List { prefix, part, .. } => {
-            records::list(printing, set.elements_in(part.span().prefix(prefix)), None, Listed).await?;
+            records::list(printing, set.elements_in(part.span().prefix(prefix)), Listed).await?;
         }
         Verb::Version { item } => versions::print(set.version(item.element).await?, printing)?,
         Verb::Configure { default_ttl, .. } => set.configure(Options { default_ttl }).await?,

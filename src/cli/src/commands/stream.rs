@@ -303,7 +303,7 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
         }
         Verb::List { selection, from, limit, .. } => {
             let messages = stream.messages_of(selection.filter, from);
-            records::list(printing, messages, limit, Message::from).await?;
+            records::list(printing, records::limited(messages, limit), Message::from).await?;
         }
         Verb::Status { .. } => {
             let Info { messages, bytes, first_sequence, last_sequence, subjects, consumers, .. } =
@@ -324,7 +324,7 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             create.start(if new { StartAt::New } else { StartAt::First }).await?;
         }
         Verb::Consumers { .. } => {
-            records::list(printing, stream.consumers(), None, Consumer::from).await?;
+            records::list(printing, stream.consumers(), Consumer::from).await?;
         }
         Verb::DeleteConsumer { consumer, .. } => {
             if !stream.existing_consumer(&*consumer).delete().await? {

@@ -172,7 +172,7 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
         }
         Verb::List { prefix, part, encoding, .. } => {
             let entries = map.entries_in(part.span().prefix(prefix));
-            records::list(printing, entries, None, |entry| Listed::new(entry, encoding)).await?;
+            records::list(printing, entries, |entry| Listed::new(entry, encoding)).await?;
         }
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
