@@ -21,6 +21,7 @@ mod limits;
 mod load;
 mod network;
 mod overload;
+mod past_versions;
 mod pause;
 mod record;
 mod transactions;

@@ -55,8 +55,8 @@ impl Execute for ChangesRequest {
             }
             if interval.contains(&key) {
                 let mut event = event(&contents, &key, revision)?;
-                if bytes > PREVIOUS_BYTES_MAX {
-                    event.prev_kv = None;
+                if bytes <= PREVIOUS_BYTES_MAX {
+                    event.prev_kv = at(&contents, &key, revision - 1)?;
                 }
                 bytes += event.encoded_len();
                 match response.changes.last_mut().filter(|last| last.revision == revision) {
@@ -70,6 +70,7 @@ impl Execute for ChangesRequest {
     }
 }
 
+/// A change, without the previous version.
 fn event(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Event> {
     let found = match current(view, key)?.filter(|found| found.mod_revision == revision) {
         Some(found) => Some(found),
@@ -81,9 +82,5 @@ fn event(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Event> {
     };
     let r#type = if found.is_some() { EventType::Put } else { EventType::Delete };
     let deleted = || KeyValue { key: key.to_vec().into(), mod_revision: revision, ..Default::default() };
-    Ok(Event {
-        r#type: r#type.into(),
-        kv: Some(found.unwrap_or_else(deleted)),
-        prev_kv: at(view, key, revision - 1)?,
-    })
+    Ok(Event { r#type: r#type.into(), kv: Some(found.unwrap_or_else(deleted)), prev_kv: None })
 }

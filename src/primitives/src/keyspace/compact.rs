@@ -4,7 +4,7 @@ use synod_proto::keyspace::v1::{CompactRequest, CompactResponse, Options};
 use synod_storage::state::Table;
 use synod_types::ErrorCode;
 
-use super::history::{revision_of, versions_before};
+use super::history::{DELETION_BYTES, revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};
 use super::users::Access;
 use super::{age, change_log};
@@ -100,14 +100,14 @@ pub(super) fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()>
 /// remains. These versions have no changes any more, so there are at most `HISTORY_MAX`.
 fn forget(contents: &mut Context<'_>, key: &[u8], revision: i64, kept: usize) -> Outcome<()> {
     let view = contents.view();
-    let versions: Vec<_> =
-        view.store.keys(Table::Archive, versions_before(&view, key, revision + 1)).collect();
-    let kept = match versions.last().filter(|last| revision_of(last) == revision) {
-        // The record of a deletion is empty.
-        Some(own) if view.store.get(Table::Archive, own)?.is_some_and(|own| *own == [1]) => 0,
+    let range = versions_before(&view, key, revision + 1);
+    let kept = match view.store.last_archived(range.clone()).filter(|(last, _)| revision_of(last) == revision)
+    {
+        Some((_, DELETION_BYTES)) => 0,
         Some(_) => kept + 1,
         None => kept,
     };
+    let versions: Vec<_> = view.store.keys(Table::Archive, range).collect();
     for forgotten in versions.iter().rev().skip(kept) {
         contents.delete_archived(forgotten)?;
     }

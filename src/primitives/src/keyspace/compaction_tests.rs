@@ -1,5 +1,7 @@
 //! Tests of the size of the history and of the pace of compactions.
 
+use synod_proto::etcd::etcdserverpb::RangeRequest as Range;
+use synod_proto::etcd::etcdserverpb::range_request::SortOrder;
 use synod_proto::keyspace::v1::Options;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
@@ -7,7 +9,7 @@ use synod_proto::primitive::v1::{self as primitive, Create, Delete};
 use synod_storage::state::StateRead as _;
 use synod_types::{ErrorCode, PrimitiveKind};
 
-use super::tests::{Keyspace, put};
+use super::tests::{Keyspace, everything, put};
 use crate::testing::described;
 
 #[test]
@@ -54,6 +56,23 @@ fn compaction_keeps_up_with_writes() {
     }
     assert_eq!(keyspace.machine.advance_ms(5), 1);
     assert_eq!(keyspace.history("old").len(), before - 70);
+}
+
+#[test]
+fn request_reads_a_bounded_part_of_large_past_versions() {
+    let (mut keyspace, value) = (Keyspace::new(), "v".repeat(1 << 20));
+    let revision = (10..80).map(|key| keyspace.put(&key.to_string(), &value)).last().unwrap();
+    for key in 10..80 {
+        keyspace.put(&key.to_string(), "");
+    }
+    let past = Range { revision, keys_only: true, ..everything() };
+    let page = keyspace.read(past.clone()).unwrap();
+    assert_eq!((page.kvs.len(), &*page.next_key), (8, &b"18"[..]));
+    let first = keyspace.read(Range { limit: 1, ..past.clone() }).unwrap();
+    assert_eq!((first.count, &*first.next_key), (70, &b""[..]), "to count keys reads no values");
+    let sorted = Range { sort_order: SortOrder::Descend.into(), ..past };
+    assert_eq!(keyspace.read(sorted), Err(ErrorCode::ResourceExhausted));
+    assert!(keyspace.machine.last_error().contains("past versions"));
 }
 
 fn set_max_age(keyspace: &mut Keyspace, max_age_ms: u64) -> Result<(), ErrorCode> {

@@ -22,7 +22,7 @@ pub(super) fn holds(view: &View<'_>, compare: &Compare, budget: &mut Budget) -> 
     }
     let interval = Interval::new(&compare.key, &compare.range_end);
     let mut is_empty = true;
-    for found in history::scan(view, &interval, None) {
+    for found in history::scan(view, &interval) {
         budget.pass_key()?;
         if !accepts(compare, &found?) {
             return Ok(false);

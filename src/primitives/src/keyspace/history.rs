@@ -55,38 +55,95 @@ pub(super) fn current(view: &View<'_>, key: &[u8]) -> Outcome<Option<KeyValue>> 
     view.get(Record::Item, key)?.map(|stored| key_value(key.to_vec(), stored)).transpose()
 }
 
+/// The size of the record of a deletion, which has only its format byte.
+pub(super) const DELETION_BYTES: usize = 1;
+
+/// A key as of some revision.
+pub(super) enum Found {
+    Current(KeyValue),
+    /// The key has an earlier version of this size. Reading it can access the disk.
+    Archived {
+        key: Vec<u8>,
+        version: Blob,
+        bytes: usize,
+    },
+    /// The key did not exist at that revision.
+    Missing(Vec<u8>),
+}
+
+impl Found {
+    pub(super) fn key(&self) -> &[u8] {
+        match self {
+            Self::Current(found) => &found.key,
+            Self::Archived { key, .. } | Self::Missing(key) => key,
+        }
+    }
+
+    pub(super) const fn exists(&self) -> bool {
+        !matches!(self, Self::Missing(_))
+    }
+
+    /// How many bytes [`Found::read`] reads from the archive.
+    pub(super) const fn archived_bytes(&self) -> usize {
+        if let Self::Archived { bytes, .. } = self { *bytes } else { 0 }
+    }
+
+    pub(super) fn read(self, view: &View<'_>) -> Outcome<Option<KeyValue>> {
+        match self {
+            Self::Current(found) => Ok(Some(found)),
+            Self::Archived { key, version, .. } => {
+                view.store.get(Table::Archive, &version)?.map(|stored| key_value(key, stored)).transpose()
+            }
+            Self::Missing(_) => Ok(None),
+        }
+    }
+}
+
 /// The version of a key as of a past revision.
 pub(super) fn at(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Option<KeyValue>> {
     match current(view, key)? {
         Some(found) if found.mod_revision <= revision => Ok(Some(found)),
-        _ => earlier(view, key, revision),
+        _ => earlier(view, key.to_vec(), revision).read(view),
     }
 }
 
-/// As [`at`], for a key whose current version is later.
-fn earlier(view: &View<'_>, key: &[u8], revision: i64) -> Outcome<Option<KeyValue>> {
-    let last = view.store.scan_back(Table::Archive, versions_before(view, key, revision + 1)).next();
-    let Some((_, stored)) = last.transpose()? else { return Ok(None) };
-    // A deleted key has version 0.
-    Ok(Some(key_value(key.to_vec(), stored)?).filter(|found| found.version > 0))
+/// A key whose current version is later than a revision, as of that revision.
+fn earlier(view: &View<'_>, key: Vec<u8>, revision: i64) -> Found {
+    match view.store.last_archived(versions_before(view, &key, revision + 1)) {
+        Some((version, bytes)) if bytes != DELETION_BYTES => Found::Archived { key, version, bytes },
+        _ => Found::Missing(key),
+    }
 }
 
-/// The keys of an interval as of a revision, in ascending order. `None` is the current revision. Keys that did
-/// not exist at a past revision have version 0, so that the caller can limit how many are passed.
+fn items<'a>(
+    view: &'a View<'a>,
+    interval: &'a Interval,
+) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> {
+    let items = view.scan_from(Record::Item, &interval.start);
+    items.take_while(|item| item.as_ref().map_or(true, |(key, _)| interval.reaches(key)))
+}
+
+/// The current versions of the keys of an interval, in ascending order.
 pub(super) fn scan<'a>(
     view: &'a View<'a>,
     interval: &'a Interval,
+) -> impl Iterator<Item = Outcome<KeyValue>> {
+    items(view, interval)
+        .map(|item| item.map_err(Into::into).and_then(|(key, stored)| key_value(key, stored)))
+}
+
+/// The keys of an interval as of a revision, in ascending order. `None` is the current revision. Keys that did not exist at a
+/// past revision are included, so that the caller can limit how many are passed.
+pub(super) fn scan_at<'a>(
+    view: &'a View<'a>,
+    interval: &'a Interval,
     revision: Option<i64>,
-) -> Box<dyn Iterator<Item = Outcome<KeyValue>> + 'a> {
-    let items = view.scan_from(Record::Item, &interval.start);
-    let items = items.take_while(|item| item.as_ref().map_or(true, |(key, _)| interval.reaches(key)));
+) -> Box<dyn Iterator<Item = Outcome<Found>> + 'a> {
     let Some(revision) = revision else {
-        return Box::new(
-            items.map(|item| item.map_err(Into::into).and_then(|(key, stored)| key_value(key, stored))),
-        );
+        return Box::new(scan(view, interval).map(|found| found.map(Found::Current)));
     };
     let next_past = past_key(view, interval, &interval.start);
-    Box::new(Past { view, interval, revision, items: items.peekable(), next_past })
+    Box::new(Past { view, interval, revision, items: items(view, interval).peekable(), next_past })
 }
 
 /// The first key from `start` on that has an earlier version.
@@ -108,7 +165,7 @@ struct Past<'a, I: Iterator<Item = Result<(Vec<u8>, Blob), Fault>>> {
 
 impl<I: Iterator<Item = Result<(Vec<u8>, Blob), Fault>>> Past<'_, I> {
     /// The version of the next key, or `None` after the last one.
-    fn step(&mut self) -> Outcome<Option<KeyValue>> {
+    fn step(&mut self) -> Outcome<Option<Found>> {
         let past = self.next_past.clone();
         let is_past = |key: &Vec<u8>| past.as_ref().is_none_or(|past| key <= past);
         let item =
@@ -124,16 +181,15 @@ impl<I: Iterator<Item = Result<(Vec<u8>, Blob), Fault>>> Past<'_, I> {
         if let Some((key, stored)) = item {
             let found = key_value(key, stored)?;
             if found.mod_revision <= self.revision {
-                return Ok(Some(found));
+                return Ok(Some(Found::Current(found)));
             }
         }
-        let found = if has_past { earlier(self.view, &key, self.revision)? } else { None };
-        Ok(Some(found.unwrap_or_else(|| KeyValue { key: key.into(), ..Default::default() })))
+        Ok(Some(if has_past { earlier(self.view, key, self.revision) } else { Found::Missing(key) }))
     }
 }
 
 impl<I: Iterator<Item = Result<(Vec<u8>, Blob), Fault>>> Iterator for Past<'_, I> {
-    type Item = Outcome<KeyValue>;
+    type Item = Outcome<Found>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.step().transpose()

@@ -22,6 +22,9 @@ use crate::state_machine::encode;
 /// Maximum number of keys that a page passes.
 const PAGE_KEYS_MAX: usize = 20_000;
 
+/// A page ends when it has read this much of past versions. It can return far less, if only keys are requested.
+const PAGE_ARCHIVED_BYTES_MAX: usize = 8 << 20;
+
 /// Space for the length of a version and for the numbers of a response.
 const FRAMING_BYTES: usize = 32;
 
@@ -85,15 +88,22 @@ impl Page<'_> {
     /// Adds the versions of any revision, with the requested fields.
     fn decode_versions(&mut self, view: &View<'_>, past: Option<i64>) -> Outcome<()> {
         let (interval, mut fields) = (Interval::new(&self.request.key, &self.request.range_end), Vec::new());
-        for found in history::scan(view, &interval, past) {
-            let mut found = found?;
-            let key = std::mem::take(&mut found.key);
+        let mut archived_bytes = 0;
+        for found in history::scan_at(view, &interval, past) {
+            let found = found?;
+            let (key, exists) = (found.key().to_vec(), found.exists());
+            if archived_bytes > PAGE_ARCHIVED_BYTES_MAX {
+                self.rest.next_key = key.into();
+                break;
+            }
             fields.clear();
             if self.returns_next() {
+                archived_bytes += found.archived_bytes();
+                let mut found = KeyValue { key: Bytes::new(), ..found.read(view)?.unwrap_or_default() };
                 omit_unwanted(self.request, &mut found);
                 found.encode_raw(&mut fields);
             }
-            if !self.add(&key, (found.version > 0).then_some(&fields)) {
+            if !self.add(&key, exists.then_some(&fields)) {
                 break;
             }
         }
@@ -160,17 +170,18 @@ pub(super) fn whole(
     let mut response = RangeResponse::default();
     let interval = Interval::new(&request.key, &request.range_end);
     let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-    for found in history::scan(view, &interval, past) {
+    for found in history::scan_at(view, &interval, past) {
         let found = found?;
         budget.pass_key()?;
-        if found.version == 0 {
+        if !found.exists() {
             continue;
         }
         response.count += 1;
         // One more than the limit, to know whether there are more.
         let is_cut = sorting.limits_first() && response.kvs.len() > limit;
-        if !request.count_only && !is_cut && sorting.accepts(&found) {
-            response.kvs.push(found);
+        if !request.count_only && !is_cut {
+            budget.read_archived(found.archived_bytes())?;
+            response.kvs.extend(found.read(view)?.filter(|found| sorting.accepts(found)));
         }
     }
     if !sorting.is_plain() {

@@ -81,7 +81,7 @@ impl Keyspace {
         self.run(vec![put(key, value)]).unwrap().0
     }
 
-    fn read(&mut self, range: Range) -> Result<RangeResponse, ErrorCode> {
+    pub(super) fn read(&mut self, range: Range) -> Result<RangeResponse, ErrorCode> {
         let request = RangeRequest { range: Some(range), ..Default::default() };
         self.machine.query(self.id, Query::KeyspaceRange(request))
     }

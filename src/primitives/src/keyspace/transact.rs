@@ -183,7 +183,7 @@ impl Precheck<'_, '_, '_> {
 
     fn delete(&mut self, delete: &DeleteRangeRequest) -> Outcome<()> {
         let interval = Interval::new(&delete.key, &delete.range_end);
-        for found in history::scan(&self.writer.view(), &interval, None) {
+        for found in history::scan(&self.writer.view(), &interval) {
             let found = found?;
             self.budget.pass_key()?;
             self.changes += 1;
@@ -240,7 +240,7 @@ fn put(writer: &mut Writer<'_, '_>, request: PutRequest, previous: Option<KeyVal
 
 fn delete(writer: &mut Writer<'_, '_>, request: &DeleteRangeRequest) -> Outcome<DeleteRangeResponse> {
     let interval = Interval::new(&request.key, &request.range_end);
-    let deleted: Vec<KeyValue> = history::scan(&writer.view(), &interval, None).collect::<Outcome<_>>()?;
+    let deleted: Vec<KeyValue> = history::scan(&writer.view(), &interval).collect::<Outcome<_>>()?;
     for previous in &deleted {
         writer.delete(previous)?;
     }

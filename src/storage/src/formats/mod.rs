@@ -11,7 +11,7 @@
 //! | `identity` | [identity of the replica](crate::identity) |
 //! | `SEQUENCE.wal` in the log's directory | a segment or a spare segment; the sequence has 16 hexadecimal digits |
 //! | `INDEX-TERM.snapshot` in the snapshots' directory | a snapshot; both numbers have 16 hexadecimal digits |
-//! | `NUMBER.chunk` in the chunks' directory | a large value of the current state, without a header; removed on startup |
+//! | `NUMBER.chunk` in the chunks' directory | a large value of the current state, or past versions of keys, without a header; removed on startup |
 //! | `lock` | empty; its file lock is the lock of the directory |
 //! | `*.tmp` | an unfinished file; removed on startup |
 //!
@@ -61,7 +61,7 @@
 //! | 4 | opened: the first record of an epoch | 0 | 0 | none |
 //! | 5 | seal | 0 | 0 | none |
 //!
-//! # Snapshot, version 2
+//! # Snapshot, version 3
 //!
 //! The file starts with the magic `SYNODSNP` (8), the version (4) and a reserved field (4). Then come blocks: one
 //! header, any number of records blocks, and one footer.
@@ -83,8 +83,8 @@
 //! | footer | number of pairs (8), number of section records (8), [hash of the state](crate::state::StateHash) (16) |
 //!
 //! The number of a record is that of its [table](crate::state::Table), or, from 128 on, that of a section that the
-//! caller defines. Tables are in the order of their numbers, and keys in byte order. Records of sections can be
-//! anywhere between them.
+//! caller defines. Tables are in the order of their numbers, and keys in byte order, except in `Archive`.
+//! Records of sections can be anywhere between them.
 //!
 //! # Identity, version 1
 //!
@@ -111,7 +111,7 @@ pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"SYNODWAL";
 pub(crate) const SEGMENT_VERSION: u32 = 1;
 
 pub(crate) const SNAPSHOT_MAGIC: [u8; 8] = *b"SYNODSNP";
-pub(crate) const SNAPSHOT_VERSION: u32 = 2;
+pub(crate) const SNAPSHOT_VERSION: u32 = 3;
 
 pub(crate) const IDENTITY_MAGIC: [u8; 8] = *b"SYNOD-ID";
 pub(crate) const IDENTITY_VERSION: u32 = 1;

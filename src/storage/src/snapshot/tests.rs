@@ -81,8 +81,11 @@ fn assert_rejected(bytes: &[u8], what: &str) {
             assert!(newest.reader.is_none(), "{what}");
             assert_eq!(newest.damaged.len(), 1, "{what}");
         }
-        // A damaged version number can look like that of a newer version.
-        Err(error) => assert!(matches!(error, SnapshotError::NewerVersion { .. }), "{what}: {error}"),
+        // A damaged version number can look like that of another version.
+        Err(error) => assert!(
+            matches!(error, SnapshotError::NewerVersion { .. } | SnapshotError::OlderVersion { .. }),
+            "{what}: {error}"
+        ),
     }
     let other = SimDisk::new(1);
     let mut receiver = self::store(&other).receiver(id(1), bytes.len() as u64).unwrap();
@@ -209,9 +212,9 @@ fn newest_does_not_skip_a_snapshot_of_another_version() {
     write(&store, 20, &state(), 50).unwrap();
     // The version follows the magic number.
     disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 0).unwrap();
+    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 2, .. })));
+    disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 2).unwrap();
     assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::NewerVersion { .. })));
-    disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 1).unwrap();
-    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 1, .. })));
 }
 
 #[test]

@@ -162,10 +162,17 @@ impl StateRead for MemoryStore {
     fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a> {
         match (range.bounds(), self.tables.get(table)) {
             (Some(bounds), Some(tree)) => Box::new(pairs_in(tree, bounds).map(Pair::key)),
-            (Some(bounds), None) if table == Table::Archive => Box::new(self.archive.keys(bounds)),
+            (Some(bounds), None) if table == Table::Archive => {
+                Box::new(self.archive.places(bounds).map(|(key, _)| key))
+            }
             (Some(bounds), None) => Box::new(self.chunks.keys(bounds)),
             (None, _) => Box::new(std::iter::empty()),
         }
+    }
+
+    fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)> {
+        let (key, place) = self.archive.places(range.bounds()?).next_back()?;
+        Some((key, place.value_bytes as usize))
     }
 
     fn len(&self) -> u64 {

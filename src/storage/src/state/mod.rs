@@ -131,6 +131,9 @@ pub trait StateRead {
     /// Returns the keys in a range, in order, without reading their values.
     fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a>;
 
+    /// Returns the last key in a range of [`Table::Archive`] and the length of its value, without reading the value.
+    fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)>;
+
     /// The number of keys in all tables.
     fn len(&self) -> u64;
 

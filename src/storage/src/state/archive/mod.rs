@@ -55,8 +55,12 @@ impl Archive {
         self.set(key, None)
     }
 
-    pub(super) fn keys<'a>(&'a self, bounds: Bounds<'_>) -> impl Iterator<Item = Blob> + use<'a> {
-        self.index.range(bounds).map(|(key, _)| key)
+    /// The keys in a range, without their values.
+    pub(super) fn places<'a>(
+        &'a self,
+        bounds: Bounds<'_>,
+    ) -> impl DoubleEndedIterator<Item = (Blob, Place)> + use<'a> {
+        self.index.range(bounds)
     }
 
     /// Reads the pairs in a range. Each value is read when the iterator reaches it.

@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use imbl::OrdMap;
 
+use crate::disk;
 use crate::fields::Fields;
 use crate::state::Fault;
 use crate::state::chunks::{ChunkDir, ChunkFile};
@@ -16,6 +17,9 @@ pub(super) const SEGMENT_BYTES: u64 = if cfg!(test) { 256 } else { 256 << 10 };
 
 /// Size of the newest records, which stay in memory. Watches and paged listings seldom read older ones.
 pub(super) const MEMORY_BYTES: u64 = if cfg!(test) { 1_024 } else { 32 << 20 };
+
+/// Maximum number of files that one append writes. With large values, one new segment can displace this many.
+const MOVES_MAX: usize = 32;
 
 /// The size of a record.
 pub(super) const fn record_bytes(key: &[u8], value_bytes: u32) -> u64 {
@@ -81,14 +85,12 @@ impl Segment {
         }
     }
 
-    /// If the disk cannot store the segment, it stays in memory. The limit of the state allows for that.
-    fn move_to(&self, dir: &Arc<ChunkDir>) {
+    fn move_to(&self, dir: &Arc<ChunkDir>) -> disk::Result<()> {
         let mut content = self.content.write().unwrap_or_else(PoisonError::into_inner);
-        if let Content::Memory(bytes) = &*content
-            && let Ok(file) = dir.write(bytes)
-        {
-            *content = Content::File(file);
+        if let Content::Memory(bytes) = &*content {
+            *content = Content::File(dir.write(bytes)?);
         }
+        Ok(())
     }
 }
 
@@ -183,10 +185,17 @@ impl Segments {
         sparsest.map(|(start, _)| *start)
     }
 
+    /// A segment that the disk cannot store stays in memory until a later call. The log is on the same disk: if the problem
+    /// persists, the replica stops before memory is full.
     fn move_old_segments(&mut self) {
         let Some(dir) = &self.dir else { return };
         let recent = self.end.saturating_sub(MEMORY_BYTES);
-        self.segments.range(self.moved_before..recent).for_each(|(_, segment)| segment.move_to(dir));
-        self.moved_before = recent;
+        let old = self.segments.range(self.moved_before..).take_while(|(start, _)| **start < recent);
+        for (start, segment) in old.take(MOVES_MAX) {
+            if segment.move_to(dir).is_err() {
+                return;
+            }
+            self.moved_before = start + 1;
+        }
     }
 }

@@ -12,6 +12,7 @@ use crate::state::KeyRange;
 
 const DIR: &str = "/chunks";
 
+type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn on_disk() -> (Archive, SimDisk) {
@@ -32,7 +33,7 @@ fn put(archive: &mut Archive, number: u64) {
     archive.put(&number.to_be_bytes(), &number.to_le_bytes().repeat(6)).unwrap();
 }
 
-fn parts(archive: &Archive) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Fault> {
+fn parts(archive: &Archive) -> Result<Pairs, Fault> {
     let (mut pairs, mut from) = (Vec::new(), 0);
     while let Some(part) = archive.part(from)? {
         pairs.extend(part.pairs.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
@@ -143,11 +144,15 @@ fn damage_to_any_byte_of_a_file_is_a_fault() {
 }
 
 #[test]
-fn values_stay_in_memory_if_the_disk_cannot_store_them() {
+fn values_stay_in_memory_until_the_disk_can_store_them() {
     let dir = tempfile::tempdir().unwrap();
     let chunks = ChunkDir::open(Arc::new(crate::disk::RealDisk), dir.path().into()).unwrap();
-    dir.close().unwrap();
+    std::fs::remove_dir(dir.path()).unwrap();
     let mut archive = Archive::in_dir(chunks);
     (0..100).for_each(|number| put(&mut archive, number));
     assert_eq!(parts(&archive).unwrap().len(), 100);
+    std::fs::create_dir(dir.path()).unwrap();
+    put(&mut archive, 100);
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count() as u64, (6_400 - MEMORY_BYTES) / SEGMENT_BYTES);
+    assert_eq!(parts(&archive).unwrap().len(), 101);
 }
