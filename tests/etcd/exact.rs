@@ -162,6 +162,22 @@ async fn invalid_watches_are_rejected_as_by_etcd() {
 }
 
 #[tokio::test]
+async fn write_with_an_invalid_client_api_version_is_rejected() {
+    let synod = Synod::start(1).await;
+    let mut clients = synod.clients().await;
+    let request = |version: &[u8]| {
+        let mut request = tonic::Request::new(PutRequest { key: "a".into(), ..Default::default() });
+        request.metadata_mut().insert("client-api-version", version.try_into().unwrap());
+        request
+    };
+    let rejected = clients.kv.put(request(b"3.\xff")).await.unwrap_err();
+    let expected = (Code::InvalidArgument, "etcdserver: invalid client api version");
+    assert_eq!((rejected.code(), rejected.message()), expected);
+    let accepted = clients.kv.put(request(b"3.7")).await.unwrap().into_inner();
+    assert_eq!(accepted.header.unwrap().revision, 2, "this is the first write");
+}
+
+#[tokio::test]
 async fn lock_passes_to_the_next_client_when_the_lease_of_its_holder_ends() {
     let synod = Synod::start(1).await;
     let mut clients = synod.clients().await;

@@ -1,10 +1,13 @@
-//! The JSON gateway and the health service.
+//! The JSON gateway and the health endpoints.
 
+use std::time::{Duration, Instant};
+
+use rustix::process::{Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 
-use crate::server::Synod;
+use crate::server::{Synod, TIMEOUT};
 
 #[tokio::test]
 async fn json_gateway_ignores_unknown_fields_and_always_returns_json() {
@@ -36,4 +39,54 @@ async fn port_has_the_grpc_health_service() {
     let path = "/grpc.health.v1.Health/Check".parse().unwrap();
     let codec = tonic_prost::ProstCodec::<(), ()>::default();
     client.unary(tonic::Request::new(()), path, codec).await.unwrap();
+}
+
+/// The status and the body of the response.
+async fn get(port: u16, path: &str) -> (u16, String) {
+    let mut connection = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    connection.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+}
+
+/// Repeats the request until the response has the status. Returns the last response, also after a timeout.
+async fn get_until(port: u16, path: &str, status: u16) -> (u16, String) {
+    let started = Instant::now();
+    loop {
+        let response = get(port, path).await;
+        if response.0 == status || started.elapsed() > TIMEOUT {
+            return response;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn node_without_a_leader_is_live_but_neither_healthy_nor_ready() {
+    let synod = Synod::start(3).await;
+    let port = synod.ports()[0];
+    let signal_others = |signal| {
+        for node in ["node-1", "node-2"] {
+            kill_process(synod.dev.node_pid("store", node).unwrap(), signal).unwrap();
+        }
+    };
+    let (ok, healthy) = ((200, "ok\n".to_owned()), (200, r#"{"health":"true","reason":""}"#.to_owned()));
+    assert_eq!(get_until(port, "/health", 200).await, healthy);
+    assert_eq!(get_until(port, "/readyz", 200).await, ok);
+    assert_eq!(get(port, "/livez").await, ok);
+
+    signal_others(Signal::STOP);
+    let health = get_until(port, "/health", 503).await;
+    let ready = get_until(port, "/readyz", 503).await;
+    let (live, version) = (get(port, "/livez").await, get(port, "/version").await);
+    signal_others(Signal::CONT);
+    assert_eq!(health, (503, r#"{"health":"false","reason":"RAFT NO LEADER"}"#.to_owned()));
+    assert_eq!(ready, (503, "no leader\n".to_owned()));
+    assert_eq!(live, ok);
+    assert_eq!(version, (200, r#"{"etcdserver":"3.6.0","etcdcluster":"3.6.0"}"#.to_owned()));
+
+    assert_eq!(get_until(port, "/health", 200).await, healthy);
+    assert_eq!(get_until(port, "/readyz", 200).await, ok);
 }

@@ -2,10 +2,12 @@
 //! of the program, and otherwise with recorded ones.
 
 mod differential;
+mod election;
 mod exact;
 mod histories;
 mod http;
 mod kills;
+mod maintenance;
 mod requests;
 mod server;
 mod tls;

@@ -11,12 +11,17 @@ use synod_tests::running::Dev;
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
+/// Maximum time to wait for something that must happen.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The clients of one server.
 #[derive(Clone)]
 pub(crate) struct Clients {
     pub(crate) kv: KvClient<Channel>,
     pub(crate) lease: LeaseClient<Channel>,
     pub(crate) watch: WatchClient<Channel>,
+    /// The connection, for clients of the other services.
+    pub(crate) channel: Channel,
 }
 
 impl Clients {
@@ -31,12 +36,13 @@ impl Clients {
                 }
             }
         };
-        let connected = tokio::time::timeout(Duration::from_secs(60), connecting).await;
+        let connected = tokio::time::timeout(TIMEOUT, connecting).await;
         let channel = connected.expect("the server does not accept connections");
         Self {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(64 << 20),
             lease: LeaseClient::new(channel.clone()),
-            watch: WatchClient::new(channel),
+            watch: WatchClient::new(channel.clone()),
+            channel,
         }
     }
 }
@@ -53,11 +59,16 @@ impl Synod {
     }
 
     pub(crate) async fn with_arguments(replicas: u32, arguments: &[&str]) -> Self {
+        Self::with_spec(&format!("replicas: {replicas}"), arguments).await
+    }
+
+    /// Starts a group with these fields in its `spec`.
+    pub(crate) async fn with_spec(fields: &str, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let manifest = dir.path().join("group.yaml");
         let text = format!(
             "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: store}}\nspec: {{partitions: 1, \
-             replicas: {replicas}, etcd: {{}}}}\n"
+             {fields}, etcd: {{}}}}\n"
         );
         std::fs::write(&manifest, text).unwrap();
         let dev =

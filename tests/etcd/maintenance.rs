@@ -1,0 +1,67 @@
+//! The service `Maintenance`.
+
+use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
+use synod_proto::etcd::etcdserverpb::*;
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::server::{Clients, Synod, TIMEOUT};
+
+/// The hash of a revision on a node, after the node has applied the revision `applied`.
+async fn hash(port: u16, applied: i64, revision: i64) -> (u32, i64) {
+    let mut maintenance = MaintenanceClient::new(Clients::connect(port).await.channel);
+    let latest = HashKvRequest { revision: 0 };
+    let caught_up =
+        async { while maintenance.hash_kv(latest).await.unwrap().into_inner().hash_revision < applied {} };
+    timeout(TIMEOUT, caught_up).await.expect("the node does not catch up");
+    let found = maintenance.hash_kv(HashKvRequest { revision }).await.unwrap().into_inner();
+    (found.hash, found.hash_revision)
+}
+
+#[tokio::test]
+async fn hash_is_equal_on_all_members_and_changes_with_a_write_but_not_with_defragmentation() {
+    let synod = Synod::start(3).await;
+    let (mut clients, ports) = (synod.clients().await, synod.ports());
+    let mut hashes = Vec::new();
+    for value in ["1", "2"] {
+        let put = PutRequest { key: "a".into(), value: value.into(), ..Default::default() };
+        let written = clients.kv.put(put).await.unwrap().into_inner().header.unwrap().revision;
+        let (expected, _) = hash(ports[0], written, 0).await;
+        for port in &ports {
+            assert_eq!(hash(*port, written, 0).await, (expected, written), "port {port}");
+        }
+        hashes.push((expected, written));
+    }
+    let (old, new) = (hashes[0], hashes[1]);
+    assert_ne!(old.0, new.0);
+
+    let mut maintenance = MaintenanceClient::new(clients.channel);
+    let defragmented = maintenance.defragment(DefragmentRequest {}).await.unwrap().into_inner();
+    assert_eq!(defragmented.header.unwrap().revision, new.1);
+    for port in ports {
+        assert_eq!(hash(port, new.1, 0).await, new, "port {port}");
+        assert_eq!(hash(port, new.1, old.1).await, old, "port {port}");
+    }
+    let future = maintenance.hash_kv(HashKvRequest { revision: new.1 + 1 }).await.unwrap_err();
+    let expected = (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision");
+    assert_eq!((future.code(), future.message()), expected);
+}
+
+#[tokio::test]
+async fn full_partition_raises_an_alarm() {
+    let synod = Synod::with_spec("replicas: 1, limits: {stateBytes: 16777216}", &[]).await;
+    let mut clients = synod.clients().await;
+    let mut maintenance = MaintenanceClient::new(clients.channel.clone());
+    let put = PutRequest { key: "a".into(), value: vec![b'x'; 1_000_000].into(), ..Default::default() };
+    clients.kv.put(put.clone()).await.unwrap();
+    assert!(maintenance.alarm(AlarmRequest::default()).await.unwrap().into_inner().alarms.is_empty());
+    for _ in 1..16 {
+        clients.kv.put(put.clone()).await.unwrap();
+    }
+    let full = clients.kv.put(put).await.unwrap_err();
+    let expected = (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
+    assert_eq!((full.code(), full.message()), expected);
+    let listed = maintenance.alarm(AlarmRequest::default()).await.unwrap().into_inner();
+    let member_id = listed.header.unwrap().member_id;
+    assert_eq!(listed.alarms, [AlarmMember { member_id, alarm: AlarmType::Nospace.into() }]);
+}
