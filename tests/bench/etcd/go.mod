@@ -1,4 +1,4 @@
-// The server, load generator and clients of etcd. Used only by `make bench` and `make etcdclients`.
+// The server, load generator and clients of etcd. Used only by `.ci/run`, `make bench` and `make etcdclients`.
 module synod.dev/bench/etcd
 
 go 1.26.0
