@@ -1,7 +1,5 @@
 //! Both APIs of Atomix, used by the Go program in `atomix/`.
 
-use std::process::Command;
-
 use serde_json::json;
 
 use crate::SMALL;
@@ -58,17 +56,8 @@ impl Controller {
         Self
     }
 
-    /// Changes the release, and waits until the previous pods of the operator are gone. Returns whether it succeeded.
     fn upgrade(is_enabled: bool) -> bool {
-        const NAMESPACE: &str = "--namespace=synod-system";
-        let _paused = crate::datastore::without_kills();
-        let pods = kubectl(&[NAMESPACE, "get", "pods", "--output=name"]);
-        let previous = pods.lines().filter(|pod| pod.starts_with("pod/synod-operator-"));
-        let (mut helm, mut wait) = (Command::new("helm"), Command::new("kubectl"));
-        helm.args(["upgrade", "synod", concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/synod"), NAMESPACE]);
-        helm.args(["--reuse-values", "--wait", &format!("--set=atomix2019.enabled={is_enabled}")]);
-        wait.args([NAMESPACE, "wait", "--for=delete", "--timeout=120s"]).args(previous);
-        [helm, wait].iter_mut().all(|command| command.status().is_ok_and(|status| status.success()))
+        crate::helm::upgrade(&format!("atomix2019.enabled={is_enabled}"))
     }
 }
 

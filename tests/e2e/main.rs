@@ -7,6 +7,8 @@
 mod access;
 mod atomix;
 mod datastore;
+mod helm;
+mod installations;
 mod kubectl;
 mod lifecycle;
 mod many_objects;
@@ -37,4 +39,14 @@ metadata: {name: small}
 spec:
   partitions: 1
   storage: {whenDeleted: Retain}
+";
+
+/// A group of one replica, which starts quickly.
+const SINGLE: &str = "
+apiVersion: synod.dev/v1alpha1
+kind: PartitionGroup
+metadata: {name: single}
+spec:
+  partitions: 1
+  replicas: 1
 ";

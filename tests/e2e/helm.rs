@@ -1,0 +1,24 @@
+//! Changes to the installations of Synod through Helm. The functions return whether they succeeded, for use on drop.
+
+use std::process::Command;
+
+use crate::kubectl::kubectl;
+
+pub(crate) const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/synod");
+
+pub(crate) fn helm(arguments: &[&str]) -> bool {
+    let _paused = crate::datastore::without_kills();
+    Command::new("helm").args(arguments).status().is_ok_and(|status| status.success())
+}
+
+/// Changes a value of the release `synod`, and waits until the previous pods of the operator are gone.
+pub(crate) fn upgrade(value: &str) -> bool {
+    const NAMESPACE: &str = "--namespace=synod-system";
+    let _paused = crate::datastore::without_kills();
+    let pods = kubectl(&[NAMESPACE, "get", "pods", "--output=name"]);
+    let previous = pods.lines().filter(|pod| pod.starts_with("pod/synod-operator-"));
+    let (mut helm, mut wait) = (Command::new("helm"), Command::new("kubectl"));
+    helm.args(["upgrade", "synod", CHART, NAMESPACE, "--reuse-values", "--wait", "--set", value]);
+    wait.args([NAMESPACE, "wait", "--for=delete", "--timeout=120s"]).args(previous);
+    [helm, wait].iter_mut().all(|command| command.status().is_ok_and(|status| status.success()))
+}
