@@ -22,6 +22,7 @@ mod scale;
 mod security;
 mod settings;
 mod shortage;
+mod unreadable;
 mod volumes;
 mod workload;
 
