@@ -10,6 +10,7 @@ mod datastore;
 mod helm;
 mod installations;
 mod kubectl;
+mod learner;
 mod lifecycle;
 mod many_objects;
 mod node_failures;
