@@ -9,8 +9,8 @@ use synod_tests::running::eventually;
 
 use crate::cluster::Cluster;
 
-/// Together, these are more than the 32 MiB that stay in memory.
-const VERSIONS: u8 = 80;
+/// Together, these are more than the 16 MiB that stay in memory.
+const VERSIONS: u8 = 48;
 const VALUE_BYTES: usize = 512 << 10;
 
 /// The number of files with past versions at a path or below it. A node can remove files meanwhile.

@@ -96,14 +96,14 @@ impl MemoryStore {
     /// As [`MemoryStore::removed`], for the archive.
     fn archived_removed(&mut self, key: &[u8], place: Option<Place>) -> bool {
         let Some(place) = place else { return false };
-        self.hash.remove_hash(place.hash);
+        self.hash.remove_hash(place.hash.into());
         self.bytes -= memory_bytes(Table::Archive, key.len(), place.value_bytes as usize);
         true
     }
 
     fn put_archived(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
         let (place, old) = self.archive.put(key, value)?;
-        self.hash.add_hash(place.hash);
+        self.hash.add_hash(place.hash.into());
         self.bytes += pair_bytes(Table::Archive, key, value);
         Ok(self.archived_removed(key, old))
     }

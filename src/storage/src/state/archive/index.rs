@@ -1,7 +1,7 @@
 //! An ordered map from keys to the places of their values, with little memory for each key.
 //!
 //! Neighbors share a page, in which each key omits the prefix that it shares with the key before it. The versions of a key
-//! differ only in their last bytes, so most entries have about 40 bytes, regardless of the length of the key.
+//! differ only in their last bytes, so most entries have about 20 bytes, regardless of the length of the key.
 
 use std::ops::{Bound, Range, RangeBounds};
 
@@ -13,8 +13,8 @@ use crate::state::range::Bounds;
 use crate::state::{Blob, Fault};
 
 /// A page is split if it has more entries, or more bytes in its keys.
-const PAGE_ENTRIES_MAX: usize = 16;
-const PAGE_KEY_BYTES_MAX: usize = 4_096;
+const PAGE_ENTRIES_MAX: usize = if cfg!(test) { 8 } else { 32 };
+const PAGE_KEY_BYTES_MAX: usize = 8_192;
 
 /// Space for an entry with a typical key.
 const ENTRY_BYTES: usize = 96;
@@ -26,7 +26,7 @@ pub(in crate::state) struct Place {
     pub(super) position: u64,
     pub(in crate::state) value_bytes: u32,
     /// The hash of the key and the value. It also verifies the file.
-    pub(in crate::state) hash: u128,
+    pub(in crate::state) hash: u64,
 }
 
 /// The map.
@@ -130,13 +130,30 @@ impl Page {
 }
 
 fn read_entry<'a>(fields: &mut Fields<'a>) -> Option<(usize, &'a [u8], Place)> {
-    let (shared, rest_bytes) = (fields.u32()?, fields.u32()?);
-    let rest = fields.bytes(rest_bytes)?;
-    Some((
-        shared as usize,
-        rest,
-        Place { position: fields.u64()?, value_bytes: fields.u32()?, hash: fields.u128()? },
-    ))
+    let mut length = || u32::try_from(read_varint(fields)?).ok();
+    let (shared, rest_bytes, value_bytes) = (length()?, length()?, length()?);
+    let place = Place { position: read_varint(fields)?, value_bytes, hash: fields.u64()? };
+    Some((shared as usize, fields.bytes(rest_bytes)?, place))
+}
+
+fn read_varint(fields: &mut Fields<'_>) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = fields.u8()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            break;
+        }
+    }
+    Some(number)
+}
+
+fn write_varint(mut number: u64, encoded: &mut Vec<u8>) {
+    while number >= 0x80 {
+        encoded.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    encoded.push(number as u8);
 }
 
 /// The page with these entries, unless there are none. The first key shares its prefix with the key of the page.
@@ -145,14 +162,11 @@ fn encode(entries: &[(&[u8], Place)]) -> Result<Option<Pair>, Fault> {
     let (mut encoded, mut previous) = (Vec::with_capacity(entries.len() * ENTRY_BYTES), *last);
     for (key, place) in entries {
         let (shared, rest) = key.split_at(shared_bytes(key, previous));
-        // The segments have accepted the length of the key.
-        for part in [shared, rest] {
-            encoded.extend_from_slice(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_le_bytes());
+        for number in [shared.len() as u64, rest.len() as u64, place.value_bytes.into(), place.position] {
+            write_varint(number, &mut encoded);
         }
-        encoded.extend_from_slice(rest);
-        encoded.extend_from_slice(&place.position.to_le_bytes());
-        encoded.extend_from_slice(&place.value_bytes.to_le_bytes());
         encoded.extend_from_slice(&place.hash.to_le_bytes());
+        encoded.extend_from_slice(rest);
         previous = key;
     }
     Pair::new(last, &encoded).map(Some)

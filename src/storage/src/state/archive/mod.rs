@@ -17,7 +17,7 @@ pub(super) use self::index::Place;
 use self::segments::{Segments, records};
 use super::pair::Pair;
 use super::range::Bounds;
-use super::{ArchivePart, Blob, ChunkDir, Fault, Table, hash};
+use super::{ArchivePart, Blob, ChunkDir, Fault, hash};
 
 /// The table.
 #[derive(Clone, Default)]
@@ -93,7 +93,7 @@ impl Archive {
 
     fn append(&mut self, key: &[u8], value: &[u8]) -> Result<(Place, Option<Place>), Fault> {
         let (position, value_bytes) = self.segments.append(key, value)?;
-        let place = Place { position, value_bytes, hash: hash::pair(Table::Archive, key, value) };
+        let place = Place { position, value_bytes, hash: hash::archived(key, value) };
         Ok((place, self.set(key, Some(place))?))
     }
 
@@ -113,7 +113,7 @@ impl Archive {
 }
 
 fn verify(key: &[u8], value: &[u8], place: Place) -> Result<(), Fault> {
-    if hash::pair(Table::Archive, key, value) == place.hash { Ok(()) } else { Err(damaged()) }
+    if hash::archived(key, value) == place.hash { Ok(()) } else { Err(damaged()) }
 }
 
 fn damaged() -> Fault {

@@ -16,7 +16,7 @@ use crate::state::chunks::{ChunkDir, ChunkFile};
 pub(super) const SEGMENT_BYTES: u64 = if cfg!(test) { 256 } else { 256 << 10 };
 
 /// Size of the newest records, which stay in memory. Watches and paged listings seldom read older ones.
-pub(super) const MEMORY_BYTES: u64 = if cfg!(test) { 1_024 } else { 32 << 20 };
+pub(super) const MEMORY_BYTES: u64 = if cfg!(test) { 1_024 } else { 16 << 20 };
 
 /// Maximum number of files that one append writes. With large values, one new segment can displace this many.
 const MOVES_MAX: usize = 32;

@@ -85,7 +85,7 @@ proptest! {
                 Some(value) => (archive.put(key, value).unwrap().1, model.insert(key.clone(), value.clone())),
                 None => (archive.remove(key).unwrap(), model.remove(key)),
             };
-            prop_assert_eq!(old.map(|old| old.hash), expected.map(|value| hash::pair(Table::Archive, key, &value)));
+            prop_assert_eq!(old.map(|old| old.hash), expected.map(|value| hash::archived(key, &value)));
         }
         for (archive, model) in &copies {
             assert_matches(archive, model, &start, &end);
