@@ -1,5 +1,7 @@
 //! The context of a running command: the environment, and the store limited to one primitive.
 
+mod disk_tables;
+
 use bytes::{Buf as _, Bytes};
 use prost::Message;
 use synod_proto::map::v1::Transaction;
@@ -294,37 +296,6 @@ impl<'a> Context<'a> {
     pub(crate) fn discard_contents(&mut self, contents: u64) -> Outcome<()> {
         deadlines::disarm(&mut self.within(contents))?;
         Ok(contents::discard(self.store, &self.environment, contents.to_be_bytes().to_vec())?)
-    }
-
-    /// Sets a chunk of a content.
-    pub(crate) fn put_chunk(&mut self, content: u64, number: u64, data: &[u8]) -> Result<(), Fault> {
-        self.store.put(Table::Chunks, &keys::chunk(self.records, content, number), data).map(drop)
-    }
-
-    /// Removes all chunks of a content, however many there are. Later reads can still find them.
-    pub(crate) fn discard_chunks(&mut self, content: u64) -> Result<(), Fault> {
-        let prefix = keys::chunks_of(self.records, content);
-        contents::discard_chunks(self.store, &self.environment, prefix)
-    }
-
-    /// Removes the chunks of all contents.
-    pub(crate) fn discard_all_chunks(&mut self) -> Result<(), Fault> {
-        contents::discard_chunks(self.store, &self.environment, self.records.get().to_be_bytes().to_vec())
-    }
-
-    /// Sets a structured record in the table `Archive`.
-    pub(crate) fn archive(&mut self, key: &[u8], message: &impl Message) -> Result<(), Fault> {
-        self.store.put(Table::Archive, key, &encode(message)).map(drop)
-    }
-
-    /// Removes a record of the table `Archive`.
-    pub(crate) fn delete_archived(&mut self, key: &[u8]) -> Result<(), Fault> {
-        self.store.delete(Table::Archive, key).map(drop)
-    }
-
-    /// Removes all records of `contents` in the table `Archive`, however many there are.
-    pub(crate) fn discard_archived(&mut self, contents: u64) -> Result<(), Fault> {
-        contents::discard_archived(self.store, &self.environment, contents.to_be_bytes().to_vec())
     }
 
     /// The options with which the primitive was created.
