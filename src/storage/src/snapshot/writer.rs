@@ -8,7 +8,7 @@ use super::error::{Result, SnapshotError};
 use super::temporary::TemporaryFile;
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta};
 use crate::disk::Disk;
-use crate::state::{Blob, KeyRange, StateSnapshot, Table};
+use crate::state::{ArchivedPairs, Blob, KeyRange, StateSnapshot, Table};
 
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,15 +22,16 @@ pub enum Progress {
 /// Writes the snapshot of a state. If it is dropped before [`SnapshotWriter::finish`], no file remains.
 pub struct SnapshotWriter {
     id: SnapshotId,
-    state: Box<dyn StateSnapshot>,
+    /// Until all tables before the archive are written. That is the last one.
+    state: Option<Box<dyn StateSnapshot>>,
+    /// From then on, the rest of the archive.
+    archive: ArchivedPairs,
     blocks: BlockWriter,
     temporary: TemporaryFile,
     footer: Footer,
     /// The tables still to be written, and the last key written of the first of them.
     tables: &'static [Table],
     last_key: Option<Blob>,
-    /// The next part of the archive.
-    archive_from: u64,
 }
 
 /// The tables in the order in which they are written.
@@ -52,7 +53,8 @@ impl SnapshotWriter {
         let start = [id.index.get().to_le_bytes(), id.term.get().to_le_bytes()].concat();
         blocks.write(BlockKind::Header, &[&start, &meta.header[..]].concat())?;
         let footer = Footer { hash: state.hash(), ..Footer::default() };
-        Ok(Self { id, state, blocks, temporary, footer, tables: &TABLES, last_key: None, archive_from: 0 })
+        let (state, archive) = (Some(state), Box::new(std::iter::empty()));
+        Ok(Self { id, state, archive, blocks, temporary, footer, tables: &TABLES, last_key: None })
     }
 
     /// Writes about `bytes_max` more bytes of the state, and at least one pair.
@@ -62,27 +64,19 @@ impl SnapshotWriter {
     pub fn step(&mut self, bytes_max: u64) -> Result<Progress> {
         let mut bytes = 0;
         while let Some((table, later)) = self.tables.split_first() {
-            if *table == Table::Archive {
-                let Some(part) = self.state.archive_part(self.archive_from)? else {
-                    self.tables = later;
-                    continue;
-                };
-                for (key, value) in &part.pairs {
-                    bytes += self.blocks.record(*table as u8, key, value)?;
-                }
-                self.footer.pairs += part.pairs.len() as u64;
-                self.archive_from = part.next;
-                if bytes >= bytes_max {
-                    return Ok(Progress::More);
-                }
-                continue;
+            if let Some(state) = self.state.take_if(|_| *table == Table::Archive) {
+                self.archive = state.into_archive();
             }
             let range = match self.last_key.take() {
                 // The smallest key that is greater than the last one.
                 Some(last) => KeyRange::all().starting_at([&last[..], &[0]].concat()),
                 None => KeyRange::all(),
             };
-            for pair in self.state.scan(*table, range) {
+            let pairs = match &self.state {
+                Some(state) => state.scan(*table, range),
+                None => Box::new(&mut self.archive),
+            };
+            for pair in pairs {
                 let (key, value) = pair?;
                 bytes += self.blocks.record(*table as u8, &key, &value)?;
                 self.footer.pairs += 1;

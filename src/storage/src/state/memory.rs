@@ -10,7 +10,7 @@ use super::chunks::{Chunk, Chunks};
 use super::pair::{Key, Pair};
 use super::range::Bounds;
 use super::{
-    ArchivePart, Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore,
+    ArchivedPairs, Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore,
     Table, disk_bytes, memory_bytes, pair_bytes,
 };
 
@@ -229,8 +229,8 @@ impl StateStore for MemoryStore {
 }
 
 impl StateSnapshot for MemoryStore {
-    fn archive_part(&self, from: u64) -> Result<Option<ArchivePart>, Fault> {
-        self.archive.part(from)
+    fn into_archive(self: Box<Self>) -> ArchivedPairs {
+        Box::new(self.archive.into_pairs())
     }
 }
 

@@ -180,18 +180,10 @@ pub trait StateStore: StateRead + Send {
 
 /// The content of a store at one moment.
 pub trait StateSnapshot: StateRead + Send + Sync {
-    /// Returns a part of [`Table::Archive`], or none after the last part. Pass 0 for the first part. Unlike a scan, this reads
-    /// files from start to end, and returns the pairs in no defined order.
-    ///
-    /// # Errors
-    /// [`Fault`] if the engine cannot read.
-    fn archive_part(&self, from: u64) -> Result<Option<ArchivePart>, Fault>;
+    /// Releases all other tables, and returns the pairs of [`Table::Archive`] in no defined order. Unlike a scan, this reads
+    /// files from start to end. It can take long, but does not keep the values that the store replaces meanwhile in memory.
+    fn into_archive(self: Box<Self>) -> ArchivedPairs;
 }
 
-/// Pairs of [`Table::Archive`] with about 256 KiB.
-pub struct ArchivePart {
-    /// The keys and values.
-    pub pairs: Vec<(Blob, Blob)>,
-    /// The argument that returns the next part.
-    pub next: u64,
-}
+/// The (key, value) pairs of [`Table::Archive`]. A fault ends the iteration.
+pub type ArchivedPairs = Box<dyn Iterator<Item = Result<(Blob, Blob), Fault>> + Send>;

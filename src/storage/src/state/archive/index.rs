@@ -7,6 +7,7 @@ use std::ops::{Bound, Range, RangeBounds};
 
 use imbl::OrdSet;
 
+use super::Place;
 use crate::fields::Fields;
 use crate::state::pair::{Key, Pair};
 use crate::state::range::Bounds;
@@ -18,16 +19,6 @@ const PAGE_KEY_BYTES_MAX: usize = 8_192;
 
 /// Space for an entry with a typical key.
 const ENTRY_BYTES: usize = 96;
-
-/// Where a value is.
-#[derive(Clone, Copy)]
-pub(in crate::state) struct Place {
-    /// The position of its record in the segments.
-    pub(super) position: u64,
-    pub(in crate::state) value_bytes: u32,
-    /// The hash of the key and the value. It also verifies the file.
-    pub(in crate::state) hash: u64,
-}
 
 /// The map.
 #[derive(Clone, Default)]

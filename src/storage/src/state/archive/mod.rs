@@ -13,11 +13,10 @@ mod segments;
 use std::sync::Arc;
 
 use self::index::Index;
-pub(super) use self::index::Place;
-use self::segments::{Segments, records};
-use super::pair::Pair;
+pub(super) use self::segments::Place;
+use self::segments::Segments;
 use super::range::Bounds;
-use super::{ArchivePart, Blob, ChunkDir, Fault, hash};
+use super::{Blob, ChunkDir, Fault};
 
 /// The table.
 #[derive(Clone, Default)]
@@ -37,15 +36,13 @@ impl Archive {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Blob>, Fault> {
-        self.index.get(key).map(|place| self.value(key, place)).transpose()
+        self.index.get(key).map(|place| self.segments.value(key, place)).transpose()
     }
 
     /// Returns the place of the new value, and that of the previous one.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(Place, Option<Place>), Fault> {
-        if let Some(start) = self.segments.to_reclaim() {
-            for (key, value) in self.part(start)?.into_iter().flat_map(|part| part.pairs) {
-                self.append(&key, &value)?;
-            }
+        for (key, value) in self.segments.to_reclaim()? {
+            self.append(&key, &value)?;
         }
         self.append(key, value)
     }
@@ -68,56 +65,28 @@ impl Archive {
         &'a self,
         bounds: Bounds<'_>,
     ) -> impl DoubleEndedIterator<Item = Result<(Blob, Blob), Fault>> + use<'a> {
-        self.index.range(bounds).map(|(key, place)| self.value(&key, place).map(|value| (key, value)))
+        self.index
+            .range(bounds)
+            .map(|(key, place)| self.segments.value(&key, place).map(|value| (key, value)))
     }
 
-    /// Reads the pairs of the first segment that starts at `from` or later.
-    pub(super) fn part(&self, from: u64) -> Result<Option<ArchivePart>, Fault> {
-        let Some(segment) = self.segments.read_from(from)? else { return Ok(None) };
-        let (mut pairs, mut live_bytes) = (Vec::new(), 0);
-        for record in records(&segment.bytes) {
-            let place = self.index.get(record.key);
-            if let Some(place) = place.filter(|place| place.position == segment.start + record.offset) {
-                verify(record.key, record.value, place)?;
-                let pair = Pair::new(record.key, record.value)?;
-                pairs.push((pair.key(), pair.value()));
-                live_bytes += segments::record_bytes(record.key, place.value_bytes);
-            }
-        }
-        // A pair with a damaged key is not in the index.
-        if live_bytes != segment.live_bytes {
-            return Err(damaged());
-        }
-        Ok(Some(ArchivePart { pairs, next: segment.start + 1 }))
+    /// All pairs, in the order of the segments. Releases the index.
+    pub(super) fn into_pairs(self) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
+        self.segments.into_pairs()
     }
 
     fn append(&mut self, key: &[u8], value: &[u8]) -> Result<(Place, Option<Place>), Fault> {
-        let (position, value_bytes) = self.segments.append(key, value)?;
-        let place = Place { position, value_bytes, hash: hash::archived(key, value) };
+        let place = self.segments.append(key, value)?;
         Ok((place, self.set(key, Some(place))?))
     }
 
     fn set(&mut self, key: &[u8], place: Option<Place>) -> Result<Option<Place>, Fault> {
         let old = self.index.set(key, place)?;
         if let Some(old) = old {
-            self.segments.release(old.position, segments::record_bytes(key, old.value_bytes));
+            self.segments.release(key, old);
         }
         Ok(old)
     }
-
-    fn value(&self, key: &[u8], place: Place) -> Result<Blob, Fault> {
-        let value = self.segments.read(place.position + segments::record_bytes(key, 0), place.value_bytes)?;
-        verify(key, &value, place)?;
-        Ok(Pair::new(&[], &value)?.value())
-    }
-}
-
-fn verify(key: &[u8], value: &[u8], place: Place) -> Result<(), Fault> {
-    if hash::archived(key, value) == place.hash { Ok(()) } else { Err(damaged()) }
-}
-
-fn damaged() -> Fault {
-    Fault("a file with past versions in the directory \"chunks\" is damaged".into())
 }
 
 #[cfg(test)]

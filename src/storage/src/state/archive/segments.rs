@@ -9,8 +9,9 @@ use imbl::OrdMap;
 
 use crate::disk;
 use crate::fields::Fields;
-use crate::state::Fault;
 use crate::state::chunks::{ChunkDir, ChunkFile};
+use crate::state::pair::Pair;
+use crate::state::{Blob, Fault, hash};
 
 /// Size from which a segment is full. It limits the time to write a file, and to reclaim one.
 pub(super) const SEGMENT_BYTES: u64 = if cfg!(test) { 256 } else { 256 << 10 };
@@ -21,26 +22,33 @@ pub(super) const MEMORY_BYTES: u64 = if cfg!(test) { 1_024 } else { 16 << 20 };
 /// Maximum number of files that one append writes. With large values, one new segment can displace this many.
 const MOVES_MAX: usize = 32;
 
+/// Where a value is.
+#[derive(Clone, Copy)]
+pub(in crate::state) struct Place {
+    /// The position of its record.
+    pub(super) position: u64,
+    pub(in crate::state) value_bytes: u32,
+    /// The hash of the key and the value. It also verifies the file.
+    pub(in crate::state) hash: u64,
+}
+
 /// The size of a record.
-pub(super) const fn record_bytes(key: &[u8], value_bytes: u32) -> u64 {
+const fn record_bytes(key: &[u8], value_bytes: u32) -> u64 {
     8 + key.len() as u64 + value_bytes as u64
 }
 
-/// A record of a segment.
-pub(super) struct Record<'a> {
-    pub(super) offset: u64,
-    pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
-}
-
-/// The records in the bytes of a segment.
-pub(super) fn records(bytes: &[u8]) -> impl Iterator<Item = Record<'_>> {
+/// The records in the bytes of a segment: offset, key and value.
+fn records(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8])> {
     let mut fields = Fields(bytes);
     std::iter::from_fn(move || {
-        let offset = (bytes.len() - fields.0.len()) as u64;
+        let offset = bytes.len() - fields.0.len();
         let (key_bytes, value_bytes) = (fields.u32()?, fields.u32()?);
-        Some(Record { offset, key: fields.bytes(key_bytes)?, value: fields.bytes(value_bytes)? })
+        Some((offset, fields.bytes(key_bytes)?, fields.bytes(value_bytes)?))
     })
+}
+
+pub(super) fn damaged() -> Fault {
+    Fault("a file with past versions in the directory \"chunks\" is damaged".into())
 }
 
 enum Content {
@@ -50,29 +58,47 @@ enum Content {
 
 #[derive(Clone)]
 struct Segment {
-    /// Shared with snapshots. They are not affected by appends, because their index does not have the new records.
+    /// Shared with snapshots, which read only their own number of `bytes`.
     content: Arc<RwLock<Content>>,
     bytes: u64,
-    /// The size of the records that were not released.
+    /// The offsets of the released records. Each is below [`SEGMENT_BYTES`].
+    released: Arc<Vec<u32>>,
+    /// The size of the other records, and the wrapping sum of their hashes.
     live_bytes: u64,
+    live_hash: u64,
 }
 
 impl Segment {
-    /// Appends a record and returns its offset, unless the segment is full.
-    fn append(&self, parts: [&[u8]; 4]) -> Option<u64> {
+    /// Appends a record, unless the segment is full or a copy of the store has appended to it. Returns whether it did.
+    fn append(&self, parts: [&[u8]; 4]) -> bool {
         if self.bytes >= SEGMENT_BYTES {
-            return None;
+            return false;
         }
-        let Content::Memory(bytes) = &mut *self.content.write().unwrap_or_else(PoisonError::into_inner)
-        else {
-            return None;
-        };
-        let offset = bytes.len() as u64;
-        parts.into_iter().for_each(|part| bytes.extend_from_slice(part));
-        if bytes.len() as u64 >= SEGMENT_BYTES {
-            bytes.shrink_to_fit();
+        match &mut *self.content.write().unwrap_or_else(PoisonError::into_inner) {
+            Content::Memory(bytes) if bytes.len() as u64 == self.bytes => {
+                parts.into_iter().for_each(|part| bytes.extend_from_slice(part));
+                if bytes.len() as u64 >= SEGMENT_BYTES {
+                    bytes.shrink_to_fit();
+                }
+                true
+            }
+            _ => false,
         }
-        Some(offset)
+    }
+
+    /// Reads the records that were not released.
+    fn pairs(&self) -> Result<Vec<(Blob, Blob)>, Fault> {
+        let (bytes, mut released) = (self.read(0, self.bytes)?, self.released.to_vec());
+        released.sort_unstable();
+        let (mut pairs, mut live_hash) = (Vec::new(), 0_u64);
+        for (offset, key, value) in records(&bytes) {
+            if released.binary_search(&(offset as u32)).is_err() {
+                live_hash = live_hash.wrapping_add(hash::archived(key, value));
+                let pair = Pair::new(key, value)?;
+                pairs.push((pair.key(), pair.value()));
+            }
+        }
+        if live_hash == self.live_hash { Ok(pairs) } else { Err(damaged()) }
     }
 
     fn read(&self, offset: u64, count: u64) -> Result<Vec<u8>, Fault> {
@@ -92,13 +118,6 @@ impl Segment {
         }
         Ok(())
     }
-}
-
-/// A segment that was read.
-pub(super) struct WholeSegment {
-    pub(super) start: u64,
-    pub(super) bytes: Vec<u8>,
-    pub(super) live_bytes: u64,
 }
 
 /// The sequence.
@@ -122,33 +141,38 @@ impl Segments {
         Self { dir: Some(dir), ..Self::default() }
     }
 
-    /// Returns the position of the record and the length of the value.
-    pub(super) fn append(&mut self, key: &[u8], value: &[u8]) -> Result<(u64, u32), Fault> {
+    pub(super) fn append(&mut self, key: &[u8], value: &[u8]) -> Result<Place, Fault> {
         let (Ok(key_bytes), Ok(value_bytes)) = (u32::try_from(key.len()), u32::try_from(value.len())) else {
             return Err(Fault("a key or a value is too large: use less than 4 GiB".into()));
         };
         let parts = [&key_bytes.to_le_bytes(), &value_bytes.to_le_bytes(), key, value];
-        let appended = self.segments.get_max().and_then(|(start, last)| Some((*start, last.append(parts)?)));
-        let (start, offset) = appended.unwrap_or((self.end, 0));
-        if appended.is_none() {
-            self.move_old_segments();
-        }
+        let start = match self.segments.get_max() {
+            Some((start, last)) if last.append(parts) => *start,
+            _ => {
+                self.move_old_segments();
+                self.end
+            }
+        };
         let segment = self.segments.entry(start).or_insert_with(|| {
             let content = Arc::new(RwLock::new(Content::Memory(parts.concat())));
-            Segment { content, bytes: 0, live_bytes: 0 }
+            Segment { content, bytes: 0, released: Arc::default(), live_bytes: 0, live_hash: 0 }
         });
+        let place = Place { position: start + segment.bytes, value_bytes, hash: hash::archived(key, value) };
         let added = record_bytes(key, value_bytes);
-        self.bytes += offset + added - segment.bytes;
-        self.live_bytes += added;
-        segment.bytes = offset + added;
-        segment.live_bytes += added;
-        self.end = self.end.max(start + segment.bytes);
-        Ok((start + offset, value_bytes))
+        for bytes in [&mut segment.bytes, &mut segment.live_bytes, &mut self.bytes, &mut self.live_bytes] {
+            *bytes += added;
+        }
+        segment.live_hash = segment.live_hash.wrapping_add(place.hash);
+        self.end = self.end.max(place.position + added);
+        Ok(place)
     }
 
     /// Marks a record as unused.
-    pub(super) fn release(&mut self, position: u64, bytes: u64) {
-        let Some((&start, segment)) = self.segments.get_prev_mut(&position) else { return };
+    pub(super) fn release(&mut self, key: &[u8], place: Place) {
+        let Some((&start, segment)) = self.segments.get_prev_mut(&place.position) else { return };
+        let bytes = record_bytes(key, place.value_bytes);
+        Arc::make_mut(&mut segment.released).push((place.position - start) as u32);
+        segment.live_hash = segment.live_hash.wrapping_sub(place.hash);
         segment.live_bytes -= bytes;
         self.live_bytes -= bytes;
         if segment.live_bytes == 0 {
@@ -157,32 +181,35 @@ impl Segments {
         }
     }
 
-    /// Reads a part of a record. A file that is too short returns fewer bytes.
-    pub(super) fn read(&self, position: u64, count: u32) -> Result<Vec<u8>, Fault> {
-        let segment = self.segments.get_prev(&position).filter(|_| count > 0);
-        segment.map_or(Ok(Vec::new()), |(start, segment)| segment.read(position - start, count.into()))
+    pub(super) fn value(&self, key: &[u8], place: Place) -> Result<Blob, Fault> {
+        let (start, segment) = self.segments.get_prev(&place.position).ok_or_else(damaged)?;
+        let value = segment.read(place.position - start + record_bytes(key, 0), place.value_bytes.into())?;
+        if hash::archived(key, &value) != place.hash {
+            return Err(damaged());
+        }
+        Ok(Pair::new(&[], &value)?.value())
     }
 
-    /// Reads the first segment that starts at `from` or later.
-    pub(super) fn read_from(&self, from: u64) -> Result<Option<WholeSegment>, Fault> {
-        let Some((&start, segment)) = self.segments.get_next(&from) else { return Ok(None) };
-        Ok(Some(WholeSegment {
-            start,
-            bytes: segment.read(0, segment.bytes)?,
-            live_bytes: segment.live_bytes,
-        }))
+    /// The records that were not released. Reads one segment at a time.
+    pub(super) fn into_pairs(self) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
+        let segments: Vec<_> = self.segments.values().cloned().collect();
+        segments.into_iter().flat_map(|segment| {
+            let (pairs, fault) =
+                segment.pairs().map_or_else(|fault| (Vec::new(), Some(fault)), |pairs| (pairs, None));
+            pairs.into_iter().map(Ok).chain(fault.map(Err))
+        })
     }
 
-    /// The start of a segment whose records must be appended again, so that it is removed: the one with the smallest share in
-    /// use, if a new segment is due and more than half of all bytes are unused. Then the total size does not grow.
-    pub(super) fn to_reclaim(&self) -> Option<u64> {
-        let (_, last) = self.segments.get_max()?;
-        if last.bytes < SEGMENT_BYTES || self.bytes <= 2 * self.live_bytes + MEMORY_BYTES {
-            return None;
+    /// Records that must be appended again, so that their segment is removed. If a new segment is due and more than half of all
+    /// bytes are unused, these are the records of the segment with the smallest share in use. So the total size does not grow.
+    pub(super) fn to_reclaim(&self) -> Result<Vec<(Blob, Blob)>, Fault> {
+        let is_full = |(_, last): &(u64, Segment)| last.bytes >= SEGMENT_BYTES;
+        if self.bytes <= 2 * self.live_bytes + MEMORY_BYTES || !self.segments.get_max().is_some_and(is_full) {
+            return Ok(Vec::new());
         }
         let sparsest =
-            self.segments.iter().min_by_key(|(_, segment)| segment.live_bytes * 1_000 / segment.bytes);
-        sparsest.map(|(start, _)| *start)
+            self.segments.values().min_by_key(|segment| segment.live_bytes * 1_000 / segment.bytes);
+        sparsest.map_or(Ok(Vec::new()), Segment::pairs)
     }
 
     /// A segment that the disk cannot store stays in memory until a later call. The log is on the same disk: if the problem

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
-use super::segments::{MEMORY_BYTES, SEGMENT_BYTES};
+use super::segments::{MEMORY_BYTES, SEGMENT_BYTES, damaged};
 use super::*;
 use crate::disk::{Disk as _, SimDisk};
-use crate::state::KeyRange;
+use crate::state::{KeyRange, hash};
 
 const DIR: &str = "/chunks";
 
@@ -33,18 +33,14 @@ fn put(archive: &mut Archive, number: u64) {
     archive.put(&number.to_be_bytes(), &number.to_le_bytes().repeat(6)).unwrap();
 }
 
-fn parts(archive: &Archive) -> Result<Pairs, Fault> {
-    let (mut pairs, mut from) = (Vec::new(), 0);
-    while let Some(part) = archive.part(from)? {
-        pairs.extend(part.pairs.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
-        from = part.next;
-    }
-    Ok(pairs)
+fn pairs(archive: &Archive) -> Result<Pairs, Fault> {
+    let pairs = archive.clone().into_pairs();
+    pairs.map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec()))).collect()
 }
 
 fn assert_matches(archive: &Archive, model: &Model, start: &[u8], end: &[u8]) {
     assert_eq!(archive.len(), model.len());
-    let mut all = parts(archive).unwrap();
+    let mut all = pairs(archive).unwrap();
     all.sort();
     assert_eq!(all, Vec::from_iter(model.clone()));
     for key in model.keys().map(Vec::as_slice).chain([start, end]) {
@@ -108,7 +104,7 @@ fn files_are_removed_with_their_last_value_unless_a_snapshot_needs_them() {
     (0..100).for_each(|number| put(&mut archive, number));
     let snapshot = archive.clone();
     (0..100_u64).for_each(|number| assert!(archive.remove(&number.to_be_bytes()).unwrap().is_some()));
-    assert_eq!(parts(&snapshot).unwrap().len(), 100);
+    assert_eq!(pairs(&snapshot).unwrap().len(), 100);
     drop(snapshot);
     assert_eq!(file_bytes(&disk), 0);
 }
@@ -122,7 +118,7 @@ fn few_remaining_values_do_not_keep_their_files() {
             archive.remove(&old.to_be_bytes()).unwrap();
         }
     }
-    let live_bytes = 64 * parts(&archive).unwrap().len() as u64;
+    let live_bytes = 64 * pairs(&archive).unwrap().len() as u64;
     assert!(file_bytes(&disk) <= 2 * live_bytes + MEMORY_BYTES, "{} for {live_bytes}", file_bytes(&disk));
 }
 
@@ -135,12 +131,12 @@ fn damage_to_any_byte_of_a_file_is_a_fault() {
         let mut byte = [0];
         file.read_at(offset, &mut byte).unwrap();
         file.write_at(offset, &[byte[0] ^ 1]).unwrap();
-        assert_eq!(parts(&archive), Err(damaged()), "byte {offset}");
+        assert_eq!(pairs(&archive), Err(damaged()), "byte {offset}");
         assert_eq!(archive.get(&key).is_err(), offset >= 16, "byte {offset}");
         file.write_at(offset, &byte).unwrap();
     }
     disk.remove(&files(&disk)[0]).unwrap();
-    assert!(archive.get(&key).is_err() && parts(&archive).is_err());
+    assert!(archive.get(&key).is_err() && pairs(&archive).is_err());
 }
 
 #[test]
@@ -150,9 +146,9 @@ fn values_stay_in_memory_until_the_disk_can_store_them() {
     std::fs::remove_dir(dir.path()).unwrap();
     let mut archive = Archive::in_dir(chunks);
     (0..100).for_each(|number| put(&mut archive, number));
-    assert_eq!(parts(&archive).unwrap().len(), 100);
+    assert_eq!(pairs(&archive).unwrap().len(), 100);
     std::fs::create_dir(dir.path()).unwrap();
     put(&mut archive, 100);
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count() as u64, (6_400 - MEMORY_BYTES) / SEGMENT_BYTES);
-    assert_eq!(parts(&archive).unwrap().len(), 101);
+    assert_eq!(pairs(&archive).unwrap().len(), 101);
 }

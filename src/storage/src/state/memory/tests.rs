@@ -116,6 +116,18 @@ fn snapshot_is_isolated_from_later_writes() {
 }
 
 #[test]
+fn reading_the_archive_of_a_snapshot_releases_its_other_tables() {
+    let (mut store, dir) = on_disk();
+    store.put(Table::Chunks, b"k", &vec![1; LARGE_BYTES]).unwrap();
+    store.put(Table::Archive, b"k", b"old").unwrap();
+    let archived = store.snapshot().into_archive();
+    store.delete(Table::Chunks, b"k").unwrap();
+    store.put(Table::Archive, b"k", b"new").unwrap();
+    assert_eq!(files(dir.path()), 0);
+    assert_eq!(archived.map(|pair| pair.unwrap().1.to_vec()).collect::<Vec<_>>(), [b"old"]);
+}
+
+#[test]
 fn large_chunks_do_not_count_as_memory() {
     let (mut store, dir) = on_disk();
     store.put(Table::Chunks, b"large", &vec![1; 1 << 20]).unwrap();
