@@ -47,3 +47,25 @@ fn rolling_update_waits_for_evictions_of_other_users() {
         pods(&cluster).is_disjoint(&before) && cluster.is_group_ready_with(3)
     });
 }
+
+#[test]
+fn bug_edit_of_the_stateful_set_is_reverted_without_an_eviction() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    let before = pods(&cluster);
+
+    // During the pause, the StatefulSet controller observes the edit before the operator reverts it.
+    cluster.patch_group(json!({"spec": {"paused": true}}));
+    cluster.eventually("the group is paused", || {
+        let group = cluster.plane.find("partitiongroup/sample").unwrap();
+        group["status"]["observedGeneration"] == group["metadata"]["generation"]
+    });
+    let edit = json!({"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 1}}}}).to_string();
+    cluster.plane.kubectl(&["patch", "statefulset/sample-p0", "--type=merge", "--patch", &edit]);
+    cluster.eventually("the pods differ from the template", || !cluster.is_group_ready_with(3));
+
+    cluster.patch_group(json!({"spec": {"paused": false}}));
+    cluster.eventually("the group is ready again", || cluster.is_group_ready_with(3));
+    assert_eq!(pods(&cluster), before, "no pod is replaced");
+}
