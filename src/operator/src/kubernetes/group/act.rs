@@ -1,6 +1,7 @@
 //! Stage 6: writes the Kubernetes objects and executes the planned steps.
 
 use futures::future::join_all;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, ObjectMeta};
@@ -63,6 +64,15 @@ impl Task<'_> {
         }
     }
 
+    /// Whether the StatefulSet is known to have the spec that the plan is based on. The operator might just have reverted an edit
+    /// of its template: then the pods are not outdated.
+    async fn is_set_unchanged(&self, client: &Client, scope: &Scope) -> bool {
+        let Some(observed) = self.objects.set.as_deref() else { return false };
+        let api: Api<StatefulSet> = Api::namespaced(client.clone(), &scope.namespace);
+        let current = api.get(&observed.name_any()).await;
+        current.is_ok_and(|current| current.metadata.generation == observed.metadata.generation)
+    }
+
     /// Executes the plan. Returns whether a step was taken, so that the next one can follow soon.
     async fn act(&self, client: &Client, scope: &Scope) -> Result<bool, Rejected> {
         let (mut acted, mut rejected) = (false, None);
@@ -80,6 +90,7 @@ impl Task<'_> {
         if let Rollout::Replace { ordinal, is_running, reason } = &self.plan.rollout
             && let Some(pod) = self.objects.replicas.iter().find(|replica| replica.ordinal == *ordinal)
             && let Some(pod) = pod.pod.as_deref()
+            && self.is_set_unchanged(client, scope).await
         {
             let (group, partition) = (scope.label(), self.objects.id);
             match replace(client, scope, pod, *is_running).await {
