@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use futures::TryStreamExt as _;
-use synod_client::Keyspace;
 use synod_client::keyspace::Keys;
+use synod_client::{Keyspace, PrimitiveKind};
 use synod_tests::running::eventually;
 
 use crate::cluster::Cluster;
@@ -52,6 +52,22 @@ async fn past_versions_in_files_survive_a_restart_and_are_removed_by_a_compactio
     assert_readable(&keyspace, &revisions).await;
     eventually("every node has files again", || !files(&cluster).contains(&0)).await;
     keyspace.compact(*revisions.last().unwrap()).await.unwrap();
+    eventually("no node has files", || files(&cluster) == [0; 3]).await;
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_a_keyspace_removes_its_files_in_several_steps() {
+    let cluster = Cluster::start("").await;
+    let (client, group) = cluster.view.client().await;
+    let keyspace = group.keyspace("k");
+    // One step removes 100 versions, and the newest 64 stay in memory.
+    for _ in 0..200 {
+        keyspace.put("key", vec![0; 256 << 10]).await.unwrap();
+    }
+    eventually("every node has files for two steps", || files(&cluster).iter().all(|count| *count > 100))
+        .await;
+    assert!(group.delete(PrimitiveKind::Keyspace, "k").await.unwrap());
     eventually("no node has files", || files(&cluster) == [0; 3]).await;
     client.close().await;
 }
