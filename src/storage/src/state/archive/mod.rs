@@ -1,7 +1,8 @@
 //! The table of values that are many and rarely read, which an engine can keep in files instead of memory.
 //!
 //! Pairs are appended to [segments]. The newest segments are in memory, and each older one is a file. An [index] in memory has
-//! the position of each key. So only a read of an old value accesses the disk.
+//! the position of each key. So a read accesses the disk only for an old value, and a removal never reads it.
+//! A put that starts a segment can write older ones to files, and read one to reclaim its space.
 //!
 //! As those of chunks, the files need no sync, and snapshots keep the files that they need.
 //!
