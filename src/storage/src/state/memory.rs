@@ -1,14 +1,11 @@
 //! In-memory engine on a persistent B-tree.
 
-use std::ops::Bound;
 use std::sync::Arc;
-
-use imbl::OrdSet;
 
 use super::archive::{Archive, Place};
 use super::chunks::{Chunk, Chunks};
-use super::pair::{Key, Pair};
-use super::range::Bounds;
+use super::pair::Pair;
+use super::tree::Tree;
 use super::{
     ArchivedPairs, Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore,
     Table, disk_bytes, memory_bytes, pair_bytes,
@@ -32,18 +29,18 @@ pub struct MemoryStore {
 /// One tree for each table except `Chunks` and `Archive`, which keeps small tables shallow.
 #[derive(Clone, Default)]
 struct Tables {
-    meta: OrdSet<Pair>,
-    registry: OrdSet<Pair>,
-    sessions: OrdSet<Pair>,
-    results: OrdSet<Pair>,
-    ownership: OrdSet<Pair>,
-    timers: OrdSet<Pair>,
-    data: OrdSet<Pair>,
+    meta: Tree,
+    registry: Tree,
+    sessions: Tree,
+    results: Tree,
+    ownership: Tree,
+    timers: Tree,
+    data: Tree,
 }
 
 impl Tables {
     /// The tree of a table; none for `Chunks` and `Archive`.
-    const fn get(&self, table: Table) -> Option<&OrdSet<Pair>> {
+    const fn get(&self, table: Table) -> Option<&Tree> {
         Some(match table {
             Table::Meta => &self.meta,
             Table::Registry => &self.registry,
@@ -56,7 +53,7 @@ impl Tables {
         })
     }
 
-    const fn get_mut(&mut self, table: Table) -> Option<&mut OrdSet<Pair>> {
+    const fn get_mut(&mut self, table: Table) -> Option<&mut Tree> {
         Some(match table {
             Table::Meta => &mut self.meta,
             Table::Registry => &mut self.registry,
@@ -117,17 +114,15 @@ impl MemoryStore {
     }
 }
 
-fn pairs_in<'a>(
-    tree: &'a OrdSet<Pair>,
-    (start, end): Bounds<'_>,
-) -> impl DoubleEndedIterator<Item = &'a Pair> + use<'a> {
-    tree.range::<_, Key<'_>>((start.map(Key), end.map(Key)))
+fn pairs_in(tree: &Tree, range: KeyRange) -> impl Iterator<Item = &Pair> {
+    // Most scans end after a few pairs. To compare these costs less than to search for the end.
+    tree.ascending(range.start()).take_while(move |pair| range.ends_after(pair.key_slice()))
 }
 
 impl StateRead for MemoryStore {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Blob>, Fault> {
         match self.tables.get(table) {
-            Some(tree) => Ok(tree.get(&Key(key)).map(Pair::value)),
+            Some(tree) => Ok(tree.get(key).map(Pair::value)),
             None if table == Table::Archive => self.archive.get(key),
             None => self.chunks.get(key),
         }
@@ -135,13 +130,12 @@ impl StateRead for MemoryStore {
 
     fn scan<'a>(&'a self, table: Table, range: KeyRange) -> Scan<'a> {
         match (range.bounds(), self.tables.get(table)) {
-            (Some((start, _)), Some(tree)) => {
-                // Most scans end after a few pairs. To compare these costs less than to search for the end.
-                let pairs = pairs_in(tree, (start, Bound::Unbounded));
-                let pairs = pairs.take_while(move |pair| range.ends_after(pair.key_slice()));
-                Box::new(pairs.map(|pair| Ok((pair.key(), pair.value()))))
+            (Some(_), Some(tree)) => {
+                Box::new(pairs_in(tree, range).map(|pair| Ok((pair.key(), pair.value()))))
             }
-            (Some(bounds), None) if table == Table::Archive => Box::new(self.archive.range(bounds)),
+            (Some(_), None) if table == Table::Archive => {
+                Box::new(self.archive.index().ascending(range).map(|entry| self.archive.read(entry)))
+            }
             (Some(bounds), None) => Box::new(self.chunks.range(bounds)),
             (None, _) => Box::new(std::iter::empty()),
         }
@@ -149,11 +143,14 @@ impl StateRead for MemoryStore {
 
     fn scan_back<'a>(&'a self, table: Table, range: KeyRange) -> Scan<'a> {
         match (range.bounds(), self.tables.get(table)) {
-            (Some(bounds), Some(tree)) => {
-                let pairs = pairs_in(tree, bounds);
-                Box::new(pairs.rev().map(|pair| Ok((pair.key(), pair.value()))))
+            (Some(_), Some(tree)) => {
+                let pairs =
+                    tree.descending(range.end()).take_while(move |pair| pair.key_slice() >= range.start());
+                Box::new(pairs.map(|pair| Ok((pair.key(), pair.value()))))
             }
-            (Some(bounds), None) if table == Table::Archive => Box::new(self.archive.range(bounds).rev()),
+            (Some(_), None) if table == Table::Archive => {
+                Box::new(self.archive.index().descending(range).map(|entry| self.archive.read(entry)))
+            }
             (Some(bounds), None) => Box::new(self.chunks.range(bounds).rev()),
             (None, _) => Box::new(std::iter::empty()),
         }
@@ -161,9 +158,9 @@ impl StateRead for MemoryStore {
 
     fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a> {
         match (range.bounds(), self.tables.get(table)) {
-            (Some(bounds), Some(tree)) => Box::new(pairs_in(tree, bounds).map(Pair::key)),
-            (Some(bounds), None) if table == Table::Archive => {
-                Box::new(self.archive.places(bounds).map(|(key, _)| key))
+            (Some(_), Some(tree)) => Box::new(pairs_in(tree, range).map(Pair::key)),
+            (Some(_), None) if table == Table::Archive => {
+                Box::new(self.archive.index().ascending(range).map(|(key, _)| key))
             }
             (Some(bounds), None) => Box::new(self.chunks.keys(bounds)),
             (None, _) => Box::new(std::iter::empty()),
@@ -171,13 +168,14 @@ impl StateRead for MemoryStore {
     }
 
     fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)> {
-        let (key, place) = self.archive.places(range.bounds()?).next_back()?;
+        let (key, place) = self.archive.index().descending(range).next()?;
         Some((key, place.value_bytes as usize))
     }
 
     fn len(&self) -> u64 {
         let trees = Table::ALL.iter().filter_map(|table| self.tables.get(*table));
-        trees.map(|tree| tree.len() as u64).sum::<u64>() + (self.chunks.len() + self.archive.len()) as u64
+        trees.map(|tree| tree.len() as u64).sum::<u64>()
+            + (self.chunks.len() + self.archive.index().len()) as u64
     }
 
     fn bytes(&self) -> u64 {
@@ -214,7 +212,7 @@ impl StateStore for MemoryStore {
             let old = self.chunks.remove(key);
             return Ok(self.chunk_removed(key, old.as_deref()));
         };
-        let old = tree.remove(&Key(key));
+        let old = tree.remove(key);
         Ok(self.removed(table, key, old.as_ref()))
     }
 

@@ -16,6 +16,7 @@ mod hash;
 mod memory;
 mod pair;
 mod range;
+mod tree;
 
 pub use chunks::ChunkDir;
 pub use hash::StateHash;

@@ -30,6 +30,11 @@ impl Pair {
         Ok(Self(ThinArc::from_header_and_slice(length, &joined)))
     }
 
+    /// A copy that does not keep the value in memory.
+    pub(super) fn without_value(&self) -> Self {
+        Self(ThinArc::from_header_and_slice(self.0.header.header, self.key_slice()))
+    }
+
     fn end_of_key(&self) -> usize {
         self.0.header.header as usize
     }
@@ -110,6 +115,14 @@ impl Eq for Pair {}
 pub struct Blob {
     bytes: Bytes,
     range: Range<usize>,
+}
+
+#[cfg(test)]
+impl Blob {
+    /// Whether anything else keeps the pair in memory.
+    pub(super) fn is_shared(&self) -> bool {
+        ThinArc::strong_count(&self.bytes) > 1
+    }
 }
 
 impl Deref for Blob {

@@ -57,9 +57,19 @@ impl KeyRange {
         self
     }
 
+    /// The least key.
+    pub(super) fn start(&self) -> &[u8] {
+        &self.start
+    }
+
+    /// The key after the range, if there is one.
+    pub(super) fn end(&self) -> Option<&[u8]> {
+        self.end.as_deref()
+    }
+
     /// Whether a key is before the end of the range.
     pub(super) fn ends_after(&self, key: &[u8]) -> bool {
-        self.end.as_deref().is_none_or(|end| key < end)
+        self.end().is_none_or(|end| key < end)
     }
 
     /// The lower and upper bound, unless the range is empty.

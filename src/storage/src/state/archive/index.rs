@@ -3,15 +3,13 @@
 //! Neighbors share a page, in which each key omits the prefix that it shares with the key before it. The versions of a key
 //! differ only in their last bytes, so most entries have about 20 bytes, regardless of the length of the key.
 
-use std::ops::{Bound, Range, RangeBounds};
-
-use imbl::OrdSet;
+use std::ops::Range;
 
 use super::Place;
 use crate::fields::Fields;
-use crate::state::pair::{Key, Pair};
-use crate::state::range::Bounds;
-use crate::state::{Blob, Fault};
+use crate::state::pair::Pair;
+use crate::state::tree::Tree;
+use crate::state::{Blob, Fault, KeyRange};
 
 /// A page is split if it has more entries, or more bytes in its keys.
 const PAGE_ENTRIES_MAX: usize = if cfg!(test) { 8 } else { 32 };
@@ -22,14 +20,14 @@ const ENTRY_BYTES: usize = 96;
 
 /// The map.
 #[derive(Clone, Default)]
-pub(super) struct Index {
+pub(in crate::state) struct Index {
     /// The key of a page is that of its last entry. No page is empty.
-    pages: OrdSet<Pair>,
+    pages: Tree,
     len: usize,
 }
 
 impl Index {
-    pub(super) const fn len(&self) -> usize {
+    pub(in crate::state) const fn len(&self) -> usize {
         self.len
     }
 
@@ -40,7 +38,7 @@ impl Index {
 
     /// Sets or removes the place of a key. Returns the previous one.
     pub(super) fn set(&mut self, key: &[u8], place: Option<Place>) -> Result<Option<Place>, Fault> {
-        let stored = self.page_from(key).or(self.pages.get_max()).cloned();
+        let stored = self.page_from(key).or_else(|| self.pages.descending(None).next()).cloned();
         let page = stored.as_ref().map(Page::decode).unwrap_or_default();
         let mut entries = Vec::with_capacity(PAGE_ENTRIES_MAX + 1);
         entries.extend(page.entries());
@@ -52,7 +50,7 @@ impl Index {
         if let Some(stored) =
             stored.filter(|stored| entries.last().is_none_or(|(last, _)| *last != stored.key_slice()))
         {
-            self.pages.remove(&stored);
+            self.pages.remove(stored.key_slice());
         }
         let is_large = entries.len() > PAGE_ENTRIES_MAX || page.keys.len() + key.len() > PAGE_KEY_BYTES_MAX;
         let (first, second) = entries.split_at(if is_large { entries.len() / 2 } else { 0 });
@@ -63,31 +61,31 @@ impl Index {
         Ok(old)
     }
 
-    pub(super) fn range<'a>(
-        &'a self,
-        (start, end): Bounds<'_>,
-    ) -> impl DoubleEndedIterator<Item = (Blob, Place)> + use<'a> {
-        let last = match end {
-            Bound::Included(end) | Bound::Excluded(end) => self.page_from(end),
-            Bound::Unbounded => None,
-        };
-        let last = last.map_or(Bound::Unbounded, |last| Bound::Included(Key(last.key_slice())));
-        let pages = self.pages.range::<_, Key<'_>>((start.map(Key), last));
-        let owned = (start.map(<[u8]>::to_vec), end.map(<[u8]>::to_vec));
-        pages.flat_map(move |stored| {
-            let bounds = (owned.0.as_ref().map(Vec::as_slice), owned.1.as_ref().map(Vec::as_slice));
-            let Page { keys, mut entries } = Page::decode(stored);
-            entries.retain(|(key, _)| {
-                keys.get(key.clone()).is_some_and(|key| RangeBounds::<[u8]>::contains(&bounds, key))
-            });
-            let entries = entries.into_iter();
-            entries.filter_map(move |(key, place)| Some((Pair::new(keys.get(key)?, &[]).ok()?.key(), place)))
-        })
+    /// The entries in a range, in ascending order.
+    pub(in crate::state) fn ascending(&self, range: KeyRange) -> impl Iterator<Item = (Blob, Place)> {
+        let pages = self.pages.ascending(range.start()).map(Page::decode);
+        let pages = pages.map_while(move |page| {
+            let is_reached = page.entries().next().is_some_and(|(first, _)| range.ends_after(first));
+            is_reached.then(|| page.into_range(&range))
+        });
+        pages.flatten()
+    }
+
+    /// The entries in a range, in descending order.
+    pub(in crate::state) fn descending(&self, range: KeyRange) -> impl Iterator<Item = (Blob, Place)> {
+        let with_end = range.end().and_then(|end| self.page_from(end));
+        // The search for further pages starts only if it is needed.
+        let end = range.clone();
+        let earlier = std::iter::once_with(move || self.pages.descending(end.end())).flatten();
+        let pages = with_end.into_iter().chain(earlier).map_while(move |page| {
+            (page.key_slice() >= range.start()).then(|| Page::decode(page).into_range(&range).rev())
+        });
+        pages.flatten()
     }
 
     /// The first page that does not end before a key.
     fn page_from(&self, key: &[u8]) -> Option<&Pair> {
-        self.pages.get_next(&Key(key))
+        self.pages.ascending(key).next()
     }
 }
 
@@ -117,6 +115,16 @@ impl Page {
 
     fn entries(&self) -> impl Iterator<Item = (&[u8], Place)> {
         self.entries.iter().filter_map(|(key, place)| Some((self.keys.get(key.clone())?, *place)))
+    }
+
+    /// The entries in a range.
+    fn into_range(self, range: &KeyRange) -> impl DoubleEndedIterator<Item = (Blob, Place)> + use<> {
+        let Self { keys, mut entries } = self;
+        entries.retain(|(key, _)| {
+            keys.get(key.clone()).is_some_and(|key| key >= range.start() && range.ends_after(key))
+        });
+        let entries = entries.into_iter();
+        entries.filter_map(move |(key, place)| Some((Pair::new(keys.get(key)?, &[]).ok()?.key(), place)))
     }
 }
 

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use self::index::Index;
 pub(super) use self::segments::Place;
 use self::segments::Segments;
-use super::range::Bounds;
 use super::{Blob, ChunkDir, Fault};
 
 /// The table.
@@ -32,8 +31,9 @@ impl Archive {
         Self { index: Index::default(), segments: Segments::in_dir(dir) }
     }
 
-    pub(super) const fn len(&self) -> usize {
-        self.index.len()
+    /// The keys, without their values.
+    pub(super) const fn index(&self) -> &Index {
+        &self.index
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Blob>, Fault> {
@@ -53,22 +53,9 @@ impl Archive {
         self.set(key, None)
     }
 
-    /// The keys in a range, without their values.
-    pub(super) fn places<'a>(
-        &'a self,
-        bounds: Bounds<'_>,
-    ) -> impl DoubleEndedIterator<Item = (Blob, Place)> + use<'a> {
-        self.index.range(bounds)
-    }
-
-    /// Reads the pairs in a range. Each value is read when the iterator reaches it.
-    pub(super) fn range<'a>(
-        &'a self,
-        bounds: Bounds<'_>,
-    ) -> impl DoubleEndedIterator<Item = Result<(Blob, Blob), Fault>> + use<'a> {
-        self.index
-            .range(bounds)
-            .map(|(key, place)| self.segments.value(&key, place).map(|value| (key, value)))
+    /// Reads the value of an entry of the index.
+    pub(super) fn read(&self, (key, place): (Blob, Place)) -> Result<(Blob, Blob), Fault> {
+        self.segments.value(&key, place).map(|value| (key, value))
     }
 
     /// All pairs, in the order of the segments. Releases the index.

@@ -39,7 +39,7 @@ fn pairs(archive: &Archive) -> Result<Pairs, Fault> {
 }
 
 fn assert_matches(archive: &Archive, model: &Model, start: &[u8], end: &[u8]) {
-    assert_eq!(archive.len(), model.len());
+    assert_eq!(archive.index().len(), model.len());
     let mut all = pairs(archive).unwrap();
     all.sort();
     assert_eq!(all, Vec::from_iter(model.clone()));
@@ -49,10 +49,9 @@ fn assert_matches(archive: &Archive, model: &Model, start: &[u8], end: &[u8]) {
     let range = KeyRange::between(start, end);
     let Some(bounds) = range.bounds() else { return };
     let expected = || model.range::<[u8], _>(bounds).map(|(key, value)| (key.clone(), value.clone()));
-    let found =
-        || archive.range(bounds).map(Result::unwrap).map(|(key, value)| (key.to_vec(), value.to_vec()));
-    assert!(found().eq(expected()));
-    assert!(found().rev().eq(expected().rev()));
+    let read = |entry| archive.read(entry).map(|(key, value)| (key.to_vec(), value.to_vec())).unwrap();
+    assert!(archive.index().ascending(range.clone()).map(read).eq(expected()));
+    assert!(archive.index().descending(range.clone()).map(read).eq(expected().rev()));
 }
 
 /// Keys that share prefixes. Some are so long that few fit into a page.

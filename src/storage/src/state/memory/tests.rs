@@ -116,6 +116,22 @@ fn snapshot_is_isolated_from_later_writes() {
 }
 
 #[test]
+fn bug_replaced_and_deleted_values_do_not_stay_in_memory() {
+    let mut store = MemoryStore::default();
+    let keys = || (0..1_000_u32).map(u32::to_be_bytes);
+    for key in keys() {
+        store.put(Table::Data, &key, b"large").unwrap();
+    }
+    let old: Vec<_> = keys().map(|key| store.get(Table::Data, &key).unwrap().unwrap()).collect();
+    for key in keys() {
+        let existed =
+            if key[3] % 3 == 0 { store.delete(Table::Data, &key) } else { store.put(Table::Data, &key, b"") };
+        assert!(existed.unwrap());
+    }
+    assert_eq!(old.iter().filter(|value| value.is_shared()).count(), 0);
+}
+
+#[test]
 fn reading_the_archive_of_a_snapshot_releases_its_other_tables() {
     let (mut store, dir) = on_disk();
     store.put(Table::Chunks, b"k", &vec![1; LARGE_BYTES]).unwrap();
