@@ -18,7 +18,8 @@
 //! | `Data` | primitive(8) record(1) subkey | see below | all primitive types |
 //! | `Data` | contents(8) record(1) subkey | see below | types that can be cleared at once, see `contents.rs` |
 //! | `Chunks` | contents(8) content(8) number(8) | the bytes of the chunk, without a format byte | objects |
-//! | `Archive` | contents(8) key, escaped, revision(8) | as the `Item` of a keyspace; empty if the key was deleted in this revision | keyspaces |
+//! | `Archive` | contents(8) 1, then revision(8) number(4) of the last change | 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes | keyspaces |
+//! | `Archive` | contents(8) 2 key, escaped, revision(8) | as the `Item` of a keyspace; empty if the key was deleted in this revision | keyspaces |
 //!
 //! Contents of `Data` for each primitive type and [`Record`]. A value in braces is a format byte of 1, then a protobuf
 //! message with these fields in this order. `?` marks an optional field. A timer is the message {deadline ms, index}.
@@ -75,7 +76,7 @@
 //! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
-//! | keyspace | `Change` | revision(8) number(4) of the last change | 1, key; or 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes |
+//! | keyspace | `Change` | revision(8) number(4) | 1, key |
 //! | keyspace | `Holder` | lease(8) | {TTL ms, time ms of the last renewal, whether it has ended, timer} |
 //! | keyspace | `Request` | lease(8) key | 1 |
 //! | keyspace | `User` | name | {hash of the password, index of its last change, roles}; a role is {name, ID} |

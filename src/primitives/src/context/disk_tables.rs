@@ -25,7 +25,12 @@ impl Context<'_> {
 
     /// Sets a structured record in the table `Archive`.
     pub(crate) fn archive(&mut self, key: &[u8], message: &impl Message) -> Result<(), Fault> {
-        self.store.put(Table::Archive, key, &encode(message)).map(drop)
+        self.put_archived(key, &encode(message))
+    }
+
+    /// Sets a record in the table `Archive`. The value must start with a format byte.
+    pub(crate) fn put_archived(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+        self.store.put(Table::Archive, key, value).map(drop)
     }
 
     /// Removes a record of the table `Archive`.

@@ -1,10 +1,13 @@
-//! The keys that each revision has changed, in the records `Change`.
+//! The keys that each revision has changed.
 //!
-//! A new change has a record of its own. Later, neighbors are packed into one record, in which each key omits the prefix that it
-//! shares with the key before it. The subkey of a record is that of its last change.
+//! A new change has a record `Change` of its own. Later, all of these move to the table `Archive`, where neighbors are packed
+//! into one record: each key omits the prefix that it shares with the key before it. So archived changes are older than the
+//! others. In both tables, the subkey of a record is that of its last change.
 
 use prost::encoding::{decode_varint, encode_varint};
+use synod_storage::state::{Blob, Fault, KeyRange, Table};
 
+use super::history::Section;
 use crate::context::{Context, Failure, Outcome, View};
 use crate::keys::Record;
 
@@ -15,8 +18,9 @@ const PACKED: u8 = 2;
 /// The changes of this many revisions are packed together. All replicas must use the same numbers.
 const PACKED_REVISIONS: i64 = 32;
 
-/// Maximum number of changes in a record.
+/// A record is full with this many changes, or with this many bytes in their keys.
 const PACKED_MAX: usize = 64;
+const PACKED_KEY_BYTES: usize = 16 << 10;
 
 /// A revision, and a key that it has changed.
 type Change = (i64, Vec<u8>);
@@ -27,21 +31,25 @@ pub(super) fn add(contents: &mut Context<'_>, revision: i64, number: u32, key: &
     Ok(contents.put(Record::Change, &subkey, &[&[SINGLE], key].concat())?)
 }
 
-/// Packs the latest changes if that is due. Call it after the last change of each revision.
-pub(super) fn complete(contents: &mut Context<'_>, revision: i64) -> Outcome<()> {
-    if revision % PACKED_REVISIONS != 0 {
+/// Packs the latest changes if that is due. Call it after the last of the `count` changes of each revision. Large revisions
+/// are packed at once, so that no later command has this work.
+pub(super) fn complete(contents: &mut Context<'_>, revision: i64, count: u32) -> Outcome<()> {
+    if revision % PACKED_REVISIONS != 0 && (count as usize) < PACKED_MAX {
         return Ok(());
     }
-    let first = (revision - PACKED_REVISIONS + 1).to_be_bytes();
-    let records: Vec<_> =
-        contents.view().scan_from(Record::Change, &first).take(PACKED_MAX).collect::<Result<_, _>>()?;
-    let mut changes = Vec::with_capacity(records.len());
-    for (subkey, stored) in &records {
+    let records: Vec<_> = contents.view().scan(Record::Change).collect::<Result<_, _>>()?;
+    let (mut changes, mut key_bytes) = (Vec::with_capacity(PACKED_MAX), 0);
+    for (position, (subkey, stored)) in records.iter().enumerate() {
         decode(subkey, stored, &mut changes).ok_or_else(unreadable)?;
         contents.delete(Record::Change, subkey)?;
+        key_bytes += stored.len();
+        if changes.len() == PACKED_MAX || key_bytes >= PACKED_KEY_BYTES || position + 1 == records.len() {
+            contents.put_archived(&archived(&contents.view(), subkey), &encode(&changes))?;
+            changes.clear();
+            key_bytes = 0;
+        }
     }
-    let Some((last, _)) = records.last() else { return Ok(()) };
-    Ok(contents.put(Record::Change, last, &encode(&changes))?)
+    Ok(())
 }
 
 /// The changes from a revision on, in their order.
@@ -49,7 +57,7 @@ pub(super) fn since<'a>(
     contents: &'a View<'_>,
     first: i64,
 ) -> impl Iterator<Item = Outcome<Change>> + use<'a> {
-    contents.scan_from(Record::Change, &first.to_be_bytes()).flat_map(move |record| {
+    records(contents, first).flat_map(move |record| {
         let mut changes = Vec::new();
         let error = match record {
             Ok((subkey, stored)) => decode(&subkey, &stored, &mut changes).is_none().then(unreadable),
@@ -64,16 +72,39 @@ pub(super) fn since<'a>(
 pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) -> Outcome<Vec<Change>> {
     let mut taken = Vec::new();
     while taken.len() < count {
-        let Some((subkey, stored)) = contents.view().scan(Record::Change).next().transpose()? else { break };
+        let Some((subkey, stored)) = records(&contents.view(), 0).next().transpose()? else { break };
         decode(&subkey, &stored, &mut taken).ok_or_else(unreadable)?;
         let rest = taken.split_off(taken.partition_point(|(revision, _)| *revision < end).min(count));
+        let key = archived(&contents.view(), &subkey);
+        match (stored.first() == Some(&PACKED), rest.is_empty()) {
+            (true, true) => contents.delete_archived(&key)?,
+            (true, false) => contents.put_archived(&key, &encode(&rest))?,
+            (false, true) => contents.delete(Record::Change, &subkey)?,
+            (false, false) => {}
+        }
         if !rest.is_empty() {
-            contents.put(Record::Change, &subkey, &encode(&rest))?;
             break;
         }
-        contents.delete(Record::Change, &subkey)?;
     }
     Ok(taken)
+}
+
+/// The key of a record in `Archive`.
+fn archived(contents: &View<'_>, subkey: &[u8]) -> Vec<u8> {
+    [&Section::Changes.prefix(contents.primitive), subkey].concat()
+}
+
+/// The subkeys and values of the records that end at a revision or later, in their order.
+fn records<'a>(
+    contents: &'a View<'_>,
+    first: i64,
+) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
+    let (prefix, first) = (Section::Changes.prefix(contents.primitive), first.to_be_bytes());
+    let range = KeyRange::prefix(prefix).starting_at(archived(contents, &first));
+    let packed = contents.store.scan(Table::Archive, range).map(move |pair| {
+        pair.map(|(key, stored)| (key.get(prefix.len()..).unwrap_or_default().to_vec(), stored))
+    });
+    packed.chain(contents.scan_from(Record::Change, &first))
 }
 
 fn unreadable() -> Failure {

@@ -11,11 +11,29 @@ use super::record::key_value;
 use crate::context::{Outcome, View};
 use crate::keys::Record;
 
-/// The key of a version in `Archive`: contents, key and revision. 0 bytes of the key are escaped, and another one ends it. So the
+/// The parts of a keyspace in `Archive`. The numbers are persisted: they never change.
+#[derive(Clone, Copy)]
+pub(super) enum Section {
+    Changes = 1,
+    Versions = 2,
+}
+
+impl Section {
+    const PREFIX_BYTES: usize = 9;
+
+    /// The start of all keys of this part.
+    pub(super) fn prefix(self, contents: PrimitiveId) -> [u8; Self::PREFIX_BYTES] {
+        let mut prefix = [self as u8; Self::PREFIX_BYTES];
+        prefix[..8].copy_from_slice(&contents.get().to_be_bytes());
+        prefix
+    }
+}
+
+/// The key of a version in `Archive`: prefix, key and revision. 0 bytes of the key are escaped, and another one ends it. So the
 /// versions of a key are neighbors, and keys are in their own order. The first byte of a revision is never 255.
 pub(super) fn version(contents: PrimitiveId, key: &[u8], revision: i64) -> Vec<u8> {
-    let mut version = Vec::with_capacity(key.len() + 17);
-    version.extend_from_slice(&contents.get().to_be_bytes());
+    let mut version = Vec::with_capacity(Section::PREFIX_BYTES + key.len() + 9);
+    version.extend_from_slice(&Section::Versions.prefix(contents));
     for part in key.split_inclusive(|byte| *byte == 0) {
         version.extend_from_slice(part);
         if part.ends_with(&[0]) {
@@ -39,7 +57,7 @@ pub(super) fn revision_of(version: &[u8]) -> i64 {
 
 /// The key that a version belongs to.
 fn key_of(version: &[u8]) -> Vec<u8> {
-    let escaped = version.get(8..version.len().saturating_sub(9)).unwrap_or_default();
+    let escaped = version.get(Section::PREFIX_BYTES..version.len().saturating_sub(9)).unwrap_or_default();
     let (mut key, mut is_escape) = (Vec::with_capacity(escaped.len()), false);
     for &byte in escaped {
         if !is_escape {
@@ -148,7 +166,7 @@ pub(super) fn scan_at<'a>(
 
 /// The first key from `start` on that has an earlier version.
 fn past_key(view: &View<'_>, interval: &Interval, start: &[u8]) -> Option<Vec<u8>> {
-    let all = KeyRange::prefix(view.primitive.get().to_be_bytes());
+    let all = KeyRange::prefix(Section::Versions.prefix(view.primitive));
     let first = view.store.keys(Table::Archive, all.starting_at(version(view.primitive, start, 0))).next();
     first.map(|version| key_of(&version)).filter(|key| interval.reaches(key))
 }

@@ -13,9 +13,9 @@
 //!
 //! Records: `Header`; `Queue`, revisions for the compaction by age.
 //! In the [contents](crate::contents): `Item`, the current version of each key;
-//! `Change`, the keys that each revision has changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
+//! `Change`, the keys that the latest revisions have changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
-//! The earlier versions of keys are in the table `Archive`.
+//! The earlier changes and versions of keys are in the table `Archive`.
 
 mod age;
 mod budget;

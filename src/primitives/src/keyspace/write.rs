@@ -43,7 +43,8 @@ impl<'c, 'a> Writer<'c, 'a> {
             self.header.write(self.context)?;
         }
         if self.changes > 0 {
-            change_log::complete(&mut self.context.within(self.header.contents), self.header.revision)?;
+            let mut contents = self.context.within(self.header.contents);
+            change_log::complete(&mut contents, self.header.revision, self.changes)?;
             super::emit(self.context, self.header.revision);
         }
         Ok(self.header.revision)

@@ -61,7 +61,7 @@
 //! | 4 | opened: the first record of an epoch | 0 | 0 | none |
 //! | 5 | seal | 0 | 0 | none |
 //!
-//! # Snapshot, version 3
+//! # Snapshot, version 4
 //!
 //! The file starts with the magic `SYNODSNP` (8), the version (4) and a reserved field (4). Then come blocks: one
 //! header, any number of records blocks, and one footer.
@@ -111,7 +111,7 @@ pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"SYNODWAL";
 pub(crate) const SEGMENT_VERSION: u32 = 1;
 
 pub(crate) const SNAPSHOT_MAGIC: [u8; 8] = *b"SYNODSNP";
-pub(crate) const SNAPSHOT_VERSION: u32 = 3;
+pub(crate) const SNAPSHOT_VERSION: u32 = 4;
 
 pub(crate) const IDENTITY_MAGIC: [u8; 8] = *b"SYNOD-ID";
 pub(crate) const IDENTITY_VERSION: u32 = 1;
