@@ -270,6 +270,8 @@ impl Watches {
             self.watches.iter().filter(|(_, watcher)| watcher.next <= revision).map(|(id, _)| *id).collect();
         let count = behind.len() as i64;
         for id in behind {
+            // A watch without events never waits, and each one passes all changes: let other tasks run.
+            tokio::task::coop::consume_budget().await;
             match &recent {
                 Some((changes, _)) => self.deliver_recent(id, changes, revision, count).await?,
                 None => self.catch_up(id, revision).await?,
