@@ -49,7 +49,7 @@
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
-//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?} |
+//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes} |
 //! | keyspace | `Queue` | none | {revisions}, see `keyspace/age.rs` |
 //! | bloom | `Header` | none | {contents, capacity, errors per million, parts}; see `bloom/size.rs` |
 //! | hyperloglog | `Header` | none, with options | {precision} |

@@ -49,5 +49,5 @@ pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()
     let is_due = old > header.compacted;
     header.compacted = header.compacted.max(old);
     start(context, &mut header)?;
-    if is_due { compact::step(context, header) } else { header.write(context) }
+    if is_due { compact::start(context, header) } else { header.write(context) }
 }

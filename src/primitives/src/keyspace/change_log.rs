@@ -27,8 +27,7 @@ type Change = (i64, Vec<u8>);
 
 /// Records a change. `number` counts the changes of the revision.
 pub(super) fn add(contents: &mut Context<'_>, revision: i64, number: u32, key: &[u8]) -> Outcome<()> {
-    let subkey = [&revision.to_be_bytes()[..], &number.to_be_bytes()].concat();
-    Ok(contents.put(Record::Change, &subkey, &[&[SINGLE], key].concat())?)
+    Ok(contents.put(Record::Change, &subkey(revision, number), &[&[SINGLE], key].concat())?)
 }
 
 /// Packs the latest changes if that is due. Call it after the last of the `count` changes of each revision. Large revisions
@@ -57,7 +56,7 @@ pub(super) fn since<'a>(
     contents: &'a View<'_>,
     first: i64,
 ) -> impl Iterator<Item = Outcome<Change>> + use<'a> {
-    records(contents, first).flat_map(move |record| {
+    records(contents, first, 0).flat_map(move |record| {
         let mut changes = Vec::new();
         let error = match record {
             Ok((subkey, stored)) => decode(&subkey, &stored, &mut changes).is_none().then(unreadable),
@@ -68,11 +67,37 @@ pub(super) fn since<'a>(
     })
 }
 
+/// Appends the changes of one revision from the number `first` on, until there are at least `count` changes. Returns the number
+/// at which to continue, or `u32::MAX` after the last change.
+pub(super) fn read(
+    contents: &View<'_>,
+    revision: i64,
+    first: u32,
+    count: usize,
+    changes: &mut Vec<Change>,
+) -> Outcome<u32> {
+    if first == u32::MAX {
+        return Ok(first);
+    }
+    for record in records(contents, revision, first) {
+        let ((subkey, stored), mut found) = (record?, Vec::new());
+        decode(&subkey, &stored, &mut found).ok_or_else(unreadable)?;
+        changes.extend(found.into_iter().filter(|(own, _)| *own == revision));
+        let Some(number) = subkey.strip_prefix(&revision.to_be_bytes()).and_then(<[u8]>::first_chunk) else {
+            break;
+        };
+        if changes.len() >= count {
+            return Ok(u32::from_be_bytes(*number) + 1);
+        }
+    }
+    Ok(u32::MAX)
+}
+
 /// Removes and returns the oldest changes before a revision, at most `count`.
 pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) -> Outcome<Vec<Change>> {
     let mut taken = Vec::new();
     while taken.len() < count {
-        let Some((subkey, stored)) = records(&contents.view(), 0).next().transpose()? else { break };
+        let Some((subkey, stored)) = records(&contents.view(), 0, 0).next().transpose()? else { break };
         decode(&subkey, &stored, &mut taken).ok_or_else(unreadable)?;
         let rest = taken.split_off(taken.partition_point(|(revision, _)| *revision < end).min(count));
         let key = archived(&contents.view(), &subkey);
@@ -89,17 +114,22 @@ pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) ->
     Ok(taken)
 }
 
+fn subkey(revision: i64, number: u32) -> Vec<u8> {
+    [&revision.to_be_bytes()[..], &number.to_be_bytes()].concat()
+}
+
 /// The key of a record in `Archive`.
 fn archived(contents: &View<'_>, subkey: &[u8]) -> Vec<u8> {
     [&Section::Changes.prefix(contents.primitive), subkey].concat()
 }
 
-/// The subkeys and values of the records that end at a revision or later, in their order.
+/// The subkeys and values of the records that end at a change or later, in their order.
 fn records<'a>(
     contents: &'a View<'_>,
-    first: i64,
+    revision: i64,
+    number: u32,
 ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
-    let (prefix, first) = (Section::Changes.prefix(contents.primitive), first.to_be_bytes());
+    let (prefix, first) = (Section::Changes.prefix(contents.primitive), subkey(revision, number));
     let range = KeyRange::prefix(prefix).starting_at(archived(contents, &first));
     let packed = contents.store.scan(Table::Archive, range).map(move |pair| {
         pair.map(|(key, stored)| (key.get(prefix.len()..).unwrap_or_default().to_vec(), stored))

@@ -64,9 +64,14 @@ impl Apply for CompactRequest {
             return Ok(CompactResponse { revision: header.revision });
         }
         header.compacted = self.revision;
-        step(context, header)?;
+        start(context, header)?;
         Ok(CompactResponse { revision: header.revision })
     }
+}
+
+/// Runs the first step after the compacted revision has changed.
+pub(super) fn start(context: &mut Context<'_>, header: Header) -> Outcome<()> {
+    step(context, Header { trimmed_changes: 0, ..header })
 }
 
 /// Runs the next step when its timer has fired.
@@ -76,19 +81,27 @@ pub(super) fn continue_compaction(context: &mut Context<'_>, fired: Timer) -> Ou
 }
 
 /// Forgets the oldest changes before the compacted revision, with the versions that they have replaced.
-pub(super) fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
+///
+/// Watches can start at the compacted revision, so its changes keep their previous versions, unless the partition is nearly
+/// full. After a deletion, these can be all that remains, and a full partition accepts no put that would create a later revision.
+fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
     let written = if header.compaction.is_some() { header.revision - header.last_step } else { 0 };
     let count = usize::try_from(written).unwrap_or(0).clamp(AT_ONCE_MIN, AT_ONCE_MAX);
+    let is_urgent = context.view().store.bytes() > context.limits().state_bytes / 3 * 2;
     let mut contents = context.within(header.contents);
-    let changes = change_log::take_before(&mut contents, header.compacted, count)?;
+    let mut changes = change_log::take_before(&mut contents, header.compacted, count)?;
+    if is_urgent && changes.len() < count {
+        let view = contents.view();
+        header.trimmed_changes =
+            change_log::read(&view, header.compacted, header.trimmed_changes, count, &mut changes)?;
+    }
     for (revision, key) in &changes {
         forget(&mut contents, key, *revision, header.history.saturating_sub(1) as usize)?;
     }
     header.cancel_compaction(context)?;
     (header.compaction, header.last_step) = (None, 0);
-    if changes.len() == count {
+    if changes.len() >= count {
         // With pauses, clients can write faster than a compaction removes.
-        let is_urgent = context.view().store.bytes() > context.limits().state_bytes / 3 * 2;
         let next = context.now().plus_ms(if is_urgent { 0 } else { PAUSE_MS });
         header.compaction = Some(context.set_timer(next, COMPACTION)?.into());
         header.last_step = header.revision;

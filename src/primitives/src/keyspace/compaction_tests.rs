@@ -1,7 +1,8 @@
 //! Tests of the size of the history and of the pace of compactions.
 
-use synod_proto::etcd::etcdserverpb::RangeRequest as Range;
 use synod_proto::etcd::etcdserverpb::range_request::SortOrder;
+use synod_proto::etcd::etcdserverpb::request_op::Request;
+use synod_proto::etcd::etcdserverpb::{DeleteRangeRequest, RangeRequest as Range};
 use synod_proto::keyspace::v1::Options;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
@@ -84,6 +85,72 @@ fn request_reads_a_bounded_part_of_large_past_versions() {
     let sorted = Range { sort_order: SortOrder::Descend.into(), ..past };
     assert_eq!(keyspace.read(sorted), Err(ErrorCode::ResourceExhausted));
     assert!(keyspace.machine.last_error().contains("past versions"));
+}
+
+fn delete_everything() -> Request {
+    Request::RequestDeleteRange(DeleteRangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        prev_kv: false,
+    })
+}
+
+#[test]
+fn bug_transaction_counts_the_versions_that_it_replaces_and_then_reads() {
+    let (mut keyspace, value) = (Keyspace::new(), "v".repeat(1 << 20));
+    let current = (10..50).map(|key| keyspace.put(&key.to_string(), &value)).last().unwrap();
+    let range = |revision| Request::RequestRange(Range { revision, keys_only: true, ..everything() });
+    for revision in [current, current - 1] {
+        let done = keyspace.run(vec![delete_everything(), range(revision), range(revision)]);
+        assert_eq!(done, Err(ErrorCode::ResourceExhausted));
+        assert!(keyspace.machine.last_error().contains("past versions"));
+    }
+    assert_eq!(keyspace.run(vec![delete_everything(), range(current)]).unwrap().0, current + 1);
+}
+
+#[test]
+fn bug_transaction_counts_deleted_keys_if_it_reads_the_revision_before_its_writes() {
+    let mut keyspace = Keyspace::new();
+    for part in 0..10 {
+        keyspace.run((0..100).map(|key| put(&format!("{part}/{key}"), "")).collect()).unwrap();
+    }
+    let (revision, _) = keyspace.run(vec![delete_everything()]).unwrap();
+    let range = Request::RequestRange(Range { revision, count_only: true, ..everything() });
+    let done = keyspace.run([vec![put("new", "")], vec![range; 101]].concat());
+    assert_eq!(done, Err(ErrorCode::ResourceExhausted));
+    assert!(keyspace.machine.last_error().contains("100000 keys"));
+}
+
+#[test]
+fn bug_full_partition_accepts_puts_after_a_deletion_of_all_keys_and_a_compaction() {
+    // The changes of the smaller deletion are not packed.
+    for keys in [40, 1_000] {
+        let (mut keyspace, value) = (Keyspace::new(), "v".repeat(10_000));
+        for key in 0..keys {
+            keyspace.put(&key.to_string(), &value);
+        }
+        let full = keyspace.machine.store.bytes();
+        keyspace.machine.limits.state_bytes = full;
+        let (revision, _) = keyspace.run(vec![delete_everything()]).unwrap();
+        assert_eq!(keyspace.run(vec![put("new", "")]), Err(ErrorCode::ResourceExhausted));
+        keyspace.compact(revision).unwrap();
+        while keyspace.machine.advance_ms(5) > 0 {}
+        assert!(keyspace.machine.store.bytes() <= full / 3 * 2);
+        assert_eq!(keyspace.changes(revision - 1).changes[0].events.len(), keys, "watches miss no deletion");
+        assert_eq!(keyspace.put("new", ""), revision + 1);
+        assert_eq!(keyspace.read(Range { revision, ..everything() }).unwrap().count, 0);
+    }
+}
+
+#[test]
+fn compaction_of_a_full_partition_ends_if_its_revision_shares_a_record_with_later_ones() {
+    let mut keyspace = Keyspace::new();
+    let (revision, _) = keyspace.run((0..30).map(|key| put(&key.to_string(), "")).collect()).unwrap();
+    while keyspace.put("later", "") < 32 {}
+    keyspace.machine.limits.state_bytes = 1;
+    keyspace.compact(revision).unwrap();
+    assert_eq!(keyspace.machine.advance_ms(5), 1);
+    assert_eq!(keyspace.history("later").len(), 30);
 }
 
 fn set_max_age(keyspace: &mut Keyspace, max_age_ms: u64) -> Result<(), ErrorCode> {

@@ -45,6 +45,9 @@ pub(super) struct Header {
     /// Continues the compaction by age.
     #[prost(message, optional, tag = "11")]
     pub(super) aging: Option<StoredTimer>,
+    /// The changes of the compacted revision before this number have lost their previous versions.
+    #[prost(uint32, tag = "12")]
+    pub(super) trimmed_changes: u32,
 }
 
 /// A lease.

@@ -56,8 +56,9 @@ impl Apply for TransactRequest {
         let mut budget = Budget::default();
         let mut branch = choose(&writer.view(), transaction, &mut budget)?;
         let (succeeded, writes) = (branch.succeeded, branch.writes());
-        let (puts, changes) = (branch.reads().then(BTreeMap::new), 0);
-        Precheck { writer: &writer, writes, budget: &mut budget, puts, changes }.branch(&mut branch)?;
+        let puts = branch.reads().then(BTreeMap::new);
+        Precheck { writer: &writer, writes, budget: &mut budget, puts, changes: 0, replaced_bytes: 0 }
+            .branch(&mut branch)?;
         if writes {
             // The check has counted at least as much. A transaction must not fail after its first write.
             budget = Budget::UNLIMITED;
@@ -121,6 +122,8 @@ struct Precheck<'w, 'c, 'a> {
     puts: Option<BTreeMap<Bytes, usize>>,
     /// How many keys they put or delete.
     changes: i64,
+    /// The size of the versions that they replace, which makes these past versions.
+    replaced_bytes: usize,
 }
 
 impl Precheck<'_, '_, '_> {
@@ -134,11 +137,16 @@ impl Precheck<'_, '_, '_> {
     }
 
     /// Counts a range with everything that earlier operations can add to it: the keys that they put, and for each
-    /// key that they change, another one that gets below the limit.
+    /// key that they change, another one that gets below the limit. After a change, the revision before the transaction is a
+    /// past one. A range of any past revision can read the versions that were replaced.
     fn range(&mut self, range: &RangeRequest) -> Outcome<()> {
         let past = self.writer.header.past(range.revision)?;
         if !self.writes {
             return Ok(());
+        }
+        let past = past.or((self.changes > 0 && range.revision > 0).then_some(range.revision));
+        if past.is_some() && !range.count_only {
+            self.budget.read_archived(self.replaced_bytes)?;
         }
         let limit = if range.limit > 0 { range.limit.saturating_add(self.changes) } else { 0 };
         whole(&self.writer.view(), &RangeRequest { limit, ..range.clone() }, past, self.budget)?;
@@ -178,6 +186,7 @@ impl Precheck<'_, '_, '_> {
             puts.insert(put.key.clone(), value.len());
         }
         self.changes += 1;
+        self.replaced_bytes += previous.as_ref().map_or(0, KeyValue::encoded_len);
         Ok(previous)
     }
 
@@ -187,6 +196,7 @@ impl Precheck<'_, '_, '_> {
             let found = found?;
             self.budget.pass_key()?;
             self.changes += 1;
+            self.replaced_bytes += found.encoded_len();
             if delete.prev_kv {
                 self.budget.return_bytes(found.encoded_len())?;
             }

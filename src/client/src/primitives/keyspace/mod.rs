@@ -159,7 +159,8 @@ pub struct Change {
     pub key: Bytes,
     /// The new version, or `None` if the key was deleted.
     pub entry: Option<Entry>,
-    /// The previous version, if there was one.
+    /// The previous version, if there was one. It can be missing if the revision has replaced more than 32 MiB, or if it is the
+    /// compacted revision of a nearly full partition.
     pub previous: Option<Entry>,
 }
 
