@@ -98,17 +98,19 @@ pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) ->
     let mut taken = Vec::new();
     while taken.len() < count {
         let Some((subkey, stored)) = records(&contents.view(), 0, 0).next().transpose()? else { break };
+        let before = taken.len();
         decode(&subkey, &stored, &mut taken).ok_or_else(unreadable)?;
         let rest = taken.split_off(taken.partition_point(|(revision, _)| *revision < end).min(count));
-        let key = archived(&contents.view(), &subkey);
-        match (stored.first() == Some(&PACKED), rest.is_empty()) {
-            (true, true) => contents.delete_archived(&key)?,
-            (true, false) => contents.put_archived(&key, &encode(&rest))?,
-            (false, true) => contents.delete(Record::Change, &subkey)?,
-            (false, false) => {}
-        }
-        if !rest.is_empty() {
+        if taken.len() == before {
             break;
+        }
+        let key = archived(&contents.view(), &subkey);
+        if stored.first() == Some(&SINGLE) {
+            contents.delete(Record::Change, &subkey)?;
+        } else if rest.is_empty() {
+            contents.delete_archived(&key)?;
+        } else {
+            contents.put_archived(&key, &encode(&rest))?;
         }
     }
     Ok(taken)

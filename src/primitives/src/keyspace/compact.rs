@@ -56,7 +56,9 @@ impl Apply for CompactRequest {
         if self.revision > header.revision {
             return Err(future(self.revision, header.revision));
         }
-        if self.revision <= header.compacted {
+        let is_repeated = self.revision > 0 && self.revision == header.compacted;
+        let frees_more = is_repeated && header.trimmed_changes == 0 && is_nearly_full(context);
+        if self.revision <= header.compacted && !frees_more {
             return Err(compacted(self.revision, header.compacted));
         }
         // Nothing was written yet: there is no history.
@@ -87,10 +89,10 @@ pub(super) fn continue_compaction(context: &mut Context<'_>, fired: Timer) -> Ou
 fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
     let written = if header.compaction.is_some() { header.revision - header.last_step } else { 0 };
     let count = usize::try_from(written).unwrap_or(0).clamp(AT_ONCE_MIN, AT_ONCE_MAX);
-    let is_urgent = context.view().store.bytes() > context.limits().state_bytes / 3 * 2;
+    let is_urgent = is_nearly_full(context);
     let mut contents = context.within(header.contents);
     let mut changes = change_log::take_before(&mut contents, header.compacted, count)?;
-    if is_urgent && changes.len() < count {
+    if (is_urgent || header.trimmed_changes > 0) && changes.len() < count {
         let view = contents.view();
         header.trimmed_changes =
             change_log::read(&view, header.compacted, header.trimmed_changes, count, &mut changes)?;
@@ -107,6 +109,10 @@ fn step(context: &mut Context<'_>, mut header: Header) -> Outcome<()> {
         header.last_step = header.revision;
     }
     header.write(context)
+}
+
+fn is_nearly_full(context: &Context<'_>) -> bool {
+    context.view().store.bytes() > context.limits().state_bytes / 3 * 2
 }
 
 /// Removes the versions of a key before a revision, except for the newest ones. If the revision has deleted the key, nothing

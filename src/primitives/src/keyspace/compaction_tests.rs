@@ -124,18 +124,22 @@ fn bug_transaction_counts_deleted_keys_if_it_reads_the_revision_before_its_write
 #[test]
 fn bug_full_partition_accepts_puts_after_a_deletion_of_all_keys_and_a_compaction() {
     // The changes of the smaller deletion are not packed.
-    for keys in [40, 1_000] {
+    for (keys, was_compacted) in [(40, false), (1_000, false), (1_000, true)] {
         let (mut keyspace, value) = (Keyspace::new(), "v".repeat(10_000));
         for key in 0..keys {
             keyspace.put(&key.to_string(), &value);
         }
         let full = keyspace.machine.store.bytes();
-        keyspace.machine.limits.state_bytes = full;
         let (revision, _) = keyspace.run(vec![delete_everything()]).unwrap();
+        if was_compacted {
+            keyspace.compact(revision).unwrap();
+            while keyspace.machine.advance_ms(5) > 0 {}
+        }
+        keyspace.machine.limits.state_bytes = full;
         assert_eq!(keyspace.run(vec![put("new", "")]), Err(ErrorCode::ResourceExhausted));
         keyspace.compact(revision).unwrap();
         while keyspace.machine.advance_ms(5) > 0 {}
-        assert!(keyspace.machine.store.bytes() <= full / 3 * 2);
+        assert!(keyspace.machine.store.bytes() < full / 100);
         assert_eq!(keyspace.changes(revision - 1).changes[0].events.len(), keys, "watches miss no deletion");
         assert_eq!(keyspace.put("new", ""), revision + 1);
         assert_eq!(keyspace.read(Range { revision, ..everything() }).unwrap().count, 0);
