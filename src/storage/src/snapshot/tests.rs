@@ -211,9 +211,11 @@ fn newest_does_not_skip_a_snapshot_of_another_version() {
     write(&store, 5, &state(), 50).unwrap();
     write(&store, 20, &state(), 50).unwrap();
     // The version follows the magic number.
+    for bit in [1, 2] {
+        disk.flip_bit(&id(20).path(Path::new(DIR)), 8, bit).unwrap();
+    }
+    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 2, .. })));
     disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 2).unwrap();
-    assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::OlderVersion { version: 0, .. })));
-    disk.flip_bit(&id(20).path(Path::new(DIR)), 8, 3).unwrap();
     assert!(matches!(store.newest().map(|_| ()), Err(SnapshotError::NewerVersion { .. })));
 }
 
