@@ -57,7 +57,7 @@ pub enum Table {
     Data = 7,
     /// The chunks of large contents. An engine can keep their values outside of memory.
     Chunks = 8,
-    /// The past versions of keys. They are rarely read: an engine can keep their values outside of memory.
+    /// The past versions and changes of keys. They are rarely read: an engine can keep their values outside of memory.
     Archive = 9,
 }
 
