@@ -1,0 +1,1 @@
+//! Checks that the data, programs and interfaces of earlier releases work with this build.
