@@ -13,7 +13,7 @@ spec:
   # 3 replicas tolerate the loss of one, 5 of two. Can be changed at any time: kubectl scale pg/sample --replicas=5
   replicas: 3
 
-  # A write is acknowledged when it is on the disks of a majority of the replicas. For Log and Paxos, see protocols.md.
+  # A write is acknowledged when it is on the disks of a majority of the replicas. For Log and Paxos, see docs/operate.md.
   protocol:
     type: Raft
 

@@ -1,8 +1,8 @@
-//! Runs the commands of `config/samples/access.md`.
+//! Runs the commands of `docs/security.md`.
 
 use crate::control_plane::ControlPlane;
 
-const PAGE: &str = include_str!("../../config/samples/access.md");
+const PAGE: &str = include_str!("../../docs/security.md");
 
 /// The code blocks in this language.
 fn blocks(language: &str) -> Vec<&'static str> {

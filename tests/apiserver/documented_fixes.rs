@@ -1,4 +1,4 @@
-//! Runs the fixes from condition messages and from `config/samples/README.md` as they are written there.
+//! Runs the fixes from condition messages and from `docs/troubleshooting.md` as they are written there.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Checks that `config/samples/README.md` shows what kubectl prints.
+//! Checks that `docs/troubleshooting.md` shows what kubectl prints.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::control_plane::ControlPlane;
 
-pub(crate) const PAGE: &str = include_str!("../../config/samples/README.md");
+pub(crate) const PAGE: &str = include_str!("../../docs/troubleshooting.md");
 const SAMPLE: &str = include_str!("../../config/samples/partitiongroup.yaml");
 const PRIMITIVES: &str = include_str!("../../config/samples/primitive.yaml");
 

@@ -52,7 +52,7 @@ pub(crate) fn is_interruption(error: &str) -> bool {
     directory().is_some() && texts.iter().any(|text| error.contains(text))
 }
 
-/// Does what `config/samples/README.md` advises if the empty volume of a new pod is on the node of another replica.
+/// Does what `docs/troubleshooting.md` advises if the empty volume of a new pod is on the node of another replica.
 ///
 /// A kill can fail the request with which the scheduler selects the node of a volume, although the request is executed. The
 /// scheduler then gives that node to another replica. This also happens with etcd.

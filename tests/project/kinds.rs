@@ -29,7 +29,11 @@ fn mentions(kind: PrimitiveKind, name: &str) -> Vec<(&'static str, String, &'sta
         ("src/client/examples/tour.rs", format!("group.{name}("), "a step"),
         ("tests/access/rules.rs", format!("\"synod.{name}.v1."), "the permissions of its methods"),
         ("README.md", format!(" [{kind}]("), "its name in the table of primitives"),
-        ("src/primitives/REFERENCE.md", format!("\n### {kind}\n"), "a section, from `cargo xtask reference`"),
+        (
+            "docs/reference/operations.md",
+            format!("\n### {kind}\n"),
+            "a section, from `cargo xtask reference`",
+        ),
     ];
     if read(COMMANDS).contains(&format!("CollectionOptions {name} = ")) {
         let variant = format!("OfType::{kind:?}(").replace("MultiMap", "Multimap");
@@ -119,7 +123,7 @@ fn every_primitive_type_is_complete() {
     }
     assert!(
         missing.is_empty(),
-        "add what is missing (src/primitives/README.md explains how):\n{}",
+        "add what is missing (docs/development.md explains how):\n{}",
         missing.join("\n")
     );
 }

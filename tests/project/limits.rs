@@ -21,7 +21,7 @@ fn rows(page: &str) -> BTreeMap<&str, Vec<&str>> {
 
 #[test]
 fn page_lists_every_limit_with_default_range_and_metric() {
-    let page = std::fs::read_to_string(root().join("config/samples/limits.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("docs/limits.md")).unwrap();
     let rows = rows(&page);
     let crd = std::fs::read_to_string(root().join("crds/partitiongroups.yaml")).unwrap();
     let crd: Value = serde_yaml::from_str(&crd).unwrap();

@@ -12,7 +12,7 @@ use crate::audit::AuditLevel;
 /// Maximum size of a frame from a client: the largest request and its overhead.
 pub(crate) const FRAME_BYTES_MAX: usize = 9 << 20;
 
-/// Configuration of a node. Nodes of a group can have different values: `config/samples/README.md` describes the effect.
+/// Configuration of a node. Nodes of a group can have different values: `docs/operate.md` describes the effect.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The node's name, unique in the group. On Kubernetes, the name of the pod.

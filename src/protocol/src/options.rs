@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Timing and limits of a member. Every combination of values in a group is safe. `config/samples/README.md` describes
+/// Timing and limits of a member. Every combination of values in a group is safe. `docs/operate.md` describes
 /// the effect of different values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {

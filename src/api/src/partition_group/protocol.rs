@@ -81,7 +81,7 @@ impl ProtocolType {
     }
 }
 
-/// Options of a protocol. During a rolling update, replicas have different values: `config/samples/README.md` describes the
+/// Options of a protocol. During a rolling update, replicas have different values: `docs/operate.md` describes the
 /// effect.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(validation = election_timeout_fits_heartbeats())]

@@ -12,7 +12,7 @@ use anyhow::{Context as _, bail};
 
 use crate::difference::first_difference;
 
-const PATH: &str = "src/primitives/REFERENCE.md";
+const PATH: &str = "docs/reference/operations.md";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {

@@ -192,7 +192,7 @@ fn events(page: &mut String, protos: &Protos, watch: &Method) -> anyhow::Result<
 fn limits(page: &mut String) -> anyhow::Result<()> {
     let comments = source::comments("limits.rs")?;
     let introduction = "A PartitionGroup changes these limits with `spec.limits`, where the names are in camel case. \
-                        [Limits](../../config/samples/limits.md) has the allowed ranges.";
+                        [Limits](../limits.md) has the allowed ranges.";
     writeln!(page, "\n## Limits\n")?;
     paragraphs(page, 0, introduction)?;
     writeln!(page, "\n| limit | default | meaning |\n|---|---|---|")?;
