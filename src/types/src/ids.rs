@@ -3,6 +3,7 @@
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::PrimitiveKind;
 
@@ -91,6 +92,15 @@ impl PrimitiveId {
         Self((Self::prefix(kind) << Self::HASH_BITS) | (hash >> (u64::BITS - Self::HASH_BITS)))
     }
 
+    /// Computes the ID that release `cd5f0c6` gives a primitive: the 64-bit XXH3 of `application \0 kind \0 name`. Its data
+    /// and its clients use this ID. It is never stored.
+    ///
+    /// A user can choose a name that has the same result as a primitive of another application. So equal results never
+    /// prove that two primitives are the same.
+    pub fn legacy(application: &str, kind: PrimitiveKind, name: &str) -> Self {
+        Self(xxh3_64([application, kind.as_str(), name].join("\0").as_bytes()))
+    }
+
     /// Whether a primitive of this type can have this ID.
     pub const fn has_kind(self, kind: PrimitiveKind) -> bool {
         self.0 >> Self::HASH_BITS == Self::prefix(kind)
@@ -111,6 +121,11 @@ mod tests {
         assert_eq!(id.get(), 0x8e73_a906_a2cb_ce47);
         assert_ne!(id, PrimitiveId::of("default", PrimitiveKind::Set, "users"));
         assert_ne!(id, PrimitiveId::of("other", PrimitiveKind::Map, "users"));
+    }
+
+    #[test]
+    fn legacy_id_hashes_application_kind_and_name() {
+        assert_eq!(PrimitiveId::legacy("default", PrimitiveKind::Map, "users").get(), 0xc622_fcf8_8b0f_a16c);
     }
 
     #[test]
