@@ -108,7 +108,9 @@ enum Verb {
         /// Name of the hash.
         name: String,
     },
-    /// Create a hash with limits, or change them. The hash is then a cache, which evicts keys.
+    /// Create a hash with limits, or replace all its limits. The hash is then a cache, which evicts keys.
+    ///
+    /// An option that you leave out returns to its default.
     Configure {
         /// Name of the hash.
         name: String,

@@ -22,7 +22,8 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Inspect and change the members of partitions.
 ///
 /// The operator and `synod dev` manage members automatically, and revert changes that do not match the spec of the
-/// group. Use join, promote and remove only for nodes that run without them, and for experiments.
+/// group. Every command needs one of them as the controller. To add or remove replicas permanently, change
+/// `spec.replicas` instead of using join, promote and remove.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]

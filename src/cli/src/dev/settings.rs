@@ -10,8 +10,8 @@ use super::ports::Scheme;
 
 /// Run groups on this host without Kubernetes, for development and tests.
 ///
-/// The files are the PartitionGroup and Primitive manifests that you apply to Kubernetes. Without files, a group named
-/// "sample" with 3 partitions and 3 replicas is started.
+/// The files contain PartitionGroup and Primitive manifests, in the same format as for Kubernetes. Other kinds are
+/// rejected, for example a RoleBinding. Without files, a group named "sample" with 3 partitions and 3 replicas is started.
 ///
 /// Each replica of a group runs as a node, a separate process that hosts one replica of every partition. A node that
 /// crashes is restarted. A node that loses its data rejoins the group as a new member.

@@ -72,7 +72,9 @@ enum Verb {
         /// Name of the map.
         name: String,
     },
-    /// Create a map with limits, or change them. The map is then a cache, which evicts entries.
+    /// Create a map with limits, or replace all its limits. The map is then a cache, which evicts entries.
+    ///
+    /// An option that you leave out returns to its default.
     Configure {
         /// Name of the map.
         name: String,
