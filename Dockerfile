@@ -1,11 +1,12 @@
-# The image for the operator and the replicas. It contains only a static binary.
-FROM rust:1.95-bookworm AS build
+# The image for the operator and the replicas, for amd64 or arm64. It contains only a static program.
+# The compiler runs on the architecture of the builder, so a build for the other one needs no emulation.
+FROM --platform=$BUILDPLATFORM rust:1.95-bookworm AS build
+ARG TARGETARCH
 WORKDIR /source
 COPY . .
-ENV RUSTFLAGS="-C target-feature=+crt-static -C link-arg=-Wl,-z,pack-relative-relocs -C link-arg=-Wl,--icf=all"
-RUN cargo build --profile dist --locked --package synod --features operator --target x86_64-unknown-linux-gnu
+RUN program=$(.ci/program "$TARGETARCH") && cp "$program" /synod
 
 FROM scratch
-COPY --from=build /source/target/x86_64-unknown-linux-gnu/dist/synod /synod
+COPY --from=build /synod /synod
 USER 65532:65532
 ENTRYPOINT ["/synod"]

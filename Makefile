@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build test lint doc generate dev image e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench etcdclients ci
+.PHONY: help build test lint doc generate dev image release e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench etcdclients ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
@@ -28,6 +28,9 @@ dev: ## Run the sample group on this host.
 
 image: ## Build the container image. Needs no container engine.
 	.ci/image
+
+release: ## Build the archives, images, chart and checksums: make release ARCHITECTURES=amd64
+	.ci/release
 
 e2e: ## Test on Kubernetes: on the cluster of KUBECONFIG, or on a new local one (needs root and Go).
 	tests/e2e/run
