@@ -14,71 +14,25 @@
 //!
 //! What must not go here: sessions and exactly-once execution (`synod-replica`), routing (the client), any I/O.
 
-mod access;
-mod apply;
-mod bounds;
-mod cache;
-mod change;
-mod collection;
-mod contents;
-mod context;
-mod count;
-mod deadlines;
-mod expiry;
-mod fences;
-mod item;
-pub mod keys;
-mod moves;
-mod number;
-mod options;
-mod ownership;
-mod page;
-mod purge;
-mod query;
-mod quota;
-mod registry;
-mod scan;
-mod sketch;
-mod state_machine;
-mod timers;
-mod tree;
-mod versions;
-mod waiting;
+mod engine;
+mod features;
+mod kinds;
+mod records;
 
-mod bloom;
-mod count_min;
-mod counter;
-mod election;
-mod hash;
-mod hyperloglog;
-mod indexed_map;
-mod keyspace;
-mod list;
-mod lock;
-mod map;
-mod multimap;
-mod objects;
-mod queue;
-mod semaphore;
-mod set;
-mod stream;
-mod t_digest;
-mod top_k;
-mod value;
-
-pub use access::{
+pub use engine::access::{
     application_of, application_of_command, key_of_query, keys_of, name_of, required_level,
     required_level_of_query,
 };
-pub use apply::{apply, fire_timer, session_ended};
-pub use cache::{CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches};
-pub use change::Change;
-pub use context::{Environment, Placement, UnfinishedTransaction};
-pub use query::query;
-pub use scan::{ScanChunks, scan};
-pub use timers::next_deadline;
+pub use engine::apply::{apply, fire_timer, session_ended};
+pub use engine::change::Change;
+pub use engine::context::{Environment, Placement, UnfinishedTransaction};
+pub use engine::query::query;
+pub use engine::scan::{ScanChunks, scan};
+pub use engine::timers::next_deadline;
+pub use features::cache::{
+    CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches,
+};
+pub use records::keys;
 
-#[cfg(test)]
-mod determinism;
 #[cfg(test)]
 mod testing;

@@ -1,0 +1,337 @@
+//! Dispatches commands, timers and ended sessions to the primitive type that handles them.
+
+use bytes::Bytes;
+use prost::Message;
+use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::{Command, Create, DeleteResponse, FenceGuard, MoveRequest};
+use synod_storage::state::{Fault, StateStore};
+use synod_types::{Error, ErrorCode, LogTime, PrimitiveId, PrimitiveKind, SessionId};
+
+use crate::engine::context::{Context, Environment, Failure, Outcome, View};
+use crate::engine::registry::{Found, Lifetime};
+use crate::engine::state_machine::{encode, not_supported, state_machine};
+use crate::engine::timers::Due;
+use crate::engine::{ownership, quota, registry, timers};
+use crate::features::cache::Cache;
+use crate::features::{cache, fences, moves, versions};
+use crate::kinds::map;
+use crate::records::keys::{self, Timer};
+use crate::records::{contents, purge};
+use crate::{Change, UnfinishedTransaction};
+
+/// In how many primitives the end of a session removes what the session owned itself. All replicas must use the same
+/// number.
+const PRIMITIVES_AT_ONCE: u64 = 100;
+
+/// The primitive of timers that continue the end of a session. No primitive has this ID.
+const ENDED_SESSIONS: PrimitiveId = PrimitiveId(0);
+
+/// A command for one primitive type, implemented by its request message.
+pub(crate) trait Apply: Sized {
+    /// The response message.
+    type Response: Message;
+
+    /// Validates the command, then writes. A rejected command changes nothing.
+    fn apply(self, context: &mut Context<'_>) -> Outcome<Self::Response>;
+}
+
+/// Executes a command and returns its encoded response, or the error that is its result.
+///
+/// Events for watchers are appended to `changes`. A rejected command changes nothing and appends no event.
+///
+/// # Errors
+/// [`Fault`] if the store fails: the replica must stop.
+pub fn apply(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    command: Command,
+    changes: &mut Vec<Change>,
+) -> Result<Result<Bytes, Error>, Fault> {
+    let before = changes.len();
+    if let Some(operation) = &command.operation
+        && let Err(error) = quota::check(store, environment.limits, operation, || command.encoded_len())
+    {
+        return Ok(Err(error));
+    }
+    match dispatch(store, environment, command, changes) {
+        Ok(response) => Ok(Ok(response)),
+        Err(Failure::Rejected(error)) => {
+            debug_assert_eq!(changes.len(), before, "a rejected command emits nothing");
+            Ok(Err(error))
+        }
+        Err(Failure::Fault(fault)) => Err(fault),
+    }
+}
+
+fn dispatch(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    Command { primitive, first_use, guard, expected_version, operation }: Command,
+    changes: &mut Vec<Change>,
+) -> Outcome<Bytes> {
+    let primitive = PrimitiveId(primitive);
+    if let Some(guard) = &guard {
+        fences::check(&*store, environment.limits, primitive, guard)?;
+    }
+    if let (Some(expected), Some(operation)) = (expected_version, &operation) {
+        versions::check(&View::new(&*store, environment, primitive), operation, expected)?;
+    }
+    match operation.ok_or_else(not_supported)? {
+        Operation::Create(create) => {
+            let created =
+                registry::create(store, &environment, primitive, create, Lifetime::UntilDeleted, changes)?;
+            if let Some(guard) = guard {
+                fences::remember(store, primitive, &guard)?;
+            }
+            encode(Ok(created))
+        }
+        Operation::Delete(_) => encode(delete(store, environment, primitive, changes)),
+        Operation::Evict(evict) => encode(cache::evict(store, environment, primitive, evict, changes)),
+        Operation::ListMove(request) => {
+            let source = (primitive, PrimitiveKind::List);
+            move_value(store, environment, source, (first_use, guard), &request, changes)
+        }
+        Operation::QueueMove(request) => {
+            let source = (primitive, PrimitiveKind::Queue);
+            move_value(store, environment, source, (first_use, guard), &request, changes)
+        }
+        command => run(store, environment, primitive, (first_use, guard), command, changes),
+    }
+}
+
+/// Executes a command of one primitive type. Creates the primitive before if it does not exist and this is allowed.
+pub(crate) fn run(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    primitive: PrimitiveId,
+    (first_use, guard): (Option<Create>, Option<FenceGuard>),
+    command: Operation,
+    changes: &mut Vec<Change>,
+) -> Outcome<Bytes> {
+    let kind = command.kind().ok_or_else(not_supported)?;
+    let found = registry::find_as(&*store, primitive, kind)?;
+    let is_new = found.is_none();
+    if is_new {
+        create_on_first_use(store, environment, (primitive, kind), first_use, changes)?;
+    }
+    let is_cache = found.is_some_and(|found| found.is_cache);
+    let mut cache = if is_cache { Cache::read(&*store, primitive)? } else { None };
+    let before = cache.as_ref().map(Cache::size);
+    let mut context = Context::new(store, environment, primitive, changes).with_cache(cache.as_mut());
+    context.guard = guard;
+    let response = state_machine(kind).apply(&mut context, command);
+    match response {
+        Ok(_) => {
+            if let Some(before) = before {
+                cache::hold_bound(&mut context, kind, before)?;
+            }
+            if let Some(cache) = cache {
+                cache.write(store, primitive)?;
+            }
+            if let Some(guard) = guard {
+                fences::remember(store, primitive, &guard)?;
+            }
+            remove_unused(store, environment, primitive, kind)?;
+        }
+        Err(Failure::Rejected(_)) if is_new => drop(registry::delete(store, primitive)?),
+        Err(_) => {}
+    }
+    response
+}
+
+/// Creates a missing primitive, or rejects the command if it does not allow that.
+fn create_on_first_use(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    (primitive, kind): (PrimitiveId, PrimitiveKind),
+    first_use: Option<Create>,
+    changes: &mut Vec<Change>,
+) -> Outcome<()> {
+    let create = first_use.filter(|create| create.kind == kind.number());
+    let create = create.ok_or_else(|| registry::unknown(kind))?;
+    if create.options.is_some() {
+        let message = "the first use of a primitive cannot set its options: create it first";
+        return Err(Failure::rejected(ErrorCode::Invalid, message));
+    }
+    // Other types disappear if the command leaves no data, and commands that add data were checked before.
+    if kind == PrimitiveKind::Counter || kind.is_keyed() {
+        quota::check_space(store, environment.limits, || create.encoded_len())?;
+    }
+    registry::create(store, &environment, primitive, create, Lifetime::WhileInUse, changes)?;
+    Ok(())
+}
+
+/// Executes a move. The source records the fencing token even if it has no value to move.
+fn move_value(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    (source, kind): (PrimitiveId, PrimitiveKind),
+    (first_use, guard): (Option<Create>, Option<FenceGuard>),
+    request: &MoveRequest,
+    changes: &mut Vec<Change>,
+) -> Outcome<Bytes> {
+    let response =
+        moves::apply(store, environment, (source, kind), (first_use.is_some(), guard), request, changes)?;
+    if let Some(guard) = guard {
+        // Without a source, the move has changed nothing, so it can still be rejected.
+        if registry::find_as(&*store, source, kind)?.is_none() {
+            create_on_first_use(store, environment, (source, kind), first_use, changes)?;
+        }
+        fences::remember(store, source, &guard)?;
+    }
+    Ok(response)
+}
+
+/// Removes a primitive from the registry if it was created by its first use and is no longer in use.
+fn remove_unused(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    primitive: PrimitiveId,
+    kind: PrimitiveKind,
+) -> Outcome<()> {
+    let view = View::new(&*store, environment, primitive);
+    if !state_machine(kind).is_in_use(&view)?
+        && let Some(description) = registry::description_of(store, primitive)?
+        && description.temporary
+        && !fences::is_guarded(&view)?
+    {
+        registry::remove(store, &description)?;
+    }
+    Ok(())
+}
+
+/// Deletes a primitive: first its contents, then its registry entry.
+fn delete(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    primitive: PrimitiveId,
+    changes: &mut Vec<Change>,
+) -> Outcome<DeleteResponse> {
+    if let Some(kind) = registry::kind_of(store, primitive)? {
+        let mut context = Context::new(store, environment, primitive, changes);
+        state_machine(kind).delete(&mut context)?;
+        fences::forget(&mut context)?;
+    }
+    registry::delete(store, primitive)
+}
+
+/// Fires the first timer with a deadline of at most `until`, and returns whether there was one. A timer changes
+/// the state, so each needs an index of its own, like a command.
+///
+/// The timer runs at the time of its deadline, or at `environment.now` if that is later: a timer that was postponed
+/// does not turn back the time that commands have seen.
+///
+/// Call this before the commands of every entry, with the time of the previous entry in `environment.now` and the time
+/// of this entry in `until`. If the entry is the first one of a new leader, `leader_since` must already be `until`.
+///
+/// Appends to `unfinished` what the leader must do because of this timer.
+///
+/// # Errors
+/// [`Fault`] if the store fails: the replica must stop.
+pub fn fire_timer(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    until: LogTime,
+    changes: &mut Vec<Change>,
+    unfinished: &mut Vec<UnfinishedTransaction>,
+) -> Result<bool, Fault> {
+    let Some(due) = timers::take_due(store, until)? else { return Ok(false) };
+    expect_no_rejection(fire(store, environment, due, changes, unfinished))?;
+    Ok(true)
+}
+
+/// Runs the action of one timer.
+fn fire(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    due: Due,
+    changes: &mut Vec<Change>,
+    unfinished: &mut Vec<UnfinishedTransaction>,
+) -> Outcome<()> {
+    let now = due.timer.deadline.max(environment.now);
+    let environment = Environment { now, session: SessionId::default(), ..environment };
+    if contents::timer_fired(store, &environment, &due)? {
+        return Ok(());
+    }
+    if due.primitive == ENDED_SESSIONS {
+        let session = keys::subkey_number(&due.subkey).ok_or_else(|| Failure::unreadable("session timer"))?;
+        return end_session(store, environment, SessionId(session), 1, changes);
+    }
+    let found = registry::find(store, due.primitive)?;
+    let is_cache = found.is_some_and(|found| found.is_cache);
+    if let Some(Found { kind, .. }) = found.filter(|_| due.subkey == cache::COUNT) {
+        return cache::continue_count(store, &environment, (due.primitive, kind), due.timer);
+    }
+    let mut cache = if is_cache { Cache::read(&*store, due.primitive)? } else { None };
+    let mut context = Context::new(store, environment, due.primitive, changes).with_cache(cache.as_mut());
+    match found {
+        Some(Found { kind, .. }) => {
+            state_machine(kind).timer_fired(&mut context, due.timer, due.subkey)?;
+            unfinished.extend(context.unfinished());
+            if let Some(cache) = cache {
+                cache.write(store, due.primitive)?;
+            }
+            remove_unused(store, environment, due.primitive, kind)
+        }
+        // The primitive was deleted before all of its items were removed.
+        None if due.subkey.is_empty() => purge::timer_fired(&mut context),
+        None => map::fired_after_deletion(&mut context, &due.subkey),
+    }
+}
+
+/// Removes everything that an ended session owned, primitive by primitive in the order of their IDs. If it owned
+/// something in more than `PRIMITIVES_AT_ONCE` primitives, timers remove the rest.
+///
+/// # Errors
+/// [`Fault`] if the store fails: the replica must stop.
+pub fn session_ended(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    session: SessionId,
+    changes: &mut Vec<Change>,
+) -> Result<(), Fault> {
+    expect_no_rejection(end_session(store, environment, session, PRIMITIVES_AT_ONCE, changes))
+}
+
+/// Removes what an ended session owned in the next `max` primitives, and sets a timer for the others.
+fn end_session(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    session: SessionId,
+    max: u64,
+    changes: &mut Vec<Change>,
+) -> Outcome<()> {
+    for _ in 0..max {
+        let Some((primitive, owned)) = ownership::take_next(store, session)? else { return Ok(()) };
+        end_session_in(store, environment, primitive, owned, changes)?;
+    }
+    let timer = Timer { deadline: environment.now, index: environment.index };
+    Ok(timers::set(store, timer, ENDED_SESSIONS, &session.get().to_be_bytes())?)
+}
+
+/// Removes what an ended session owned in one primitive.
+fn end_session_in(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    primitive: PrimitiveId,
+    owned: Vec<Vec<u8>>,
+    changes: &mut Vec<Change>,
+) -> Outcome<()> {
+    let Some(kind) = registry::kind_of(store, primitive)? else {
+        return Ok(());
+    };
+    let mut context = Context::new(store, environment, primitive, changes);
+    state_machine(kind).session_ended(&mut context, owned)?;
+    remove_unused(store, environment, primitive, kind)
+}
+
+/// Timers, ended sessions and the second half of a move are not requests: a rejection there is a fault.
+pub(crate) fn expect_no_rejection(outcome: Outcome<()>) -> Result<(), Fault> {
+    outcome.map_err(|failure| match failure {
+        Failure::Fault(fault) => fault,
+        Failure::Rejected(error) => Fault(format!("a change that must succeed was rejected: {error}")),
+    })
+}
+
+#[cfg(test)]
+mod tests;

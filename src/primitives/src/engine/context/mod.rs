@@ -1,0 +1,431 @@
+//! The context of a running command: the environment, and the store limited to one primitive.
+
+mod disk_tables;
+
+use bytes::{Buf as _, Bytes};
+use prost::Message;
+use synod_proto::map::v1::Transaction;
+use synod_proto::primitive::v1::FenceGuard;
+use synod_proto::primitive::v1::event::Event;
+use synod_proto::primitive::v1::options::OfType as Options;
+use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
+use synod_types::{
+    Error, ErrorCode, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence, SessionId,
+    SlotTable, Version,
+};
+
+use crate::Change;
+use crate::engine::{ownership, quota, registry, timers};
+use crate::features::cache::Cache;
+use crate::records::keys::{self, Record, Timer};
+use crate::records::purge::Purge;
+use crate::records::{contents, deadlines};
+
+const FORMAT: u8 = 1;
+
+/// A transaction over several partitions that its client should have ended. The leader must do it: see
+/// `synod_transactions::finish`. It is reported again, less and less often, until it has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnfinishedTransaction {
+    /// The map.
+    pub map: PrimitiveId,
+    /// The transaction.
+    pub transaction: Transaction,
+}
+
+/// Why a command or query has no response.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub(crate) enum Failure {
+    /// Rejected by the same rule on every replica. Nothing was changed.
+    #[error(transparent)]
+    Rejected(#[from] Error),
+    /// The store failed. The replica must stop.
+    #[error(transparent)]
+    Fault(#[from] Fault),
+}
+
+impl Failure {
+    /// A rejection.
+    pub(crate) fn rejected(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self::Rejected(Error::new(code, message))
+    }
+
+    /// Stored data cannot be decoded: a newer version of Synod wrote it, or it is damaged.
+    pub(crate) fn unreadable(name: &str) -> Self {
+        Self::Fault(Fault(format!("cannot read a stored {name}: unknown format or damaged")))
+    }
+}
+
+/// The response of a command, or why there is none.
+pub(crate) type Outcome<T> = Result<T, Failure>;
+
+/// The keys that this partition holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Placement {
+    /// This partition.
+    pub partition: PartitionId,
+    /// The partition of every hash slot.
+    pub slots: SlotTable,
+}
+
+/// The inputs of a command other than the store. All of them are replicated.
+#[derive(Clone, Copy, Debug)]
+pub struct Environment<'a> {
+    /// The limits of the partition.
+    pub limits: &'a Limits,
+    /// The keys that this partition holds.
+    pub placement: &'a Placement,
+    /// The index of the command or timer. For a query: the index of the state that it reads.
+    pub index: Index,
+    /// The position of the last change before this command. For a query: the position of the last change. Not used by
+    /// timers.
+    pub position: Position,
+    /// The time of the entry. For a timer: its deadline, or the time of the previous entry if that is later.
+    pub now: LogTime,
+    /// The time of the last leader change, which can be the time of this entry. Leases count from this time or later.
+    pub leader_since: LogTime,
+    /// The session that sent the command; 0 if there is none.
+    pub session: SessionId,
+    /// The sequence number of the command in its session.
+    pub sequence: Sequence,
+    /// The session rejects commands up to this sequence number: it has received their responses or abandoned them.
+    pub acknowledged: Sequence,
+    /// The user that sent the command; 0 if the group has no access control, or the sender needs no permission.
+    pub user: u64,
+}
+
+/// Read access to one primitive.
+pub(crate) struct View<'a> {
+    pub(crate) store: &'a dyn StateRead,
+    pub(crate) environment: Environment<'a>,
+    pub(crate) primitive: PrimitiveId,
+    /// The TTL of writes that have none.
+    default_ttl_ms: Option<u64>,
+}
+
+impl View<'_> {
+    /// The TTL of a write: that of the request, or the default of a cache.
+    pub(crate) fn ttl_ms(&self, requested_ms: Option<u64>) -> Option<u64> {
+        requested_ms.or(self.default_ttl_ms)
+    }
+
+    /// The value of a record.
+    pub(crate) fn get(&self, record: Record, subkey: &[u8]) -> Result<Option<Blob>, Fault> {
+        self.store.get(Table::Data, &keys::data_inline(self.primitive, record, subkey))
+    }
+
+    /// A structured record. `name` describes it in the fault that is returned if it cannot be decoded.
+    pub(crate) fn read<M: Message + Default>(
+        &self,
+        record: Record,
+        subkey: &[u8],
+        name: &str,
+    ) -> Outcome<Option<M>> {
+        let stored = self.get(record, subkey)?;
+        stored.map(|stored| decode(stored, name)).transpose()
+    }
+
+    /// All records of one kind as (subkey, value), in the order of the subkeys.
+    pub(crate) fn scan(
+        &self,
+        record: Record,
+    ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'_> {
+        self.store
+            .scan(Table::Data, keys::data_range(self.primitive, record, b""))
+            .map(|pair| pair.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
+    }
+
+    /// The first item whose subkey is at least `subkey`.
+    pub(crate) fn item_from(&self, subkey: &[u8]) -> Result<Option<(Vec<u8>, Blob)>, Fault> {
+        let start = keys::data(self.primitive, Record::Item, subkey);
+        let range = keys::data_range(self.primitive, Record::Item, b"").starting_at(start);
+        let first = self.store.scan(Table::Data, range).next().transpose()?;
+        Ok(first.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
+    }
+
+    /// All structured records of one kind whose subkeys are numbers, in numeric order.
+    pub(crate) fn numbered<M: Message + Default>(
+        &self,
+        record: Record,
+        name: &'static str,
+    ) -> impl Iterator<Item = Outcome<(u64, M)>> + use<'_, M> {
+        let pairs = self.store.scan(Table::Data, keys::data_range(self.primitive, record, b""));
+        pairs.map(move |pair| {
+            let (key, value) = pair?;
+            let number = keys::subkey_number(keys::subkey(&key)).ok_or_else(|| Failure::unreadable(name))?;
+            Ok((number, decode(value, name)?))
+        })
+    }
+
+    /// The last record of one kind whose subkey is smaller than `before`, as (subkey, value).
+    pub(crate) fn last_before(
+        &self,
+        record: Record,
+        before: &[u8],
+    ) -> Result<Option<(Vec<u8>, Blob)>, Fault> {
+        let range = KeyRange::between(
+            keys::data(self.primitive, record, b""),
+            keys::data(self.primitive, record, before),
+        );
+        let last = self.store.scan_back(Table::Data, range).next().transpose()?;
+        Ok(last.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
+    }
+
+    /// All records of one kind whose subkey is at least `from`, as (subkey, value), in the order of the subkeys.
+    pub(crate) fn scan_from(
+        &self,
+        record: Record,
+        from: &[u8],
+    ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'_> {
+        let range = keys::data_range(self.primitive, record, b"");
+        let pairs = self.store.scan(Table::Data, range.starting_at(keys::data(self.primitive, record, from)));
+        pairs.map(|pair| pair.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
+    }
+
+    /// A chunk of a content.
+    pub(crate) fn chunk(&self, content: u64, number: u64) -> Result<Option<Blob>, Fault> {
+        self.store.get(Table::Chunks, &keys::chunk(self.primitive, content, number))
+    }
+
+    /// The limits of the partition.
+    pub(crate) const fn limits(&self) -> &Limits {
+        self.environment.limits
+    }
+}
+
+impl<'a> View<'a> {
+    pub(crate) const fn new(
+        store: &'a dyn StateRead,
+        environment: Environment<'a>,
+        primitive: PrimitiveId,
+    ) -> Self {
+        Self { store, environment, primitive, default_ttl_ms: None }
+    }
+
+    /// Read access to the records of `contents`; see [`crate::records::contents`].
+    pub(crate) const fn within(&self, contents: u64) -> View<'a> {
+        View { primitive: PrimitiveId(contents), ..*self }
+    }
+}
+
+fn encode(message: &impl Message) -> Vec<u8> {
+    let mut value = Vec::with_capacity(1 + message.encoded_len());
+    value.push(FORMAT);
+    message.encode_raw(&mut value);
+    value
+}
+
+/// Decodes a structured record. `name` describes it in the fault that is returned if it cannot be decoded.
+pub(crate) fn decode<M: Message + Default>(stored: Blob, name: &str) -> Outcome<M> {
+    let mut message = Bytes::from_owner(stored);
+    let format = message.try_get_u8();
+    let message = if format == Ok(FORMAT) { M::decode(message).ok() } else { None };
+    message.ok_or_else(|| Failure::unreadable(name))
+}
+
+/// Read and write access to one primitive while one command runs.
+pub(crate) struct Context<'a> {
+    store: &'a mut dyn StateStore,
+    pub(crate) environment: Environment<'a>,
+    primitive: PrimitiveId,
+    /// The ID under which records are stored: the primitive, or the number of its contents.
+    records: PrimitiveId,
+    /// The state of the cache, if the primitive is one.
+    cache: Option<&'a mut Cache>,
+    changes: &'a mut Vec<Change>,
+    unfinished: Option<Transaction>,
+    /// The fencing token of the command. It is stored only after the command has succeeded.
+    pub(crate) guard: Option<FenceGuard>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) const fn new(
+        store: &'a mut dyn StateStore,
+        environment: Environment<'a>,
+        primitive: PrimitiveId,
+        changes: &'a mut Vec<Change>,
+    ) -> Self {
+        Self {
+            store,
+            environment,
+            primitive,
+            records: primitive,
+            cache: None,
+            changes,
+            unfinished: None,
+            guard: None,
+        }
+    }
+
+    /// The same context for a cache. Store the state of the cache afterward.
+    pub(crate) fn with_cache(self, cache: Option<&'a mut Cache>) -> Self {
+        Self { cache, ..self }
+    }
+
+    /// The state of the cache, if the primitive is one.
+    pub(crate) fn cache(&mut self) -> Option<&mut Cache> {
+        self.cache.as_deref_mut()
+    }
+
+    /// Access to the records of `contents` instead of those of the primitive itself; see [`crate::records::contents`].
+    pub(crate) fn within(&mut self, contents: u64) -> Context<'_> {
+        Context {
+            store: &mut *self.store,
+            environment: self.environment,
+            primitive: self.primitive,
+            records: PrimitiveId(contents),
+            cache: self.cache.as_deref_mut(),
+            changes: &mut *self.changes,
+            unfinished: None,
+            guard: self.guard,
+        }
+    }
+
+    /// The same access at the index of an earlier command: items that are written have the version of that command.
+    pub(crate) fn at(&mut self, version: Version) -> Context<'_> {
+        let environment = Environment { index: Index(version.get()), ..self.environment };
+        let records = self.records.get();
+        Context { environment, ..self.within(records) }
+    }
+
+    /// Removes all records of one kind whose subkeys start with `prefix`, however many there are. Later reads can still
+    /// find them, so nothing must refer to them.
+    pub(crate) fn discard(&mut self, record: Record, prefix: &[u8]) -> Result<(), Fault> {
+        contents::discard(self.store, &self.environment, keys::data(self.records, record, prefix))
+    }
+
+    /// Removes all records of `contents`, however many there are.
+    pub(crate) fn discard_contents(&mut self, contents: u64) -> Outcome<()> {
+        deadlines::disarm(&mut self.within(contents))?;
+        Ok(contents::discard(self.store, &self.environment, contents.to_be_bytes().to_vec())?)
+    }
+
+    /// The options with which the primitive was created.
+    pub(crate) fn options(&self) -> Outcome<Option<Options>> {
+        let description = registry::description_of(&*self.store, self.primitive)?;
+        Ok(description.and_then(|description| description.options?.of_type))
+    }
+
+    /// Read access to the same primitive.
+    pub(crate) fn view(&self) -> View<'_> {
+        let default_ttl_ms = self.cache.as_ref().and_then(|cache| cache.default_ttl_ms());
+        View { default_ttl_ms, ..View::new(&*self.store, self.environment, self.records) }
+    }
+
+    /// Sets a record.
+    pub(crate) fn put(&mut self, record: Record, subkey: &[u8], value: &[u8]) -> Result<(), Fault> {
+        self.store.put(Table::Data, &keys::data_inline(self.records, record, subkey), value).map(|_| ())
+    }
+
+    /// Sets a structured record.
+    pub(crate) fn write(
+        &mut self,
+        record: Record,
+        subkey: &[u8],
+        message: &impl Message,
+    ) -> Result<(), Fault> {
+        self.put(record, subkey, &encode(message))
+    }
+
+    /// Stores or removes the progress of a clear.
+    pub(crate) fn set_purge(&mut self, progress: Option<&Purge>) -> Result<(), Fault> {
+        let key = keys::registry_purge(self.records);
+        match progress {
+            Some(progress) => self.store.put(Table::Registry, &key, &encode(progress)).map(drop),
+            None => self.store.delete(Table::Registry, &key).map(drop),
+        }
+    }
+
+    /// Removes a record.
+    pub(crate) fn delete(&mut self, record: Record, subkey: &[u8]) -> Result<(), Fault> {
+        self.store.delete(Table::Data, &keys::data_inline(self.records, record, subkey)).map(|_| ())
+    }
+
+    /// Rejects data of `added_bytes` if the partition is full. Only for commands that do not always add data.
+    pub(crate) fn check_space(&self, added_bytes: usize) -> Outcome<()> {
+        Ok(quota::check_space(self.store, self.environment.limits, || added_bytes)?)
+    }
+
+    /// Rejects a chunk of `added_bytes` if the objects of the partition have no space for it.
+    pub(crate) fn check_disk_space(&self, added_bytes: usize) -> Outcome<()> {
+        Ok(quota::check_disk_space(self.store, self.environment.limits, added_bytes)?)
+    }
+
+    /// The version of items that this command writes.
+    pub(crate) fn version(&self) -> Version {
+        self.environment.index.into()
+    }
+
+    /// The time of the entry.
+    pub(crate) const fn now(&self) -> LogTime {
+        self.environment.now
+    }
+
+    /// The limits of the partition.
+    pub(crate) const fn limits(&self) -> &'a Limits {
+        self.environment.limits
+    }
+
+    /// Emits an event to watchers. Watchers can filter by `key`.
+    pub(crate) fn emit(&mut self, key: impl Into<Bytes>, event: Event) {
+        self.changes.push(Change {
+            index: self.environment.index,
+            primitive: self.primitive,
+            key: key.into(),
+            event,
+        });
+    }
+
+    /// Asks the leader to end a transaction, because its client has not done it. Only for timers.
+    pub(crate) const fn report_unfinished(&mut self, transaction: Transaction) {
+        self.unfinished = Some(transaction);
+    }
+
+    /// The reported transaction.
+    pub(crate) fn unfinished(&self) -> Option<UnfinishedTransaction> {
+        self.unfinished.map(|transaction| UnfinishedTransaction { map: self.primitive, transaction })
+    }
+
+    /// Sets a timer, which fires for this primitive and subkey once log time reaches the deadline. Cancel the previous
+    /// timer of a subkey before you set another one.
+    pub(crate) fn set_timer(&mut self, deadline: LogTime, subkey: &[u8]) -> Result<Timer, Fault> {
+        let timer = Timer { deadline, index: self.environment.index };
+        timers::set(self.store, timer, self.primitive, subkey)?;
+        Ok(timer)
+    }
+
+    /// Cancels a timer. Does nothing if it has fired.
+    pub(crate) fn cancel_timer(&mut self, timer: Timer, subkey: &[u8]) -> Result<(), Fault> {
+        timers::cancel(self.store, timer, self.primitive, subkey)
+    }
+
+    /// Records that a session owns a subkey, so that the primitive is notified when the session ends. Does nothing for
+    /// session 0, which never ends.
+    pub(crate) fn add_ownership(&mut self, session: SessionId, subkey: &[u8]) -> Result<(), Fault> {
+        if session == SessionId::default() {
+            return Ok(());
+        }
+        ownership::add(self.store, session, self.primitive, subkey)
+    }
+
+    /// Records that a session no longer owns a subkey.
+    pub(crate) fn remove_ownership(&mut self, session: SessionId, subkey: &[u8]) -> Result<(), Fault> {
+        ownership::remove(self.store, session, self.primitive, subkey)
+    }
+
+    /// Records that this command names a lock request, so that earlier commands of the session that arrive later cannot
+    /// revive it.
+    pub(crate) fn supersede(&mut self, request_id: &str) -> Result<(), Fault> {
+        ownership::supersede(self.store, &self.environment, self.primitive, request_id)
+    }
+
+    /// Whether a later command of the session has named a lock request.
+    pub(crate) fn is_superseded(&self, request_id: &str) -> Result<bool, Fault> {
+        ownership::is_superseded(&*self.store, &self.environment, self.primitive, request_id)
+    }
+
+    /// The subkeys that a session owns in this primitive.
+    pub(crate) fn owned_by(&self, session: SessionId) -> Result<Vec<Vec<u8>>, Fault> {
+        ownership::of(&*self.store, session, self.primitive)
+    }
+}

@@ -1,0 +1,16 @@
+//! What runs the commands, queries and timers of all types: dispatch, validation, context and registry.
+
+pub(crate) mod access;
+pub(crate) mod apply;
+pub(crate) mod bounds;
+pub(crate) mod change;
+pub(crate) mod context;
+#[cfg(test)]
+mod determinism;
+pub(crate) mod ownership;
+pub(crate) mod query;
+pub(crate) mod quota;
+pub(crate) mod registry;
+pub(crate) mod scan;
+pub(crate) mod state_machine;
+pub(crate) mod timers;

@@ -1,0 +1,113 @@
+//! Registry of the primitives on this partition.
+//!
+//! A primitive's ID is a hash, and within an application a name belongs to one primitive type. Both are checked when a
+//! primitive is created, so a collision is an error and two primitives never share their state.
+
+mod create;
+mod delete;
+mod describe;
+
+pub(crate) use create::{Lifetime, create};
+pub(crate) use delete::{delete, remove};
+pub(crate) use describe::describe;
+
+use prost::Message as _;
+use synod_proto::primitive::v1::Description;
+use synod_storage::state::{StateRead, Table};
+use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
+
+use crate::engine::context::{Failure, Outcome};
+use crate::features::cache;
+use crate::records::keys;
+
+const FORMAT: u8 = 1;
+
+/// What every command must know about its primitive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Found {
+    pub(crate) kind: PrimitiveKind,
+    /// Whether it has an eviction policy.
+    pub(crate) is_cache: bool,
+}
+
+/// Finds a primitive.
+pub(crate) fn find(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<Found>> {
+    let Some(record) = store.get(Table::Registry, &keys::registry_id(primitive))? else {
+        return Ok(None);
+    };
+    let found = match record.first_chunk::<3>() {
+        Some([FORMAT, kind, is_cache]) => {
+            PrimitiveKind::from_number(u32::from(*kind)).map(|kind| Found { kind, is_cache: *is_cache == 1 })
+        }
+        _ => None,
+    };
+    found.map(Some).ok_or_else(|| Failure::unreadable("primitive description"))
+}
+
+/// The type of a primitive, if it exists.
+pub(crate) fn kind_of(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<PrimitiveKind>> {
+    Ok(find(store, primitive)?.map(|found| found.kind))
+}
+
+/// Checks that a primitive has the type that a read requires, and exists if it must.
+pub(crate) fn check(
+    store: &dyn StateRead,
+    primitive: PrimitiveId,
+    kind: PrimitiveKind,
+    must_exist: bool,
+) -> Outcome<()> {
+    if exists(store, primitive, kind)? || !must_exist { Ok(()) } else { Err(unknown(kind)) }
+}
+
+/// Where a read finds the records of the primitive that a client has named. A number that is no ID of this type gets 0, which
+/// has no records. It could name the [contents](crate::records::contents) of another primitive, or the rest of a deleted one.
+pub(crate) const fn records_of(primitive: PrimitiveId, kind: PrimitiveKind) -> PrimitiveId {
+    if primitive.has_kind(kind) { primitive } else { PrimitiveId(0) }
+}
+
+/// Whether a primitive exists. Rejects an operation that requires another type.
+pub(crate) fn exists(store: &dyn StateRead, primitive: PrimitiveId, kind: PrimitiveKind) -> Outcome<bool> {
+    Ok(find_as(store, primitive, kind)?.is_some())
+}
+
+/// Finds a primitive. Rejects an operation that requires another type.
+pub(crate) fn find_as(
+    store: &dyn StateRead,
+    primitive: PrimitiveId,
+    kind: PrimitiveKind,
+) -> Outcome<Option<Found>> {
+    match find(store, primitive)? {
+        Some(Found { kind: found, .. }) if found != kind => {
+            Err(Failure::rejected(ErrorCode::Invalid, format!("{found} does not support {kind} operations")))
+        }
+        found => Ok(found),
+    }
+}
+
+/// The rejection of an operation on a primitive that does not exist.
+pub(crate) fn unknown(kind: PrimitiveKind) -> Failure {
+    Failure::rejected(ErrorCode::UnknownPrimitive, format!("no such {kind} on this partition"))
+}
+
+/// The full description of a primitive, if it exists.
+pub(crate) fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<Description>> {
+    let record = store.get(Table::Registry, &keys::registry_id(primitive))?;
+    record.map(|record| decode(&record)).transpose()
+}
+
+fn encode(description: &Description) -> Vec<u8> {
+    let kind = u8::try_from(description.kind).unwrap_or(0);
+    let mut record = Vec::with_capacity(3 + description.encoded_len());
+    record.extend_from_slice(&[FORMAT, kind, u8::from(cache::is_cache(description.options.as_ref()))]);
+    description.encode_raw(&mut record);
+    record
+}
+
+fn decode(record: &[u8]) -> Outcome<Description> {
+    match record.split_first_chunk::<3>() {
+        Some(([FORMAT, ..], rest)) => {
+            Description::decode(rest).map_err(|_| Failure::unreadable("primitive description"))
+        }
+        _ => Err(Failure::unreadable("primitive description")),
+    }
+}

@@ -1,0 +1,157 @@
+//! Fence guards: a write can name a lock and the fencing token with which its client holds it. The primitive remembers the
+//! greatest token of each lock, and rejects writes with a smaller one. So a client that was paused and has lost the lock
+//! cannot overwrite what the next holder has written.
+//!
+//! The lock can be on another partition: nothing is read from there. Each partition of a keyed primitive remembers the tokens
+//! of its own writes, and only those of writes that succeeded. A guarded primitive exists until it is deleted, because it must
+//! remember the tokens.
+//!
+//! A request that waits for messages keeps its token. If the token is outdated at its turn, the request ends without a message.
+//!
+//! Source: M. Kleppmann, "How to do distributed locking" (2016).
+//!
+//! Record `Fence`: the greatest token, by the ID of the lock.
+
+use prost::Message as _;
+use synod_proto::primitive::v1::FenceGuard;
+use synod_storage::state::{StateRead, StateStore, Table};
+use synod_types::{ErrorCode, Limits, PrimitiveId};
+
+use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::quota;
+use crate::records::keys::{self, Record};
+
+/// Maximum number of locks that can guard one primitive.
+const LOCKS_MAX: usize = 1_000;
+
+const FORMAT: u8 = 1;
+
+fn key(primitive: PrimitiveId, lock: u64) -> Vec<u8> {
+    keys::data(primitive, Record::Fence, &lock.to_be_bytes())
+}
+
+fn decode(stored: &[u8]) -> Outcome<u64> {
+    let fence = match stored.split_first() {
+        Some((&FORMAT, fence)) => fence.try_into().ok().map(u64::from_le_bytes),
+        _ => None,
+    };
+    fence.ok_or_else(|| Failure::unreadable("fencing token"))
+}
+
+/// Rejects a command whose fencing token is smaller than one that the primitive has seen.
+pub(crate) fn check(
+    store: &dyn StateRead,
+    limits: &Limits,
+    primitive: PrimitiveId,
+    guard: &FenceGuard,
+) -> Outcome<()> {
+    let Some(seen) = store.get(Table::Data, &key(primitive, guard.lock))? else {
+        let locks = store.scan(Table::Data, keys::data_range(primitive, Record::Fence, b"")).take(LOCKS_MAX);
+        if locks.count() < LOCKS_MAX {
+            return Ok(quota::check_space(store, limits, || guard.encoded_len())?);
+        }
+        let message =
+            format!("the primitive is guarded by {LOCKS_MAX} locks already: use fewer locks for it");
+        return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+    };
+    let seen = decode(&seen)?;
+    if guard.fence >= seen {
+        return Ok(());
+    }
+    let message =
+        format!("fencing token {} is outdated: the lock was granted again with token {seen}", guard.fence);
+    Err(Failure::rejected(ErrorCode::NotHeld, message))
+}
+
+/// Whether the token of a waiting request is smaller than that of the running command or an earlier one.
+pub(crate) fn is_outdated(context: &Context<'_>, guard: Option<FenceGuard>) -> Outcome<bool> {
+    let Some(guard) = guard else { return Ok(false) };
+    if context.guard.is_some_and(|running| running.lock == guard.lock && running.fence > guard.fence) {
+        return Ok(true);
+    }
+    let Some(seen) = context.view().get(Record::Fence, &guard.lock.to_be_bytes())? else { return Ok(false) };
+    Ok(decode(&seen)? > guard.fence)
+}
+
+/// Remembers the fencing token of a command that was executed.
+pub(crate) fn remember(
+    store: &mut dyn StateStore,
+    primitive: PrimitiveId,
+    guard: &FenceGuard,
+) -> Outcome<()> {
+    let mut value = vec![FORMAT];
+    value.extend_from_slice(&guard.fence.to_le_bytes());
+    store.put(Table::Data, &key(primitive, guard.lock), &value)?;
+    Ok(())
+}
+
+/// Whether the primitive remembers fencing tokens.
+pub(crate) fn is_guarded(view: &View<'_>) -> Outcome<bool> {
+    Ok(view.scan(Record::Fence).next().transpose()?.is_some())
+}
+
+/// Forgets all fencing tokens of a deleted primitive. At once, because the primitive can be created again.
+pub(crate) fn forget(context: &mut Context<'_>) -> Outcome<()> {
+    let locks: Vec<_> = context.view().scan(Record::Fence).collect::<Result<_, _>>()?;
+    for (lock, _) in locks {
+        context.delete(Record::Fence, &lock)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_proto::primitive::v1::command::Operation;
+    use synod_proto::primitive::v1::{Command, Delete};
+    use synod_proto::value::v1::{DeleteRequest, SetRequest};
+    use synod_types::PrimitiveKind;
+
+    use super::*;
+    use crate::testing::{Machine, described};
+
+    fn write(machine: &mut Machine, operation: Operation, lock: u64, fence: u64) -> Result<(), ErrorCode> {
+        let (primitive, create) = described(PrimitiveKind::Value, "v");
+        let command = Command {
+            primitive: primitive.get(),
+            first_use: Some(create),
+            guard: Some(FenceGuard { lock, fence }),
+            expected_version: None,
+            operation: Some(operation),
+        };
+        machine.apply_encoded(command).map(drop).map_err(|error| error.code())
+    }
+
+    #[test]
+    fn write_with_an_outdated_fencing_token_is_rejected() {
+        let mut machine = Machine::new();
+        let set = || Operation::ValueSet(SetRequest::default());
+        assert_eq!(write(&mut machine, set(), 1, 10), Ok(()));
+        assert_eq!(write(&mut machine, set(), 1, 10), Ok(()), "one holder writes several times");
+        assert_eq!(write(&mut machine, set(), 1, 12), Ok(()));
+        assert_eq!(write(&mut machine, set(), 1, 11), Err(ErrorCode::NotHeld));
+        assert_eq!(write(&mut machine, set(), 2, 3), Ok(()), "another lock has its own tokens");
+    }
+
+    #[test]
+    fn guarded_primitive_remembers_the_token_when_it_is_empty_and_forgets_it_when_deleted() {
+        let mut machine = Machine::new();
+        let set = || Operation::ValueSet(SetRequest::default());
+        write(&mut machine, set(), 1, 10).unwrap();
+        write(&mut machine, Operation::ValueDelete(DeleteRequest::default()), 1, 10).unwrap();
+        assert_eq!(write(&mut machine, set(), 1, 9), Err(ErrorCode::NotHeld));
+        let (primitive, _) = described(PrimitiveKind::Value, "v");
+        machine.apply::<()>(primitive, Operation::Delete(Delete {})).unwrap();
+        assert!(machine.is_empty());
+    }
+
+    #[test]
+    fn number_of_locks_is_limited() {
+        let mut machine = Machine::new();
+        let set = || Operation::ValueSet(SetRequest::default());
+        for lock in 0..LOCKS_MAX as u64 {
+            write(&mut machine, set(), lock, 1).unwrap();
+        }
+        assert_eq!(write(&mut machine, set(), 5_000, 1), Err(ErrorCode::ResourceExhausted));
+        assert_eq!(write(&mut machine, set(), 0, 2), Ok(()));
+    }
+}

@@ -1,0 +1,10 @@
+//! Behavior that several types share, such as versions, fence guards and waiting.
+
+pub(crate) mod cache;
+pub(crate) mod expiry;
+pub(crate) mod fences;
+pub(crate) mod moves;
+pub(crate) mod options;
+pub(crate) mod sketch;
+pub(crate) mod versions;
+pub(crate) mod waiting;

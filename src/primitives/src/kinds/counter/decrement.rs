@@ -1,0 +1,17 @@
+//! `counter decrement`: subtracts from the counter and returns the new value.
+
+use synod_proto::counter::v1::{DecrementRequest, DecrementResponse};
+
+use crate::engine::apply::Apply;
+use crate::engine::context::{Context, Outcome};
+
+impl Apply for DecrementRequest {
+    type Response = DecrementResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<DecrementResponse> {
+        let previous = super::read(&context.view())?;
+        let value = previous.wrapping_sub(self.delta);
+        super::write(context, previous, value)?;
+        Ok(DecrementResponse { value })
+    }
+}

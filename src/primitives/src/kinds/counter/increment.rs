@@ -1,0 +1,17 @@
+//! `counter increment`: adds to the counter and returns the new value.
+
+use synod_proto::counter::v1::{IncrementRequest, IncrementResponse};
+
+use crate::engine::apply::Apply;
+use crate::engine::context::{Context, Outcome};
+
+impl Apply for IncrementRequest {
+    type Response = IncrementResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<IncrementResponse> {
+        let previous = super::read(&context.view())?;
+        let value = previous.wrapping_add(self.delta);
+        super::write(context, previous, value)?;
+        Ok(IncrementResponse { value })
+    }
+}

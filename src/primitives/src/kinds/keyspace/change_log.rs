@@ -1,0 +1,180 @@
+//! The keys that each revision has changed.
+//!
+//! A new change has a record `Change` of its own. Later, all of these move to the table `Archive`, where neighbors are packed
+//! into one record: each key omits the prefix that it shares with the key before it. So archived changes are older than the
+//! others. In both tables, the subkey of a record is that of its last change.
+
+use prost::encoding::{decode_varint, encode_varint};
+use synod_storage::state::{Blob, Fault, KeyRange, Table};
+
+use super::history::Section;
+use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::records::keys::Record;
+
+/// The formats of a record.
+const SINGLE: u8 = 1;
+const PACKED: u8 = 2;
+
+/// The changes of this many revisions are packed together. All replicas must use the same numbers.
+const PACKED_REVISIONS: i64 = 32;
+
+/// A record is full with this many changes, or with this many bytes in their keys.
+const PACKED_MAX: usize = 64;
+const PACKED_KEY_BYTES: usize = 16 << 10;
+
+/// A revision, and a key that it has changed.
+type Change = (i64, Vec<u8>);
+
+/// Records a change. `number` counts the changes of the revision.
+pub(super) fn add(contents: &mut Context<'_>, revision: i64, number: u32, key: &[u8]) -> Outcome<()> {
+    Ok(contents.put(Record::Change, &subkey(revision, number), &[&[SINGLE], key].concat())?)
+}
+
+/// Packs the latest changes if that is due. Call it after the last of the `count` changes of each revision. Large revisions
+/// are packed at once, so that no later command has this work.
+pub(super) fn complete(contents: &mut Context<'_>, revision: i64, count: u32) -> Outcome<()> {
+    if revision % PACKED_REVISIONS != 0 && (count as usize) < PACKED_MAX {
+        return Ok(());
+    }
+    let records: Vec<_> = contents.view().scan(Record::Change).collect::<Result<_, _>>()?;
+    let (mut changes, mut key_bytes) = (Vec::with_capacity(PACKED_MAX), 0);
+    for (position, (subkey, stored)) in records.iter().enumerate() {
+        decode(subkey, stored, &mut changes).ok_or_else(unreadable)?;
+        contents.delete(Record::Change, subkey)?;
+        key_bytes += stored.len();
+        if changes.len() == PACKED_MAX || key_bytes >= PACKED_KEY_BYTES || position + 1 == records.len() {
+            contents.put_archived(&archived(&contents.view(), subkey), &encode(&changes))?;
+            changes.clear();
+            key_bytes = 0;
+        }
+    }
+    Ok(())
+}
+
+/// The changes from a revision on, in their order.
+pub(super) fn since<'a>(
+    contents: &'a View<'_>,
+    first: i64,
+) -> impl Iterator<Item = Outcome<Change>> + use<'a> {
+    records(contents, first, 0).flat_map(move |record| {
+        let mut changes = Vec::new();
+        let error = match record {
+            Ok((subkey, stored)) => decode(&subkey, &stored, &mut changes).is_none().then(unreadable),
+            Err(fault) => Some(fault.into()),
+        };
+        let changes = changes.into_iter().filter(move |(revision, _)| *revision >= first);
+        error.map(Err).into_iter().chain(changes.map(Ok))
+    })
+}
+
+/// Appends the changes of one revision from the number `first` on, until there are at least `count` changes. Returns the number
+/// at which to continue, or `u32::MAX` after the last change.
+pub(super) fn read(
+    contents: &View<'_>,
+    revision: i64,
+    first: u32,
+    count: usize,
+    changes: &mut Vec<Change>,
+) -> Outcome<u32> {
+    if first == u32::MAX {
+        return Ok(first);
+    }
+    for record in records(contents, revision, first) {
+        let ((subkey, stored), mut found) = (record?, Vec::new());
+        decode(&subkey, &stored, &mut found).ok_or_else(unreadable)?;
+        changes.extend(found.into_iter().filter(|(own, _)| *own == revision));
+        let Some(number) = subkey.strip_prefix(&revision.to_be_bytes()).and_then(<[u8]>::first_chunk) else {
+            break;
+        };
+        if changes.len() >= count {
+            return Ok(u32::from_be_bytes(*number) + 1);
+        }
+    }
+    Ok(u32::MAX)
+}
+
+/// Removes and returns the oldest changes before a revision, at most `count`.
+pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) -> Outcome<Vec<Change>> {
+    let mut taken = Vec::new();
+    while taken.len() < count {
+        let Some((subkey, stored)) = records(&contents.view(), 0, 0).next().transpose()? else { break };
+        let before = taken.len();
+        decode(&subkey, &stored, &mut taken).ok_or_else(unreadable)?;
+        let rest = taken.split_off(taken.partition_point(|(revision, _)| *revision < end).min(count));
+        if taken.len() == before {
+            break;
+        }
+        let key = archived(&contents.view(), &subkey);
+        if stored.first() == Some(&SINGLE) {
+            contents.delete(Record::Change, &subkey)?;
+        } else if rest.is_empty() {
+            contents.delete_archived(&key)?;
+        } else {
+            contents.put_archived(&key, &encode(&rest))?;
+        }
+    }
+    Ok(taken)
+}
+
+fn subkey(revision: i64, number: u32) -> Vec<u8> {
+    [&revision.to_be_bytes()[..], &number.to_be_bytes()].concat()
+}
+
+/// The key of a record in `Archive`.
+fn archived(contents: &View<'_>, subkey: &[u8]) -> Vec<u8> {
+    [&Section::Changes.prefix(contents.primitive), subkey].concat()
+}
+
+/// The subkeys and values of the records that end at a change or later, in their order.
+fn records<'a>(
+    contents: &'a View<'_>,
+    revision: i64,
+    number: u32,
+) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
+    let (prefix, first) = (Section::Changes.prefix(contents.primitive), subkey(revision, number));
+    let range = KeyRange::prefix(prefix).starting_at(archived(contents, &first));
+    let packed = contents.store.scan(Table::Archive, range).map(move |pair| {
+        pair.map(|(key, stored)| (key.get(prefix.len()..).unwrap_or_default().to_vec(), stored))
+    });
+    packed.chain(contents.scan_from(Record::Change, &first))
+}
+
+fn unreadable() -> Failure {
+    Failure::unreadable("change of a keyspace")
+}
+
+fn encode(changes: &[Change]) -> Vec<u8> {
+    let last = changes.last().map_or(0, |(revision, _)| *revision);
+    let (mut stored, mut previous) = (vec![PACKED], &[][..]);
+    for (revision, key) in changes {
+        let shared = key.iter().zip(previous).take_while(|(own, other)| own == other).count();
+        let rest = key.get(shared..).unwrap_or_default();
+        for number in [last.abs_diff(*revision), shared as u64, rest.len() as u64] {
+            encode_varint(number, &mut stored);
+        }
+        stored.extend_from_slice(rest);
+        previous = key;
+    }
+    stored
+}
+
+/// Appends the changes of a record. `None` if it is damaged.
+fn decode(subkey: &[u8], stored: &[u8], changes: &mut Vec<Change>) -> Option<()> {
+    let last = i64::from_be_bytes(*subkey.first_chunk()?);
+    let mut packed = match stored {
+        [SINGLE, key @ ..] => {
+            changes.push((last, key.to_vec()));
+            return Some(());
+        }
+        [PACKED, packed @ ..] => packed,
+        _ => return None,
+    };
+    while !packed.is_empty() {
+        let mut number = || usize::try_from(decode_varint(&mut packed).ok()?).ok();
+        let (distance, shared, length) = (number()?, number()?, number()?);
+        let previous = changes.last().map_or(&[][..], |(_, key)| key);
+        let key = [previous.get(..shared)?, packed.split_off(..length)?].concat();
+        changes.push((last.checked_sub_unsigned(distance as u64)?, key));
+    }
+    Some(())
+}

@@ -1,0 +1,217 @@
+//! Leases: when one ends, its keys are deleted.
+//!
+//! Each lease has a deadline that is checked when its timer fires. A renewal only writes the time, so it is cheap: the timer
+//! finds that it is too early, and is set again.
+
+use bytes::Bytes;
+use prost::Message as _;
+use synod_proto::keyspace::v1::{
+    GetLeaseRequest, GetLeaseResponse, GrantLeaseRequest, GrantLeaseResponse, ListLeasesRequest,
+    ListLeasesResponse, RenewLeasesRequest, RenewLeasesResponse, RevokeLeaseRequest, RevokeLeaseResponse,
+};
+use synod_types::{ErrorCode, LogTime};
+
+use super::budget::Budget;
+use super::history;
+use super::interval::successor;
+use super::record::{Header, Lease};
+use super::users::Access;
+use super::write::{Writer, of_lease};
+use crate::engine::apply::Apply;
+use crate::engine::bounds;
+use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::query::Execute;
+use crate::engine::timers::StoredTimer;
+use crate::records::deadlines;
+use crate::records::keys::{Record, Timer, subkey_number};
+use crate::records::page::Page;
+
+/// Longest TTL: 9 billion seconds, as in etcd.
+const TTL_MAX_MS: u64 = 9_000_000_000_000;
+
+/// Maximum number of leases that one request renews.
+const RENEWALS_MAX: u64 = 10_000;
+
+/// How many keys of an ended lease one command deletes. All replicas must use the same number.
+const KEYS_AT_ONCE: usize = 10_000;
+
+/// A lease that has not ended.
+pub(super) fn find(view: &View<'_>, id: i64) -> Outcome<Lease> {
+    let found: Option<Lease> = view.read(Record::Holder, &id.to_be_bytes(), "lease")?;
+    found.filter(|lease| !lease.has_ended).ok_or_else(|| {
+        let message = format!("requested lease not found: {id}, it has ended or never existed");
+        Failure::rejected(ErrorCode::NotFound, message)
+    })
+}
+
+impl Apply for GrantLeaseRequest {
+    type Response = GrantLeaseResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<GrantLeaseResponse> {
+        bounds::duration("ttl_ms", self.ttl_ms, 1, TTL_MAX_MS)?;
+        // An odd factor, so that different indexes give different IDs. They look random, because they are shared with clients
+        // that choose their own.
+        let chosen = context.environment.index.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
+        let id = if self.id == 0 { i64::try_from(chosen).unwrap_or_default().max(1) } else { self.id };
+        let mut writer = Writer::start(context)?;
+        Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
+        if writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {
+            let message = format!("lease already exists: {id}, use another ID");
+            return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
+        }
+        let mut contents = writer.contents();
+        let now = contents.now();
+        let timer = deadlines::set(&mut contents, now.plus_ms(self.ttl_ms), &id.to_be_bytes())?;
+        let timer = Some(timer.into());
+        let lease = Lease { ttl_ms: self.ttl_ms, renewed_ms: now.get(), has_ended: false, timer };
+        contents.write(Record::Holder, &id.to_be_bytes(), &lease)?;
+        Ok(GrantLeaseResponse { id, revision: writer.finish()? })
+    }
+}
+
+impl Apply for RenewLeasesRequest {
+    type Response = RenewLeasesResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<RenewLeasesResponse> {
+        bounds::count("ids", self.ids.len(), RENEWALS_MAX)?;
+        let header = Header::read(&context.view())?;
+        let access = Access::of(&context.view(), &header, self.identity.as_ref())?;
+        let mut contents = context.within(header.contents);
+        let mut budget = Budget::default();
+        self.ids.iter().try_for_each(|id| access.lease(&contents.view(), *id, Access::write, &mut budget))?;
+        let mut ttls_ms = Vec::with_capacity(self.ids.len());
+        for id in self.ids {
+            match find(&contents.view(), id) {
+                Ok(lease) => {
+                    let renewed = Lease { renewed_ms: contents.now().get(), ..lease };
+                    contents.write(Record::Holder, &id.to_be_bytes(), &renewed)?;
+                    ttls_ms.push(lease.ttl_ms);
+                }
+                Err(Failure::Rejected(_)) => ttls_ms.push(0),
+                Err(fault) => return Err(fault),
+            }
+        }
+        Ok(RenewLeasesResponse { ttls_ms, revision: header.revision })
+    }
+}
+
+impl Apply for RevokeLeaseRequest {
+    type Response = RevokeLeaseResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<RevokeLeaseResponse> {
+        let mut writer = Writer::start(context)?;
+        let access = Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
+        access.lease(&writer.view(), self.id, Access::write, &mut Budget::default())?;
+        let lease = find(&writer.view(), self.id)?;
+        if let Some(timer) = lease.timer {
+            deadlines::cancel(&mut writer.contents(), timer.timer(), &self.id.to_be_bytes())?;
+        }
+        end(&mut writer, self.id, lease)?;
+        Ok(RevokeLeaseResponse { revision: writer.finish()? })
+    }
+}
+
+/// Deletes the keys of a lease, in their order, and then the lease. If there are too many, a timer continues.
+fn end(writer: &mut Writer<'_, '_>, id: i64, lease: Lease) -> Outcome<()> {
+    let keys: Vec<_> = keys(&writer.view(), id, &[]).take(KEYS_AT_ONCE).collect::<Outcome<_>>()?;
+    for key in &keys {
+        if let Some(previous) = history::current(&writer.view(), key)? {
+            writer.delete(&previous)?;
+        }
+    }
+    let (subkey, mut contents) = (id.to_be_bytes(), writer.contents());
+    if keys.len() < KEYS_AT_ONCE {
+        return Ok(contents.delete(Record::Holder, &subkey)?);
+    }
+    let now = contents.now();
+    let timer = Some(deadlines::set(&mut contents, now, &subkey)?.into());
+    Ok(contents.write(Record::Holder, &subkey, &Lease { has_ended: true, timer, ..lease })?)
+}
+
+/// The keys of a lease from `start` on.
+pub(super) fn keys<'a>(
+    view: &'a View<'_>,
+    id: i64,
+    start: &[u8],
+) -> impl Iterator<Item = Outcome<Vec<u8>>> + use<'a> {
+    view.scan_from(Record::Request, &of_lease(id, start)).map_while(move |pair| match pair {
+        Ok((subkey, _)) => subkey.strip_prefix(&id.to_be_bytes()).map(|key| Ok(key.to_vec())),
+        Err(fault) => Some(Err(fault.into())),
+    })
+}
+
+/// Ends the next lease whose deadline has passed.
+pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()> {
+    let leader_since = context.environment.leader_since;
+    let mut writer = Writer::start(context)?;
+    let Some((timer, subkey)) = deadlines::take_due(&mut writer.contents(), fired)? else { return Ok(()) };
+    let lease: Option<Lease> = writer.view().read(Record::Holder, &subkey, "lease")?;
+    let lease = lease.filter(|lease| lease.timer.map(StoredTimer::timer) == Some(timer));
+    let (Some(lease), Some(id)) = (lease, lease_id(&subkey)) else { return Ok(()) };
+    let deadline = lease.deadline(leader_since);
+    if lease.has_ended || deadline <= writer.contents().now() {
+        end(&mut writer, id, lease)?;
+    } else {
+        let mut contents = writer.contents();
+        let timer = Some(deadlines::set(&mut contents, deadline, &subkey)?.into());
+        contents.write(Record::Holder, &subkey, &Lease { timer, ..lease })?;
+    }
+    writer.finish().map(drop)
+}
+
+fn lease_id(subkey: &[u8]) -> Option<i64> {
+    subkey_number(subkey).map(u64::cast_signed)
+}
+
+impl Execute for GetLeaseRequest {
+    type Response = GetLeaseResponse;
+
+    fn execute(&self, view: &View<'_>) -> Outcome<GetLeaseResponse> {
+        let header = Header::read(view)?;
+        let access = Access::of(view, &header, self.identity.as_ref())?;
+        let contents = view.within(header.contents);
+        let lease = find(&contents, self.id)?;
+        let LogTime(deadline_ms) = lease.deadline(view.environment.leader_since);
+        let start = if self.after_key.is_empty() { Vec::new() } else { successor(&self.after_key) };
+        let mut page = Page::new(0);
+        let keys = keys(&contents, self.id, &start).take(if self.without_keys { 0 } else { usize::MAX });
+        for key in keys {
+            let key = Bytes::from(key?);
+            access.read(&key, &Bytes::new())?;
+            let bytes = key.len();
+            if !page.push(key, bytes) {
+                break;
+            }
+        }
+        Ok(GetLeaseResponse {
+            ttl_ms: lease.ttl_ms,
+            remaining_ms: deadline_ms.saturating_sub(view.environment.now.get()),
+            keys: page.items,
+            more: page.more,
+            revision: header.revision,
+        })
+    }
+}
+
+impl Execute for ListLeasesRequest {
+    type Response = ListLeasesResponse;
+
+    fn execute(&self, view: &View<'_>) -> Outcome<ListLeasesResponse> {
+        let header = Header::read(view)?;
+        let access = Access::of(view, &header, self.identity.as_ref())?;
+        let contents = view.within(header.contents);
+        let (mut page, mut budget) = (Page::new(0), Budget::default());
+        // Negative IDs are stored after the positive ones.
+        let first = successor(&self.after_id.to_be_bytes());
+        for pair in contents.scan_from(Record::Holder, &first) {
+            let (subkey, stored) = pair?;
+            let lease: Lease = crate::engine::context::decode(stored, "lease")?;
+            let Some(id) = lease_id(&subkey).filter(|_| !lease.has_ended) else { continue };
+            access.lease(&contents, id, Access::read, &mut budget)?;
+            if !page.push(id, lease.encoded_len()) {
+                break;
+            }
+        }
+        Ok(ListLeasesResponse { ids: page.items, more: page.more, revision: header.revision })
+    }
+}

@@ -1,0 +1,226 @@
+//! The keyspace: byte keys in order, with their history, as etcd v3 has them. Its name determines the partition that stores
+//! it.
+//!
+//! Invariants:
+//! - A command that changes keys creates one revision. The first one is 2.
+//! - Every revision from the compacted one on can be read, and its changes can be listed.
+//! - A compaction takes effect at once. The old versions are then removed in steps, except for the newest ones of each key if
+//!   the keyspace has the option `history`.
+//! - With the option `max_age_ms`, a revision is compacted no earlier than this time after it was replaced.
+//! - A lease lives for at least its TTL after its last renewal, and after a leader change.
+//!
+//! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
+//!
+//! Records: `Header`; `Queue`, revisions for the compaction by age.
+//! In the [contents](crate::records::contents): `Item`, the current version of each key;
+//! `Change`, the keys that the latest revisions have changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
+//! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
+//! The earlier changes and versions of keys are in the table `Archive`.
+
+mod age;
+mod budget;
+mod change_log;
+mod changes;
+mod check;
+mod compact;
+mod compare;
+mod history;
+mod interval;
+mod key_history;
+mod lease;
+mod range;
+mod record;
+mod sort;
+mod transact;
+mod users;
+mod write;
+
+#[cfg(test)]
+mod compaction_tests;
+#[cfg(test)]
+mod lease_tests;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use synod_proto::etcd::etcdserverpb::TxnRequest;
+use synod_proto::etcd::etcdserverpb::request_op::Request;
+use synod_proto::keyspace::v1::{ChangeUsersRequest, Event, TransactRequest};
+use synod_proto::primitive::v1::command::Operation as Command;
+use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
+use synod_proto::primitive::v1::query::Operation as Query;
+use synod_types::AccessLevel;
+
+use self::record::Header;
+use crate::engine::apply::Apply as _;
+use crate::engine::context::{Context, Outcome, View};
+use crate::engine::query::Execute as _;
+use crate::engine::state_machine::{StateMachine, encode, not_supported};
+use crate::records::keys::{Record, Timer};
+
+fn emit(context: &mut Context<'_>, revision: i64) {
+    context.emit("", event::Event::Keyspace(Event { revision }));
+}
+
+/// Whether an operation of a transaction, or of a nested one, satisfies a condition.
+fn has(transaction: &TxnRequest, condition: fn(&Request) -> bool) -> bool {
+    let mut operations = transaction.success.iter().chain(&transaction.failure);
+    operations.any(|operation| match &operation.request {
+        Some(Request::RequestTxn(nested)) => has(nested, condition),
+        Some(request) => condition(request),
+        None => false,
+    })
+}
+
+/// Adds the keys of both branches of a transaction. A range is `KEY..END`.
+fn add_keys(transaction: &TxnRequest, keys: &mut Vec<String>) {
+    for operation in transaction.success.iter().chain(&transaction.failure) {
+        let (key, end): (&[u8], &[u8]) = match &operation.request {
+            Some(Request::RequestPut(put)) => (&put.key, b""),
+            Some(Request::RequestRange(range)) => (&range.key, &range.range_end),
+            Some(Request::RequestDeleteRange(range)) => (&range.key, &range.range_end),
+            Some(Request::RequestTxn(nested)) => {
+                add_keys(nested, keys);
+                continue;
+            }
+            None => continue,
+        };
+        let (key, end) = (String::from_utf8_lossy(key), String::from_utf8_lossy(end));
+        keys.push(if end.is_empty() { key.into_owned() } else { format!("{key}..{end}") });
+    }
+}
+
+fn adds_users(request: &ChangeUsersRequest) -> bool {
+    use synod_proto::keyspace::v1::change_users_request::Change;
+    let is_removal = matches!(
+        request.change,
+        Some(
+            Change::Disable(_)
+                | Change::DeleteUser(_)
+                | Change::RevokeRole(_)
+                | Change::DeleteRole(_)
+                | Change::RevokePermission(_)
+        )
+    );
+    !is_removal
+}
+
+/// The state machine.
+pub(crate) struct Keyspace;
+
+impl StateMachine for Keyspace {
+    fn apply(&self, context: &mut Context<'_>, command: Command) -> Outcome<Bytes> {
+        match command {
+            Command::KeyspaceTransact(request) => encode(request.apply(context)),
+            Command::KeyspaceCompact(request) => encode(request.apply(context)),
+            Command::KeyspaceGrantLease(request) => encode(request.apply(context)),
+            Command::KeyspaceRenewLeases(request) => encode(request.apply(context)),
+            Command::KeyspaceRevokeLease(request) => encode(request.apply(context)),
+            Command::KeyspaceChangeUsers(request) => encode(request.apply(context)),
+            _ => Err(not_supported()),
+        }
+    }
+
+    fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
+        match query {
+            Query::KeyspaceRange(request) => range::read(view, request),
+            Query::KeyspaceChanges(request) => encode(request.execute(view)),
+            Query::KeyspaceHistory(request) => encode(request.execute(view)),
+            Query::KeyspaceGetLease(request) => encode(request.execute(view)),
+            Query::KeyspaceListLeases(request) => encode(request.execute(view)),
+            Query::KeyspaceCheckIdentity(request) => encode(request.execute(view)),
+            Query::KeyspaceGetCredentials(request) => encode(request.execute(view)),
+            Query::KeyspaceGetUser(request) => encode(request.execute(view)),
+            Query::KeyspaceGetRole(request) => encode(request.execute(view)),
+            Query::KeyspaceListUsers(request) => encode(request.execute(view)),
+            _ => Err(not_supported()),
+        }
+    }
+
+    fn configure(&self, context: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        let Options::Keyspace(options) = options else { return Err(not_supported()) };
+        compact::configure(context, *options)
+    }
+
+    /// Clients of etcd also send transactions that only read.
+    fn required_level(&self, command: &Command) -> AccessLevel {
+        if matches!(command, Command::KeyspaceChangeUsers(_)) {
+            return AccessLevel::Administer;
+        }
+        let only_reads = match command {
+            Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) => {
+                !has(transaction, |request| !matches!(request, Request::RequestRange(_)))
+            }
+            _ => false,
+        };
+        if only_reads { AccessLevel::Read } else { AccessLevel::Write }
+    }
+
+    fn required_level_of_query(&self, query: &Query) -> AccessLevel {
+        if matches!(query, Query::KeyspaceGetCredentials(_)) {
+            AccessLevel::Administer
+        } else {
+            AccessLevel::Read
+        }
+    }
+
+    /// A full partition can still be compacted, and keys can be deleted.
+    fn adds_data(&self, command: &Command) -> bool {
+        match command {
+            Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) => {
+                has(transaction, |request| matches!(request, Request::RequestPut(_)))
+            }
+            Command::KeyspaceGrantLease(_) => true,
+            Command::KeyspaceChangeUsers(request) => adds_users(request),
+            _ => false,
+        }
+    }
+
+    fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
+        let mut keys = Vec::new();
+        if let Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) = command {
+            add_keys(transaction, &mut keys);
+        }
+        keys.join(",").into()
+    }
+
+    /// The first key of a range, up to the first byte that is not UTF-8.
+    fn key_of_query<'a>(&self, query: &'a Query) -> &'a str {
+        let key = match query {
+            Query::KeyspaceRange(request) => request.range.as_ref().map(|range| &range.key),
+            Query::KeyspaceChanges(request) => Some(&request.key),
+            Query::KeyspaceHistory(request) => Some(&request.key),
+            _ => None,
+        };
+        key.and_then(|key| key.utf8_chunks().next()).map_or("", |chunk| chunk.valid())
+    }
+
+    fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
+        Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
+        let mut header = Header::read(&context.view())?;
+        age::stop(context, &mut header)?;
+        context.delete(Record::Header, b"")?;
+        if header.contents == 0 {
+            return Ok(());
+        }
+        context.discard_contents(header.contents)?;
+        context.discard_archived(header.contents)?;
+        header.cancel_compaction(context)?;
+        emit(context, 0);
+        Ok(())
+    }
+
+    fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, subkey: Vec<u8>) -> Outcome<()> {
+        match &*subkey {
+            record::COMPACTION => compact::continue_compaction(context, timer),
+            age::TIMER => age::timer_fired(context, timer),
+            _ => lease::timer_fired(context, timer),
+        }
+    }
+}

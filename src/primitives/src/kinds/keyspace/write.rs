@@ -1,0 +1,128 @@
+//! Changes of keys. All changes of one command have the same revision.
+
+use bytes::Bytes;
+use synod_proto::etcd::mvccpb::KeyValue;
+
+use super::history::version;
+use super::record::Header;
+use super::{age, change_log};
+use crate::engine::context::{Context, Outcome, View};
+use crate::records::keys::Record;
+
+const FORMAT: u8 = 1;
+
+/// The subkey of a key that belongs to a lease.
+pub(super) fn of_lease(lease: i64, key: &[u8]) -> Vec<u8> {
+    [&lease.to_be_bytes(), key].concat()
+}
+
+/// A command that can change keys. Always end it with [`Writer::finish`].
+pub(super) struct Writer<'c, 'a> {
+    context: &'c mut Context<'a>,
+    pub(super) header: Header,
+    /// How many keys have changed.
+    changes: u32,
+    /// Whether something was stored, so that the keyspace is in use.
+    is_used: bool,
+}
+
+impl<'c, 'a> Writer<'c, 'a> {
+    pub(super) fn start(context: &'c mut Context<'a>) -> Outcome<Self> {
+        let mut header = Header::read(&context.view())?;
+        if header.contents == 0 {
+            header.contents = context.environment.index.get();
+        }
+        Ok(Self { context, header, changes: 0, is_used: false })
+    }
+
+    /// Stores the new revision, tells watchers about it, and returns it.
+    pub(super) fn finish(mut self) -> Outcome<i64> {
+        self.header.revision = self.revision();
+        if self.is_used {
+            age::start(self.context, &mut self.header)?;
+            self.header.write(self.context)?;
+        }
+        if self.changes > 0 {
+            let mut contents = self.context.within(self.header.contents);
+            change_log::complete(&mut contents, self.header.revision, self.changes)?;
+            super::emit(self.context, self.header.revision);
+        }
+        Ok(self.header.revision)
+    }
+
+    /// The revision after the changes so far.
+    pub(super) fn revision(&self) -> i64 {
+        self.header.revision + i64::from(self.changes > 0)
+    }
+
+    /// The index of the command.
+    pub(super) const fn index(&self) -> u64 {
+        self.context.environment.index.get()
+    }
+
+    /// Read access to the keys and leases.
+    pub(super) fn view(&self) -> View<'_> {
+        self.context.view().within(self.header.contents)
+    }
+
+    /// Write access to records other than those of keys.
+    pub(super) fn contents(&mut self) -> Context<'_> {
+        self.is_used = true;
+        self.context.within(self.header.contents)
+    }
+
+    /// Sets a key that has the version `previous`.
+    pub(super) fn put(
+        &mut self,
+        key: &Bytes,
+        value: Bytes,
+        lease: i64,
+        previous: Option<&KeyValue>,
+    ) -> Outcome<()> {
+        let revision = self.begin(key, previous)?;
+        let previous_lease = previous.map_or(0, |previous| previous.lease);
+        let mut contents = self.contents();
+        if lease != previous_lease {
+            if previous_lease != 0 {
+                contents.delete(Record::Request, &of_lease(previous_lease, key))?;
+            }
+            if lease != 0 {
+                contents.put(Record::Request, &of_lease(lease, key), &[FORMAT])?;
+            }
+        }
+        let item = KeyValue {
+            key: Bytes::new(),
+            create_revision: previous.map_or(revision, |previous| previous.create_revision),
+            mod_revision: revision,
+            version: previous.map_or(0, |previous| previous.version) + 1,
+            value,
+            lease,
+        };
+        Ok(contents.write(Record::Item, key, &item)?)
+    }
+
+    /// Deletes a key.
+    pub(super) fn delete(&mut self, previous: &KeyValue) -> Outcome<()> {
+        let key = &previous.key;
+        let revision = self.begin(key, Some(previous))?;
+        let mut contents = self.contents();
+        if previous.lease != 0 {
+            contents.delete(Record::Request, &of_lease(previous.lease, key))?;
+        }
+        contents.archive(&version(contents.view().primitive, key, revision), &KeyValue::default())?;
+        Ok(contents.delete(Record::Item, key)?)
+    }
+
+    /// Records a change, and keeps the previous version. Returns the revision of the change.
+    fn begin(&mut self, key: &[u8], previous: Option<&KeyValue>) -> Outcome<i64> {
+        let (revision, number) = (self.header.revision + 1, self.changes);
+        self.changes += 1;
+        let mut contents = self.contents();
+        change_log::add(&mut contents, revision, number, key)?;
+        if let Some(previous) = previous {
+            let kept = KeyValue { key: Bytes::new(), value: previous.value.clone(), ..*previous };
+            contents.archive(&version(contents.view().primitive, key, previous.mod_revision), &kept)?;
+        }
+        Ok(revision)
+    }
+}

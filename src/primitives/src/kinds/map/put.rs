@@ -1,0 +1,99 @@
+//! `map put`: creates or replaces an entry, optionally only if it has an expected version.
+
+use synod_proto::map::v1::{PutRequest, PutResponse};
+
+use super::{Plan, Step, Write};
+use crate::engine::apply::Apply;
+use crate::engine::bounds;
+use crate::engine::context::{Context, Outcome, View};
+use crate::records::item::Item;
+
+/// Rejects with `Conflict` if the entry does not have the expected version. A put without a TTL changes nothing if the
+/// entry already has this value and no TTL.
+pub(super) fn plan(request: PutRequest, view: &View<'_>) -> Outcome<Plan> {
+    bounds::key(&view.environment, "key", &request.key)?;
+    bounds::value(view.limits(), &request.value)?;
+    bounds::ttl(request.ttl_ms)?;
+    let found = super::read(view, &request.key)?;
+    Item::expect_version(found.as_ref(), request.expected_version)?;
+    let PutRequest { key, value, ttl_ms, .. } = request;
+    let ttl_ms = view.ttl_ms(ttl_ms);
+    let is_same = |item: &Item| item.value == value && item.deadline.is_none() && ttl_ms.is_none();
+    let step = if found.as_ref().is_some_and(is_same) {
+        Step::Keep(found)
+    } else {
+        Step::Write(Write { value, ttl_ms }, found)
+    };
+    Ok(Plan { key, step })
+}
+
+impl Apply for PutRequest {
+    type Response = PutResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<PutResponse> {
+        let done = plan(self, &context.view())?.perform(context)?;
+        Ok(PutResponse { version: done.version.get(), previous: done.previous })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_types::ErrorCode;
+
+    use super::super::tests::{Map, versioned};
+
+    #[test]
+    fn bug_put_with_version_on_missing_key_is_a_conflict() {
+        let mut map = Map::new();
+        assert_eq!(map.put_if("k", b"a", 7), Err(ErrorCode::Conflict));
+        assert_eq!(map.machine.last_error(), "expected version 7, but the key does not exist");
+    }
+
+    #[test]
+    fn bug_put_with_wrong_version_changes_nothing() {
+        let mut map = Map::new();
+        let version = map.put("k", b"a", None).unwrap().version;
+        assert_eq!(map.put_if("k", b"b", version + 1), Err(ErrorCode::Conflict));
+        assert_eq!(map.get("k"), Ok((b"a".to_vec(), version)));
+        assert!(map.put_if("k", b"b", version).unwrap().version > version);
+    }
+
+    #[test]
+    fn put_of_equal_value_without_ttl_changes_nothing() {
+        let mut map = Map::new();
+        let version = map.put("k", b"a", None).unwrap().version;
+        map.machine.take_events();
+        let hash = map.machine.hash();
+        let again = map.put("k", b"a", None).unwrap();
+        assert_eq!((again.version, again.previous), (version, Some(versioned(b"a", version))));
+        assert_eq!(map.machine.hash(), hash);
+        assert_eq!(map.machine.take_events(), []);
+    }
+
+    /// The last acknowledged write decides whether the entry expires (hazelcast#10580).
+    #[test]
+    fn bug_put_of_equal_value_without_ttl_ends_the_ttl() {
+        let mut map = Map::new();
+        let version = map.put("k", b"a", Some(1_000)).unwrap().version;
+        let again = map.put("k", b"a", None).unwrap();
+        assert!(again.version > version);
+        assert_eq!(map.machine.advance_ms(1_000), 0);
+        assert_eq!(map.get("k"), Ok((b"a".to_vec(), again.version)));
+    }
+
+    #[test]
+    fn put_of_equal_value_with_ttl_writes_a_new_version() {
+        let mut map = Map::new();
+        let version = map.put("k", b"a", None).unwrap().version;
+        assert!(map.put("k", b"a", Some(1_000)).unwrap().version > version);
+        assert_eq!(map.machine.advance_ms(1_000), 1);
+        assert_eq!(map.get("k"), Err(ErrorCode::NotFound));
+    }
+
+    #[test]
+    fn put_of_equal_value_rejects_wrong_version() {
+        let mut map = Map::new();
+        let version = map.put("k", b"a", None).unwrap().version;
+        assert_eq!(map.put_if("k", b"a", version + 1), Err(ErrorCode::Conflict));
+    }
+}

@@ -1,0 +1,157 @@
+//! The queue: messages that are delivered until they are acknowledged. Its name determines the partition that stores it.
+//!
+//! Invariants:
+//! - A message is in one place: ready, hidden (delayed or received), or among the dead letters.
+//! - A message is delivered to one client at a time. Each delivery has its own receipt, and only this receipt acknowledges it.
+//! - While requests wait, no message is ready. A message that becomes ready is delivered by the same command.
+//! - An event reports every message that is added, changes its place or is removed. Only `Delivered` contains values.
+//! - After a leader change, a received message stays hidden for its full visibility timeout again.
+//!
+//! A receipt is 1,024 x the index of the command that delivered the message, plus a number. So receipts never repeat, also
+//! after the queue was deleted.
+//!
+//! Records: `Header`, counts, while the queue is in use; `Queue`, a waiting request by the index of its command; `Request`,
+//! the place of a waiting request. In the [contents](crate::records::contents): `Item`, a ready message by priority and order;
+//! `Holder`, a hidden message by receipt; `Dead`, a dead letter by its number; `Deadline`, the end of each hidden message
+//! and the TTL of each ready one.
+
+mod acknowledge;
+mod clear;
+mod extend;
+mod list;
+mod pop;
+mod push;
+mod receive;
+mod record;
+mod redrive;
+mod reject;
+mod timer;
+mod transition;
+mod withdraw;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use synod_proto::primitive::v1::MoveRequest;
+use synod_proto::primitive::v1::command::Operation as Command;
+use synod_proto::primitive::v1::event;
+use synod_proto::primitive::v1::options::OfType as Options;
+use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::queue::v1::event::Event as EventKind;
+use synod_proto::queue::v1::{Event, PopRequest, PushRequest};
+
+use self::record::{Header, Stored};
+use self::transition::Transition;
+use crate::engine::apply::Apply as _;
+use crate::engine::context::{Context, Outcome, View};
+use crate::engine::query::Execute as _;
+use crate::engine::state_machine::{StateMachine, encode, not_supported};
+use crate::features::moves::Move;
+use crate::features::options::SharedOptions;
+use crate::records::keys::{Record, Timer};
+
+/// The key of events about messages, by which no request can be watched.
+const MESSAGES: &str = "\0";
+
+fn check_visibility(visibility_ms: u64) -> Outcome<()> {
+    Ok(crate::engine::bounds::duration("visibility_ms", visibility_ms, 100, 86_400_000)?)
+}
+
+fn emit(context: &mut Context<'_>, key: &str, event: EventKind) {
+    context.emit(key.to_owned(), event::Event::Queue(Event { event: Some(event) }));
+}
+
+/// The state machine.
+pub(crate) struct Queue;
+
+impl StateMachine for Queue {
+    fn apply(&self, context: &mut Context<'_>, command: Command) -> Outcome<Bytes> {
+        match command {
+            Command::QueuePush(request) => encode(request.apply(context)),
+            Command::QueuePop(request) => encode(request.apply(context)),
+            Command::QueueReceive(request) => encode(request.apply(context)),
+            Command::QueueAcknowledge(request) => encode(request.apply(context)),
+            Command::QueueReject(request) => encode(request.apply(context)),
+            Command::QueueExtend(request) => encode(request.apply(context)),
+            Command::QueueRedrive(request) => encode(request.apply(context)),
+            Command::QueueClear(request) => encode(request.apply(context)),
+            Command::QueueWithdraw(request) => encode(request.apply(context)),
+            _ => Err(not_supported()),
+        }
+    }
+
+    fn query(&self, view: &View<'_>, query: &Query) -> Outcome<Bytes> {
+        match query {
+            Query::QueueVersion(request) => crate::features::versions::query(view, self, request),
+            Query::QueueList(request) => encode(request.execute(view)),
+            Query::QueueLen(request) => encode(request.execute(view)),
+            _ => Err(not_supported()),
+        }
+    }
+
+    /// A full partition can still deliver its messages.
+    fn adds_data(&self, command: &Command) -> bool {
+        matches!(command, Command::QueuePush(_) | Command::QueueMove(_))
+    }
+
+    fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
+        Ok(view.get(Record::Header, b"")?.is_some())
+    }
+
+    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+        SharedOptions::check(options)
+    }
+
+    fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
+        if let Command::QueueMove(request) = command {
+            request.destination.as_str().into()
+        } else {
+            "".into()
+        }
+    }
+
+    fn version(&self, view: &View<'_>, _: &str) -> Outcome<u64> {
+        Ok(Header::read(view)?.version)
+    }
+
+    fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
+        let next = Stored::next(&view.within(Header::read(view)?.contents), request.from_back)?;
+        Ok(next.map(|Stored { value, priority, deadline_ms, .. }| Move {
+            add: Command::QueuePush(PushRequest {
+                values: vec![value.clone()],
+                front: request.to_front,
+                priority,
+                ttl_ms: deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
+                ..Default::default()
+            }),
+            remove: Command::QueuePop(PopRequest { back: request.from_back, ..Default::default() }),
+            value,
+        }))
+    }
+
+    fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
+        let mut transition = Transition::start(context)?;
+        transition.clear()?;
+        while let Some((place, waiter)) = transition.first_waiter()? {
+            transition.give_up(place, waiter)?;
+        }
+        transition.finish().map(drop)
+    }
+
+    fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, subkey: Vec<u8>) -> Outcome<()> {
+        timer::timer_fired(context, timer, &subkey)
+    }
+
+    fn session_ended(&self, context: &mut Context<'_>, places: Vec<Vec<u8>>) -> Outcome<()> {
+        let mut transition = Transition::start(context)?;
+        for place in places {
+            if let Some(waiter) = transition.waiter(&place)? {
+                transition.give_up(place, waiter)?;
+            }
+        }
+        transition.finish().map(drop)
+    }
+}

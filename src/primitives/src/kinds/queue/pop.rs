@@ -1,0 +1,31 @@
+//! `queue pop`: removes and returns messages at once.
+
+use synod_proto::queue::v1::event::{Event as EventKind, Popped};
+use synod_proto::queue::v1::{PopRequest, PopResponse};
+
+use super::transition::Transition;
+use crate::engine::apply::Apply;
+use crate::engine::bounds;
+use crate::engine::context::{Context, Outcome};
+use crate::records::page::Page;
+
+impl Apply for PopRequest {
+    type Response = PopResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<PopResponse> {
+        let count = self.count.max(1);
+        bounds::number("count", count, 1, context.limits().transaction_operations)?;
+        let mut transition = Transition::start(context)?;
+        let mut page = Page::new(count);
+        while let Some(message) = transition.next_ready(self.back)? {
+            if !page.push(message.value.clone(), message.value.len()) {
+                break;
+            }
+            transition.remove_ready(&message)?;
+        }
+        let count = page.items.len() as u64;
+        transition.report(count, EventKind::Popped(Popped { count }));
+        transition.finish()?;
+        Ok(PopResponse { values: page.items })
+    }
+}

@@ -1,0 +1,116 @@
+//! Stored records of a queue. The tags are persisted: they and their meaning never change.
+
+use bytes::Bytes;
+use synod_proto::queue::v1::Message;
+
+use crate::engine::context::{Context, Outcome, View, decode};
+use crate::engine::timers::StoredTimer;
+use crate::records::keys::Record;
+
+/// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
+const MIDDLE: u64 = 1 << 63;
+
+/// The state of the queue as a whole.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Header {
+    #[prost(uint64, tag = "1")]
+    pub(super) contents: u64,
+    /// How many messages were added at the front, and at the end.
+    #[prost(uint64, tag = "2")]
+    pub(super) front: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) back: u64,
+    /// Number of messages in each place.
+    #[prost(uint64, tag = "4")]
+    pub(super) ready: u64,
+    #[prost(uint64, tag = "5")]
+    pub(super) delayed: u64,
+    #[prost(uint64, tag = "6")]
+    pub(super) received: u64,
+    #[prost(uint64, tag = "7")]
+    pub(super) dead: u64,
+    /// Number of waiting requests.
+    #[prost(uint64, tag = "8")]
+    pub(super) waiting: u64,
+    /// The index of the last command or timer that added or removed messages.
+    #[prost(uint64, tag = "9")]
+    pub(super) version: u64,
+}
+
+/// A message.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Stored {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(super) value: Bytes,
+    #[prost(uint32, tag = "2")]
+    pub(super) deliveries: u32,
+    #[prost(uint32, tag = "3")]
+    pub(super) priority: u32,
+    #[prost(uint64, tag = "4")]
+    pub(super) order: u64,
+    /// The visibility timeout of a received message; 0 for all others.
+    #[prost(uint64, tag = "5")]
+    pub(super) visibility_ms: u64,
+    /// When a hidden message becomes ready, or a ready one expires.
+    #[prost(message, optional, tag = "6")]
+    pub(super) timer: Option<StoredTimer>,
+    /// When the TTL ends.
+    #[prost(uint64, optional, tag = "7")]
+    pub(super) deadline_ms: Option<u64>,
+}
+
+impl Header {
+    pub(super) fn read(view: &View<'_>) -> Outcome<Self> {
+        Ok(view.read(Record::Header, b"", "queue")?.unwrap_or_default())
+    }
+
+    /// The number of messages, with dead letters.
+    pub(super) const fn messages(&self) -> u64 {
+        self.ready + self.delayed + self.received + self.dead
+    }
+
+    /// Stores the header, or removes it if the queue is not in use.
+    pub(super) fn write(self, context: &mut Context<'_>) -> Outcome<()> {
+        if self.messages() + self.waiting == 0 {
+            context.delete(Record::Header, b"")?;
+        } else {
+            context.write(Record::Header, b"", &self)?;
+        }
+        Ok(())
+    }
+
+    /// The order of the next message at the front or at the end.
+    pub(super) const fn next_order(&mut self, front: bool) -> u64 {
+        if front {
+            self.front += 1;
+            MIDDLE.saturating_sub(self.front)
+        } else {
+            self.back += 1;
+            MIDDLE.saturating_add(self.back)
+        }
+    }
+}
+
+impl Stored {
+    /// The next ready message from the front or the end. `contents` is the view of the contents.
+    pub(super) fn next(contents: &View<'_>, back: bool) -> Outcome<Option<Self>> {
+        let found = if back {
+            contents.last_before(Record::Item, &[u8::MAX; 10])?
+        } else {
+            contents.scan(Record::Item).next().transpose()?
+        };
+        found.map(|(_, stored)| decode(stored, "message")).transpose()
+    }
+
+    /// The subkey of the message while it is ready: higher priorities come first.
+    pub(super) fn place(&self) -> [u8; 9] {
+        let mut place = [u8::MAX - u8::try_from(self.priority).unwrap_or(u8::MAX); 9];
+        let (_, order) = place.split_at_mut(1);
+        order.copy_from_slice(&self.order.to_be_bytes());
+        place
+    }
+
+    pub(super) fn message(self, receipt: u64) -> Message {
+        Message { receipt, value: self.value, deliveries: self.deliveries, priority: self.priority }
+    }
+}

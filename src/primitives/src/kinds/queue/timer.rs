@@ -1,0 +1,46 @@
+//! Timers of a queue: the end of waits, visibility timeouts, delays and TTLs.
+
+use synod_proto::queue::v1::event::{DelayEnded, Event as EventKind, Expired, Returned};
+
+use super::transition::{CONTINUE, Transition};
+use crate::engine::context::{Context, Failure, Outcome};
+use crate::records::deadlines;
+use crate::records::keys::{self, Record, Timer};
+
+/// Runs the action of a timer: `subkey` is the place of a waiting request, or empty for messages, or [`CONTINUE`].
+pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]) -> Outcome<()> {
+    let mut transition = Transition::start(context)?;
+    if !subkey.is_empty() {
+        if subkey != CONTINUE
+            && let Some(waiter) = transition.waiter(subkey)?
+        {
+            transition.give_up(subkey.to_vec(), waiter)?;
+        }
+        return transition.finish().map(drop);
+    }
+    let Some((_, subkey)) = deadlines::take_due(&mut transition.contents(), timer)? else { return Ok(()) };
+    let Some(receipt) = keys::subkey_number(&subkey) else {
+        // The place of a ready message is longer than a receipt.
+        let message = transition.contents().view().read(Record::Item, &subkey, "message")?;
+        transition.remove_ready(&message.ok_or_else(|| Failure::unreadable("deadline of a message"))?)?;
+        transition.report(1, EventKind::Expired(Expired {}));
+        return transition.finish().map(drop);
+    };
+    let mut message = transition.expect_hidden(receipt)?;
+    message.timer = None;
+    transition.unhide(&message, receipt)?;
+    // A leader change restarts every visibility timeout.
+    let restarted = transition.context.environment.leader_since.plus_ms(message.visibility_ms);
+    if message.visibility_ms > 0 && restarted > transition.context.now() {
+        let visibility_ms = message.visibility_ms;
+        transition.hide(message, receipt, restarted, visibility_ms)?;
+    } else {
+        let event = match message.visibility_ms {
+            0 => EventKind::DelayEnded(DelayEnded {}),
+            _ => EventKind::Returned(Returned { count: 1 }),
+        };
+        transition.report(1, event);
+        transition.add_ready(message)?;
+    }
+    transition.finish().map(drop)
+}

@@ -1,0 +1,257 @@
+//! State transitions of a queue: messages change their place, and waiting requests get them.
+
+use synod_proto::primitive::v1::event::Event as AnyEvent;
+use synod_proto::primitive::v1::options::OfType;
+use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
+use synod_proto::queue::v1::{Event, Message};
+use synod_types::LogTime;
+
+use super::record::{Header, Stored};
+use crate::engine::context::{Context, Failure, Outcome};
+use crate::features::waiting::Waiter;
+use crate::features::{fences, waiting};
+use crate::records::deadlines;
+use crate::records::keys::Record;
+use crate::records::page::Page;
+
+/// Maximum number of receipts that one command assigns.
+const RECEIPTS_MAX: u64 = 1_024;
+
+/// The subkey of the timer that continues to deliver messages.
+pub(super) const CONTINUE: &[u8] = b"c";
+
+/// A state transition in progress. Always end it with [`Transition::finish`], which delivers ready messages to waiting
+/// requests and stores the header.
+pub(super) struct Transition<'c, 'a> {
+    pub(super) context: &'c mut Context<'a>,
+    pub(super) header: Header,
+    /// How many receipts this command has assigned.
+    receipts: u64,
+    /// The number of messages at the start. No transition both adds and removes messages.
+    messages: u64,
+}
+
+impl<'c, 'a> Transition<'c, 'a> {
+    pub(super) fn start(context: &'c mut Context<'a>) -> Outcome<Self> {
+        let mut header = Header::read(&context.view())?;
+        if header.contents == 0 {
+            header.contents = context.environment.index.get();
+        }
+        Ok(Self { context, header, receipts: 0, messages: header.messages() })
+    }
+
+    /// Returns the state of the queue afterward.
+    pub(super) fn finish(mut self) -> Outcome<Header> {
+        while self.header.waiting > 0 && self.header.ready > 0 && self.receipts + 1 < RECEIPTS_MAX {
+            let Some((place, waiter)) = self.first_waiter()? else { break };
+            if fences::is_outdated(self.context, waiter.guard)? {
+                // This uses up a receipt, which bounds the work of the command.
+                self.receipts += 1;
+                self.give_up(place, waiter)?;
+                continue;
+            }
+            let messages =
+                self.deliver(waiter.count, waiter.visibility_ms, waiter.max_deliveries, waiter.back)?;
+            if messages.is_empty() {
+                break;
+            }
+            self.dequeue(&place, &waiter)?;
+            let request_id = waiter.request_id;
+            let event = Delivered { request_id: request_id.clone(), messages };
+            super::emit(self.context, &request_id, EventKind::Delivered(event));
+        }
+        if self.header.waiting > 0 && self.header.ready > 0 {
+            // This command has no receipts left.
+            self.context.set_timer(self.context.now(), CONTINUE)?;
+        }
+        match self.header.messages() {
+            0 => self.header.version = 0,
+            messages if messages != self.messages => self.header.version = self.context.version().get(),
+            _ => {}
+        }
+        self.header.write(self.context)?;
+        Ok(self.header)
+    }
+
+    /// Access to the messages.
+    pub(super) fn contents(&mut self) -> Context<'_> {
+        self.context.within(self.header.contents)
+    }
+
+    /// Emits an event about `count` messages, unless there are none. Waiting requests do not get it.
+    pub(super) fn report(&mut self, count: u64, event: EventKind) {
+        if count > 0 {
+            self.context.emit(super::MESSAGES, AnyEvent::Queue(Event { event: Some(event) }));
+        }
+    }
+
+    fn next_receipt(&mut self) -> u64 {
+        self.receipts += 1;
+        self.context.environment.index.get().wrapping_mul(RECEIPTS_MAX).wrapping_add(self.receipts)
+    }
+
+    /// Adds a message that can be delivered, or drops it if its TTL has ended.
+    pub(super) fn add_ready(&mut self, message: Stored) -> Outcome<()> {
+        let mut message = Stored { visibility_ms: 0, timer: None, ..message };
+        if let Some(deadline) = message.deadline_ms.map(LogTime) {
+            if deadline <= self.context.now() {
+                self.report(1, EventKind::Expired(Expired {}));
+                return Ok(());
+            }
+            message.timer = Some(deadlines::set(&mut self.contents(), deadline, &message.place())?.into());
+        }
+        self.header.ready += 1;
+        Ok(self.contents().write(Record::Item, &message.place(), &message)?)
+    }
+
+    /// The next message from the front or the end.
+    pub(super) fn next_ready(&mut self, back: bool) -> Outcome<Option<Stored>> {
+        Stored::next(&self.contents().view(), back)
+    }
+
+    pub(super) fn remove_ready(&mut self, message: &Stored) -> Outcome<()> {
+        self.header.ready = self.header.ready.saturating_sub(1);
+        if let Some(timer) = message.timer {
+            deadlines::cancel(&mut self.contents(), timer.timer(), &message.place())?;
+        }
+        Ok(self.contents().delete(Record::Item, &message.place())?)
+    }
+
+    /// Hides a message until a deadline. A visibility timeout of 0 means that it is delayed, not received.
+    pub(super) fn hide(
+        &mut self,
+        mut message: Stored,
+        receipt: u64,
+        until: LogTime,
+        visibility_ms: u64,
+    ) -> Outcome<()> {
+        if visibility_ms == 0 {
+            self.header.delayed += 1
+        } else {
+            self.header.received += 1
+        }
+        let mut contents = self.contents();
+        let subkey = receipt.to_be_bytes();
+        message.visibility_ms = visibility_ms;
+        message.timer = Some(deadlines::set(&mut contents, until, &subkey)?.into());
+        Ok(contents.write(Record::Holder, &subkey, &message)?)
+    }
+
+    /// Adds a message that can be delivered after a delay.
+    pub(super) fn delay(&mut self, message: Stored, delay_ms: u64) -> Outcome<()> {
+        let (receipt, until) = (self.next_receipt(), self.context.now().plus_ms(delay_ms));
+        self.hide(message, receipt, until, 0)
+    }
+
+    /// A hidden message.
+    pub(super) fn hidden(&mut self, receipt: u64) -> Outcome<Option<Stored>> {
+        self.contents().view().read(Record::Holder, &receipt.to_be_bytes(), "message")
+    }
+
+    /// The message of a receipt, unless it was delivered again or removed.
+    pub(super) fn received(&mut self, receipt: u64) -> Outcome<Option<Stored>> {
+        Ok(self.hidden(receipt)?.filter(|message| message.visibility_ms > 0))
+    }
+
+    /// Removes a hidden message from its place.
+    pub(super) fn unhide(&mut self, message: &Stored, receipt: u64) -> Outcome<()> {
+        let count =
+            if message.visibility_ms == 0 { &mut self.header.delayed } else { &mut self.header.received };
+        *count = count.saturating_sub(1);
+        let (mut contents, subkey) = (self.contents(), receipt.to_be_bytes());
+        if let Some(timer) = message.timer {
+            deadlines::cancel(&mut contents, timer.timer(), &subkey)?;
+        }
+        Ok(contents.delete(Record::Holder, &subkey)?)
+    }
+
+    /// Delivers up to `count` messages. Those that were delivered too often become dead letters.
+    pub(super) fn deliver(
+        &mut self,
+        count: u64,
+        visibility_ms: u64,
+        max_deliveries: u32,
+        back: bool,
+    ) -> Outcome<Vec<Message>> {
+        let (mut page, mut dead) = (Page::new(count), 0);
+        let until = self.context.now().plus_ms(visibility_ms);
+        while self.receipts + 1 < RECEIPTS_MAX
+            && let Some(mut message) = self.next_ready(back)?
+        {
+            if page.is_full(message.value.len()) {
+                break;
+            }
+            let receipt = self.next_receipt();
+            if self.is_exhausted(&message, max_deliveries)? {
+                self.remove_ready(&message)?;
+                self.header.dead += 1;
+                dead += 1;
+                self.contents().write(Record::Dead, &receipt.to_be_bytes(), &message)?;
+                continue;
+            }
+            message.deliveries = message.deliveries.saturating_add(1);
+            let bytes = message.value.len();
+            page.push(message.clone().message(receipt), bytes);
+            self.remove_ready(&message)?;
+            self.hide(message, receipt, until, visibility_ms)?;
+        }
+        self.report(dead, EventKind::DeadLettered(DeadLettered { count: dead }));
+        Ok(page.items)
+    }
+
+    /// Whether a message was delivered as often as the request or the options allow.
+    fn is_exhausted(&self, message: &Stored, mut max_deliveries: u32) -> Outcome<bool> {
+        if max_deliveries == 0
+            && message.deliveries > 0
+            && let Some(OfType::Queue(options)) = self.context.options()?
+        {
+            max_deliveries = options.max_deliveries;
+        }
+        Ok(max_deliveries > 0 && message.deliveries >= max_deliveries)
+    }
+
+    /// Removes all messages, however many there are, and returns their number. Requests continue to wait.
+    pub(super) fn clear(&mut self) -> Outcome<u64> {
+        let removed = self.header.messages();
+        if removed > 0 {
+            self.context.discard_contents(self.header.contents)?;
+            let contents = self.context.environment.index.get();
+            self.header = Header { contents, waiting: self.header.waiting, ..Header::default() };
+            super::emit(self.context, "", EventKind::Cleared(Cleared {}));
+        }
+        Ok(removed)
+    }
+
+    /// The request that has waited longest, and its place.
+    pub(super) fn first_waiter(&self) -> Outcome<Option<(Vec<u8>, Waiter)>> {
+        waiting::first(&self.context.view(), b"")
+    }
+
+    pub(super) fn waiter(&self, place: &[u8]) -> Outcome<Option<Waiter>> {
+        waiting::at(&self.context.view(), place)
+    }
+
+    /// Adds a waiting request.
+    pub(super) fn enqueue(&mut self, waiter: Waiter, max_wait_ms: u64) -> Outcome<()> {
+        self.header.waiting += 1;
+        waiting::join(self.context, b"", waiter, max_wait_ms)
+    }
+
+    fn dequeue(&mut self, place: &[u8], waiter: &Waiter) -> Outcome<()> {
+        self.header.waiting = self.header.waiting.saturating_sub(1);
+        waiting::leave(self.context, place, waiter)
+    }
+
+    /// Ends a waiting request without a message.
+    pub(super) fn give_up(&mut self, place: Vec<u8>, waiter: Waiter) -> Outcome<()> {
+        self.dequeue(&place, &waiter)?;
+        let request_id = waiter.request_id;
+        super::emit(self.context, &request_id, EventKind::GaveUp(GaveUp { request_id: request_id.clone() }));
+        Ok(())
+    }
+
+    /// A hidden message whose deadline has passed.
+    pub(super) fn expect_hidden(&mut self, receipt: u64) -> Outcome<Stored> {
+        self.hidden(receipt)?.ok_or_else(|| Failure::unreadable("deadline of a message"))
+    }
+}

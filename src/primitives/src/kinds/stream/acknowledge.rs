@@ -1,0 +1,111 @@
+//! `stream acknowledge`, `reject` and `extend`: end a delivery, repeat it, or let it take longer.
+
+use bytes::Bytes;
+use synod_proto::stream::v1::{
+    AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
+    RejectResponse,
+};
+
+use super::record::{Consumer, Receipt};
+use super::transition::Transition;
+use crate::engine::apply::Apply;
+use crate::engine::bounds;
+use crate::engine::context::{Context, Outcome};
+
+impl Apply for AcknowledgeRequest {
+    type Response = AcknowledgeResponse;
+
+    /// Rejects with `NotFound` if the consumer does not exist.
+    fn apply(self, context: &mut Context<'_>) -> Outcome<AcknowledgeResponse> {
+        change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
+            let Some(receipt) = receipt else { return Ok(0) };
+            let with_earlier = !self.failed && consumer.options.acknowledgment() == Acknowledgment::All;
+            let receipts = if with_earlier { transition.earlier(consumer, receipt)? } else { vec![receipt] };
+            for receipt in &receipts {
+                transition.delete_pending(consumer, receipt)?;
+                transition.release(consumer, receipt.sequence)?;
+            }
+            if self.failed {
+                transition.report_failure(consumer, receipt.sequence);
+            }
+            Ok(receipts.len() as u64)
+        })
+        .map(|acknowledged| AcknowledgeResponse { acknowledged: acknowledged.into_iter().sum() })
+    }
+}
+
+impl Apply for RejectRequest {
+    type Response = RejectResponse;
+
+    /// Rejects with `NotFound` if the consumer does not exist.
+    fn apply(self, context: &mut Context<'_>) -> Outcome<RejectResponse> {
+        bounds::delay(self.delay_ms)?;
+        let deadline = context.now().plus_ms(self.delay_ms.unwrap_or(0));
+        change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
+            let Some(receipt) = receipt else { return Ok(0) };
+            transition.delete_pending(consumer, &receipt)?;
+            transition.put_pending(consumer, &Receipt { deadline, ..receipt }, 0)?;
+            Ok(1)
+        })
+        .map(|rejected| RejectResponse { rejected: rejected.into_iter().sum() })
+    }
+}
+
+impl Apply for ExtendRequest {
+    type Response = ExtendResponse;
+
+    /// Rejects with `NotFound` if the consumer does not exist.
+    fn apply(self, context: &mut Context<'_>) -> Outcome<ExtendResponse> {
+        let now = context.now();
+        change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
+            let Some(receipt) = receipt else { return Ok(Bytes::new()) };
+            let wait_ms = consumer.wait_ms(receipt.deliveries);
+            let extended = Receipt { deadline: now.plus_ms(wait_ms), ..receipt };
+            transition.delete_pending(consumer, &receipt)?;
+            transition.put_pending(consumer, &extended, wait_ms)?;
+            Ok(extended.encode())
+        })
+        .map(|receipts| ExtendResponse { receipts })
+    }
+}
+
+/// Changes the pending messages of some receipts, then delivers to waiting requests. The receipt is `None` if it is no longer
+/// valid. Returns the results in the same order.
+fn change<R>(
+    context: &mut Context<'_>,
+    consumer: &str,
+    receipts: &[Bytes],
+    mut change: impl FnMut(&mut Transition<'_, '_>, &mut Consumer, Option<Receipt>) -> Outcome<R>,
+) -> Outcome<Vec<R>> {
+    bounds::count("receipts", receipts.len(), context.limits().transaction_operations.min(1_000))?;
+    let mut transition = Transition::start(context)?;
+    let mut consumer = transition.consumer(consumer)?;
+    transition.used(&mut consumer);
+    let mut results = Vec::with_capacity(receipts.len());
+    for receipt in receipts {
+        let receipt = match Receipt::decode(receipt) {
+            Some(receipt) if transition.pending(&consumer, &receipt)?.is_some() => Some(receipt),
+            _ => None,
+        };
+        results.push(change(&mut transition, &mut consumer, receipt)?);
+    }
+    transition.serve(&mut consumer)?;
+    transition.save(consumer)?;
+    transition.finish()?;
+    Ok(results)
+}
+
+impl Transition<'_, '_> {
+    /// The pending messages up to the one of a receipt.
+    fn earlier(&self, consumer: &Consumer, last: Receipt) -> Outcome<Vec<Receipt>> {
+        let mut from = consumer.number.to_be_bytes().to_vec();
+        let mut earlier = Vec::new();
+        while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
+            if receipt.sequence <= last.sequence {
+                earlier.push(receipt);
+            }
+            from = [&subkey[..], b"\0"].concat();
+        }
+        Ok(earlier)
+    }
+}

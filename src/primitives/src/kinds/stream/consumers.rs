@@ -1,0 +1,267 @@
+//! `stream create-consumer` and `stream delete-consumer`.
+
+use synod_proto::stream::v1::consumer_options::Start as StartAt;
+use synod_proto::stream::v1::{
+    Acknowledgment, ConsumerOptions, CreateConsumerRequest, CreateConsumerResponse, DeleteConsumerRequest,
+    DeleteConsumerResponse, Retention, Start,
+};
+use synod_types::{ErrorCode, LogTime};
+
+use super::limits::{self, LONGEST_MS, or};
+use super::record::{self, Consumer};
+use super::transition::Transition;
+use super::{EXPIRY, delivery, subject, timer_of};
+use crate::engine::apply::Apply;
+use crate::engine::bounds;
+use crate::engine::context::{Context, Failure, Outcome, decode};
+use crate::engine::timers::StoredTimer;
+use crate::features::waiting;
+use crate::records::keys::{Record, Timer};
+
+/// Maximum number of different waits before the next delivery.
+const BACKOFF_MAX: u64 = 64;
+
+/// How many messages are examined to find the last one that matches. All replicas must use the same number.
+const EXAMINED_MAX: usize = 100_000;
+
+fn check(options: &ConsumerOptions) -> Outcome<()> {
+    limits::check_filters(&options.filters)?;
+    bounds::count("values of backoff_ms", options.backoff_ms.len(), BACKOFF_MAX)?;
+    bounds::duration("acknowledgment_wait_ms", or(options.acknowledgment_wait_ms, 100), 100, LONGEST_MS)?;
+    for wait_ms in options.backoff_ms.iter().chain(&options.inactive_ms) {
+        bounds::duration("backoff_ms or inactive_ms", *wait_ms, 100, LONGEST_MS)?;
+    }
+    let is_known = |start: Option<StartAt>| match start {
+        Some(StartAt::StartAt(start)) => Start::try_from(start).is_ok(),
+        _ => true,
+    };
+    let most = match Acknowledgment::try_from(options.acknowledgment) {
+        // One acknowledgment can end all of them.
+        Ok(Acknowledgment::All) if is_known(options.start) => delivery::PENDING,
+        Ok(_) if is_known(options.start) => delivery::PENDING_MAX,
+        _ => {
+            let message = "unknown start or acknowledgment of a consumer";
+            return Err(Failure::rejected(ErrorCode::Invalid, message));
+        }
+    };
+    Ok(bounds::number("max_pending", options.max_pending.into(), 0, most)?)
+}
+
+impl Apply for CreateConsumerRequest {
+    type Response = CreateConsumerResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<CreateConsumerResponse> {
+        bounds::name("name of the consumer", &self.name, 255)?;
+        let options = self.options.unwrap_or_default();
+        check(&options)?;
+        let mut transition = Transition::start(context)?;
+        let found = transition.find_consumer(&self.name)?;
+        let created = found.is_none();
+        let mut consumer = match found {
+            Some(found) => {
+                let fixed = |options: &ConsumerOptions| {
+                    (
+                        options.filters.clone(),
+                        options.acknowledgment,
+                        options.start,
+                        options.inactive_ms.is_some(),
+                    )
+                };
+                if fixed(&found.options) != fixed(&options) {
+                    let message = format!(
+                        "consumer \"{}\" exists with another start, acknowledgment, lifetime or other filters: delete it, \
+                         or use another name",
+                        self.name
+                    );
+                    return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
+                }
+                Consumer { options, ..found }
+            }
+            None => transition.new_consumer(self.name, options)?,
+        };
+        transition.used(&mut consumer);
+        let (timer, expiry) = (consumer.expiry.take(), transition.expiry_of(&consumer));
+        consumer.expiry = transition.reset_timer(timer, expiry, &timer_of(EXPIRY, &consumer.name))?;
+        transition.serve(&mut consumer)?;
+        transition.save(consumer)?;
+        transition.finish()?;
+        Ok(CreateConsumerResponse { created })
+    }
+}
+
+impl Apply for DeleteConsumerRequest {
+    type Response = DeleteConsumerResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<DeleteConsumerResponse> {
+        let mut transition = Transition::start(context)?;
+        let Some(consumer) = transition.find_consumer(&self.name)? else {
+            return Ok(DeleteConsumerResponse { deleted: false });
+        };
+        transition.delete_consumer(consumer)?;
+        transition.finish()?;
+        Ok(DeleteConsumerResponse { deleted: true })
+    }
+}
+
+impl Transition<'_, '_> {
+    pub(super) fn find_consumer(&self, name: &str) -> Outcome<Option<Consumer>> {
+        self.view().read(Record::Consumer, name.as_bytes(), "consumer")
+    }
+
+    /// The consumer with a name. Rejects with `NotFound` if there is none.
+    pub(super) fn consumer(&self, name: &str) -> Outcome<Consumer> {
+        let missing = || {
+            let message = format!("consumer \"{name}\" not found: create it; unused ones can have an expiry");
+            Failure::rejected(ErrorCode::NotFound, message)
+        };
+        self.find_consumer(name)?.ok_or_else(missing)
+    }
+
+    fn new_consumer(&mut self, name: String, options: ConsumerOptions) -> Outcome<Consumer> {
+        let most = limits::max_consumers(&self.options);
+        if self.header.consumers >= most {
+            let message = format!("the stream can have at most {most} consumers");
+            return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+        }
+        if self.options.retention() == Retention::WorkQueue {
+            self.check_work_queue(&options)?;
+        }
+        let last = self.header.last_sequence;
+        let (mut next_sequence, mut only_last_until) = (1, 0);
+        match options.start {
+            None => {}
+            Some(StartAt::StartSequence(start)) => next_sequence = start.max(1),
+            Some(StartAt::StartTimeMs(time_ms)) => next_sequence = self.first_at(time_ms)?,
+            Some(StartAt::StartAt(start)) => match Start::try_from(start).unwrap_or_default() {
+                Start::First => {}
+                Start::New => next_sequence = last + 1,
+                Start::Last => next_sequence = self.last_selected(&options.filters)?,
+                Start::LastPerSubject => only_last_until = last,
+            },
+        }
+        self.header.consumers += 1;
+        // The list of consumers is outdated.
+        self.interests = None;
+        let number = self.context.environment.index.get();
+        Ok(Consumer { name, number, options, next_sequence, only_last_until, ..Consumer::default() })
+    }
+
+    /// In a work queue, each message belongs to one consumer.
+    fn check_work_queue(&self, options: &ConsumerOptions) -> Outcome<()> {
+        let from_start = matches!(options.start, None | Some(StartAt::StartAt(0)));
+        if !from_start || options.acknowledgment() != Acknowledgment::Explicit {
+            let message =
+                "a consumer of a work queue starts with the first message, and acknowledges each message";
+            return Err(Failure::rejected(ErrorCode::Invalid, message));
+        }
+        for pair in self.view().scan(Record::Consumer) {
+            let other: Consumer = decode(pair?.1, "consumer")?;
+            if subject::have_overlap(&other.options.filters, &options.filters) {
+                let message = format!(
+                    "in a work queue, the filters of consumers must not overlap: consumer \"{}\" gets some of the messages",
+                    other.name
+                );
+                return Err(Failure::rejected(ErrorCode::Invalid, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// The first sequence number from which on all messages were published at a time or later.
+    fn first_at(&self, time_ms: u64) -> Outcome<u64> {
+        let (log, mut low, mut high) = (self.log_view(), 1, self.header.last_sequence + 1);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match record::next(&log, middle)? {
+                Some(message) if message.time_ms < time_ms => low = message.sequence + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    /// The sequence number of the last message that matches, or of the next one that is published. Rejects with
+    /// `ResourceExhausted` if it must examine too many messages.
+    fn last_selected(&self, filters: &[String]) -> Outcome<u64> {
+        let (log, mut found, mut before) = (self.log_view(), 0, u64::MAX);
+        for exact in filters.iter().filter(|filter| subject::is_exact(filter)) {
+            found = found.max(record::last_of(&log, exact)?.map_or(0, |(last, _)| last));
+        }
+        let mut left = EXAMINED_MAX;
+        while filters.is_empty() || filters.iter().any(|filter| !subject::is_exact(filter)) {
+            let last = log.last_before(Record::Item, &before.to_be_bytes())?;
+            let Some((subkey, stored)) = last else { break };
+            let message = record::message(&subkey, stored)?;
+            before = message.sequence;
+            if before <= found || subject::is_selected(filters, &message.subject) {
+                found = before.max(found);
+                break;
+            }
+            left -= 1;
+            if left == 0 {
+                let message = format!(
+                    "none of the last {EXAMINED_MAX} messages matches: start with a sequence number, or use filters without \
+                     wildcards"
+                );
+                return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+            }
+        }
+        Ok(if found == 0 { self.header.last_sequence + 1 } else { found })
+    }
+
+    /// Records that a client uses the consumer.
+    pub(super) fn used(&self, consumer: &mut Consumer) {
+        if consumer.options.inactive_ms.is_some() {
+            consumer.used_ms = self.context.now().get();
+        }
+    }
+
+    /// When the consumer is deleted if no client uses it. After a leader change, the full time starts again.
+    fn expiry_of(&self, consumer: &Consumer) -> Option<LogTime> {
+        let used = LogTime(consumer.used_ms).max(self.context.environment.leader_since);
+        consumer.options.inactive_ms.map(|inactive_ms| used.plus_ms(inactive_ms))
+    }
+
+    /// Deletes a consumer. Its waiting requests end without a message.
+    pub(super) fn delete_consumer(&mut self, consumer: Consumer) -> Outcome<()> {
+        let line = consumer.number.to_be_bytes();
+        while let Some((place, waiter)) = waiting::first(&self.context.view(), &line)? {
+            self.give_up(&place, &waiter)?;
+        }
+        self.cancel_timers(&consumer)?;
+        self.header.consumers = self.header.consumers.saturating_sub(1);
+        self.interests = None;
+        let mut contents = self.contents();
+        contents.delete(Record::Consumer, consumer.name.as_bytes())?;
+        contents.discard(Record::Holder, &line)?;
+        if self.options.retention() == Retention::Interest {
+            self.header.unchecked = 1;
+            self.remove_superfluous()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn cancel_timers(&mut self, consumer: &Consumer) -> Outcome<()> {
+        self.reset_timer(consumer.delivery, None, &timer_of(super::DELIVERY, &consumer.name))?;
+        self.reset_timer(consumer.expiry, None, &timer_of(EXPIRY, &consumer.name)).map(drop)
+    }
+}
+
+/// Deletes a consumer if it was not used for too long.
+pub(super) fn expire(transition: &mut Transition<'_, '_>, name: &str, fired: Timer) -> Outcome<()> {
+    let Some(mut consumer) = transition.find_consumer(name)? else { return Ok(()) };
+    if consumer.expiry.map(StoredTimer::timer) != Some(fired) {
+        return Ok(());
+    }
+    consumer.expiry = None;
+    if consumer.waiting > 0 {
+        transition.used(&mut consumer);
+    }
+    match transition.expiry_of(&consumer) {
+        Some(expiry) if expiry > transition.context.now() => {
+            consumer.expiry = transition.reset_timer(None, Some(expiry), &timer_of(EXPIRY, name))?;
+            transition.save(consumer)
+        }
+        _ => transition.delete_consumer(consumer),
+    }
+}

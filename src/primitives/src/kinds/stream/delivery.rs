@@ -1,0 +1,360 @@
+//! Delivery of messages to consumers: first those that were not acknowledged in time, then new ones.
+//!
+//! The subkey of a pending message is the number of its consumer, the time when it can be delivered again, and its sequence
+//! number. So a message needs no timer, and no other record. A timer is needed only while requests wait.
+
+use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
+use synod_proto::stream::v1::{Acknowledgment, Delivery, Message};
+use synod_types::LogTime;
+
+use super::limits::or;
+use super::record::{self, Consumer, Pending, Receipt};
+use super::transition::{REQUEST_COST, Transition};
+use super::{CHANGES, DELIVERY, SERVICE, subject, timer_of};
+use crate::engine::context::{Failure, Outcome, decode};
+use crate::features::fences;
+use crate::features::waiting::{self, Waiter};
+use crate::records::keys::{self, Record};
+use crate::records::page::Page;
+
+/// Upper bound and default of the number of messages that are not acknowledged.
+pub(super) const PENDING_MAX: u64 = 10_000;
+pub(super) const PENDING: u64 = 1_000;
+
+/// Default acknowledgment wait.
+const WAIT_MS: u64 = 30_000;
+
+/// How many messages one delivery examines. All replicas must use the same number.
+const EXAMINED_MAX: usize = 1_000;
+
+impl Consumer {
+    /// The acknowledgment wait after a delivery.
+    pub(super) fn wait_ms(&self, deliveries: u32) -> u64 {
+        let backoff = &self.options.backoff_ms;
+        let at = usize::try_from(deliveries).unwrap_or(usize::MAX).saturating_sub(1);
+        backoff
+            .get(at)
+            .or(backoff.last())
+            .copied()
+            .unwrap_or(or(self.options.acknowledgment_wait_ms, WAIT_MS))
+    }
+
+    /// How many more messages can be delivered before some are acknowledged.
+    pub(super) fn capacity(&self) -> u64 {
+        match self.options.acknowledgment() {
+            Acknowledgment::None => u64::MAX,
+            _ => or(self.options.max_pending.into(), PENDING).saturating_sub(self.pending),
+        }
+    }
+
+    /// The subkey of a pending message.
+    fn place(&self, receipt: &Receipt) -> Vec<u8> {
+        [&self.number.to_be_bytes()[..], &receipt.place()].concat()
+    }
+}
+
+impl Transition<'_, '_> {
+    /// The first pending message from a subkey on.
+    pub(super) fn pending_from(
+        &self,
+        consumer: &Consumer,
+        from: &[u8],
+    ) -> Outcome<Option<(Vec<u8>, Receipt, Pending)>> {
+        let Some((subkey, stored)) = self.view().scan_from(Record::Holder, from).next().transpose()? else {
+            return Ok(None);
+        };
+        let Some(place) = subkey.strip_prefix(&consumer.number.to_be_bytes()) else { return Ok(None) };
+        let receipt = Receipt::at(place).ok_or_else(|| Failure::unreadable("pending message"))?;
+        let pending: Pending = decode(stored, "pending message")?;
+        let receipt = Receipt { deliveries: pending.deliveries, ..receipt };
+        Ok(Some((subkey, receipt, pending)))
+    }
+
+    /// The pending message of a receipt, unless it was delivered again or acknowledged.
+    pub(super) fn pending(&self, consumer: &Consumer, receipt: &Receipt) -> Outcome<Option<Pending>> {
+        let pending: Option<Pending> =
+            self.view().read(Record::Holder, &consumer.place(receipt), "pending message")?;
+        Ok(pending.filter(|pending| pending.wait_ms > 0 && pending.deliveries == receipt.deliveries))
+    }
+
+    /// Adds a pending message.
+    pub(super) fn put_pending(
+        &mut self,
+        consumer: &mut Consumer,
+        receipt: &Receipt,
+        wait_ms: u64,
+    ) -> Outcome<()> {
+        consumer.pending += 1;
+        let pending = Pending { deliveries: receipt.deliveries, wait_ms };
+        Ok(self.contents().write(Record::Holder, &consumer.place(receipt), &pending)?)
+    }
+
+    pub(super) fn delete_pending(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
+        consumer.pending = consumer.pending.saturating_sub(1);
+        Ok(self.contents().delete(Record::Holder, &consumer.place(receipt))?)
+    }
+
+    /// When a pending message can be delivered again. A leader change restarts every acknowledgment wait.
+    const fn due(&self, receipt: &Receipt, pending: &Pending) -> LogTime {
+        let restarted = self.context.environment.leader_since.plus_ms(pending.wait_ms);
+        if pending.wait_ms > 0 && restarted.get() > receipt.deadline.get() {
+            restarted
+        } else {
+            receipt.deadline
+        }
+    }
+
+    /// Emits an event about a message that is not delivered again.
+    pub(super) fn report_failure(&mut self, consumer: &Consumer, sequence: u64) {
+        let event = Failed { consumer: consumer.name.clone(), sequence };
+        super::emit(self.context, CHANGES, EventKind::Failed(event));
+    }
+
+    /// Delivers up to `count` messages.
+    pub(super) fn deliver(&mut self, consumer: &mut Consumer, count: u64) -> Outcome<Vec<Delivery>> {
+        if consumer.removals != self.header.removals && consumer.capacity() <= count {
+            self.forget_removed(consumer)?;
+        }
+        let mut page = Page::new(count);
+        self.deliver_again(consumer, &mut page)?;
+        if !page.more {
+            self.deliver_new(consumer, &mut page)?;
+        }
+        Ok(page.items)
+    }
+
+    /// Forgets the pending messages that are no longer in the stream. It reads all pending messages, so the limits of the stream,
+    /// which can remove a message with each new one, do not cause it.
+    ///
+    /// If an acknowledgment includes earlier messages, a removed message stays pending while its receipt covers a stored one.
+    fn forget_removed(&mut self, consumer: &mut Consumer) -> Outcome<()> {
+        consumer.removals = self.header.removals;
+        let mut from = consumer.number.to_be_bytes().to_vec();
+        let (mut removed, mut first_stored) = (Vec::new(), u64::MAX);
+        while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
+            if self.log_view().get(Record::Item, &receipt.sequence.to_be_bytes())?.is_none() {
+                removed.push(receipt);
+            } else {
+                first_stored = first_stored.min(receipt.sequence);
+            }
+            self.budget = self.budget.saturating_sub(REQUEST_COST);
+            from = [&subkey[..], b"\0"].concat();
+        }
+        let includes_earlier = consumer.options.acknowledgment() == Acknowledgment::All;
+        for receipt in removed {
+            if !includes_earlier || receipt.sequence < first_stored {
+                self.delete_pending(consumer, &receipt)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn deliver_again(&mut self, consumer: &mut Consumer, page: &mut Page<Delivery>) -> Outcome<()> {
+        let now = self.context.now();
+        let mut from = consumer.number.to_be_bytes().to_vec();
+        for _ in 0..EXAMINED_MAX {
+            if consumer.pending == 0 || page.is_full(0) {
+                break;
+            }
+            let Some((subkey, receipt, pending)) = self.pending_from(consumer, &from)? else { break };
+            if receipt.deadline > now {
+                break;
+            }
+            from = [&subkey[..], b"\0"].concat();
+            if self.due(&receipt, &pending) > now {
+                continue;
+            }
+            let message = record::get(&self.log_view(), receipt.sequence)?;
+            let max = consumer.options.max_deliveries;
+            let Some(message) = message.filter(|_| max == 0 || pending.deliveries < max) else {
+                self.delete_pending(consumer, &receipt)?;
+                if record::get(&self.log_view(), receipt.sequence)?.is_some() {
+                    self.report_failure(consumer, receipt.sequence);
+                }
+                continue;
+            };
+            let (deliveries, bytes) = (pending.deliveries.saturating_add(1), record::size(&message));
+            let (receipt_now, delivery) = self.hand_out(consumer, message, deliveries);
+            if !page.push(delivery, bytes) {
+                break;
+            }
+            self.delete_pending(consumer, &receipt)?;
+            self.put_pending(consumer, &receipt_now, consumer.wait_ms(deliveries))?;
+        }
+        Ok(())
+    }
+
+    /// A delivery that starts now.
+    fn hand_out(&self, consumer: &Consumer, message: Message, deliveries: u32) -> (Receipt, Delivery) {
+        let deadline = self.context.now().plus_ms(consumer.wait_ms(deliveries));
+        let receipt = Receipt { deadline, sequence: message.sequence, deliveries };
+        (receipt, Delivery { receipt: receipt.encode(), message: Some(message), deliveries })
+    }
+
+    fn deliver_new(&mut self, consumer: &mut Consumer, page: &mut Page<Delivery>) -> Outcome<()> {
+        let needs_acknowledgment = consumer.options.acknowledgment() != Acknowledgment::None;
+        let (mut delivered, mut skipped, mut examined) = (Vec::new(), Vec::new(), 0);
+        let (mut next, mut capacity, mut is_full) = (consumer.next_sequence, consumer.capacity(), false);
+        let view = self.log_view();
+        if next <= self.header.last_sequence && capacity > 0 {
+            for pair in view.scan_from(Record::Item, &next.to_be_bytes()).take(EXAMINED_MAX) {
+                let (subkey, stored) = pair?;
+                let message = record::message(&subkey, stored)?;
+                let sequence = message.sequence;
+                examined += 1;
+                if !subject::is_selected(&consumer.options.filters, &message.subject) {
+                    next = sequence + 1;
+                    continue;
+                }
+                if sequence <= consumer.only_last_until
+                    && record::next_of(&view, &message.subject, sequence + 1)?
+                        .is_some_and(|later| later <= consumer.only_last_until)
+                {
+                    skipped.push(sequence);
+                    next = sequence + 1;
+                    continue;
+                }
+                let bytes = record::size(&message);
+                let (receipt, mut delivery) = self.hand_out(consumer, message, 1);
+                if !needs_acknowledgment {
+                    delivery.receipt.clear();
+                }
+                is_full = capacity == 0 || !page.push(delivery, bytes);
+                if is_full {
+                    break;
+                }
+                capacity -= 1;
+                delivered.push(receipt);
+                next = sequence + 1;
+            }
+            if !is_full && examined < EXAMINED_MAX {
+                next = self.header.last_sequence + 1;
+            }
+        }
+        consumer.next_sequence = next;
+        for receipt in delivered {
+            if needs_acknowledgment {
+                self.put_pending(consumer, &receipt, consumer.wait_ms(1))?;
+                self.retain(consumer, receipt.sequence)?;
+            } else {
+                self.release(consumer, receipt.sequence)?;
+            }
+        }
+        skipped.into_iter().try_for_each(|sequence| self.release(consumer, sequence))
+    }
+
+    /// Delivers messages to the waiting requests of a consumer, in the order of arrival.
+    pub(super) fn serve(&mut self, consumer: &mut Consumer) -> Outcome<()> {
+        while consumer.waiting > 0 && self.budget > 0 {
+            let first = waiting::first(&self.context.view(), &consumer.number.to_be_bytes())?;
+            let Some((place, waiter)) = first else { break };
+            if fences::is_outdated(self.context, waiter.guard)? {
+                self.budget = self.budget.saturating_sub(REQUEST_COST);
+                consumer.waiting -= 1;
+                self.give_up(&place, &waiter)?;
+                continue;
+            }
+            let deliveries = self.deliver(consumer, waiter.count)?;
+            if deliveries.is_empty() {
+                break;
+            }
+            let messages = deliveries.iter().filter_map(|delivery| delivery.message.as_ref());
+            let cost = REQUEST_COST + messages.map(record::size).sum::<usize>();
+            self.budget = self.budget.saturating_sub(cost);
+            self.dequeue(consumer, &place, &waiter)?;
+            let event = Delivered { request_id: waiter.request_id.clone(), deliveries };
+            super::emit(self.context, &waiter.request_id, EventKind::Delivered(event));
+        }
+        Ok(())
+    }
+
+    /// Delivers messages to the waiting requests of all consumers, in the order of their numbers. A timer continues.
+    pub(super) fn serve_all(&mut self, from: u64) -> Outcome<()> {
+        let mut next = from;
+        while self.header.waiting > 0 {
+            let Some((place, waiter)) = waiting::next(&self.context.view(), &next.to_be_bytes())? else {
+                break;
+            };
+            let number = place.get(..8).and_then(keys::subkey_number).unwrap_or(u64::MAX);
+            if self.budget == 0 {
+                let subkey = [&[SERVICE][..], &number.to_be_bytes()].concat();
+                self.context.set_timer(self.context.now(), &subkey)?;
+                break;
+            }
+            let mut consumer = self.consumer(&waiter.consumer)?;
+            self.serve(&mut consumer)?;
+            self.save(consumer)?;
+            self.budget = self.budget.saturating_sub(REQUEST_COST);
+            next = number.saturating_add(1);
+        }
+        Ok(())
+    }
+
+    /// Stores a consumer. While its requests wait, a timer delivers the next message that is due.
+    pub(super) fn save(&mut self, mut consumer: Consumer) -> Outcome<()> {
+        let next = if consumer.waiting > 0 { self.next_delivery(&consumer)? } else { None };
+        let subkey = timer_of(DELIVERY, &consumer.name);
+        consumer.delivery = self.reset_timer(consumer.delivery, next, &subkey)?;
+        if let Some(interests) = &mut self.interests
+            && let Some((next_sequence, _)) = interests.get_mut(&consumer.number)
+        {
+            *next_sequence = consumer.next_sequence;
+        }
+        Ok(self.contents().write(Record::Consumer, consumer.name.as_bytes(), &consumer)?)
+    }
+
+    fn next_delivery(&self, consumer: &Consumer) -> Outcome<Option<LogTime>> {
+        let now = self.context.now();
+        if consumer.next_sequence <= self.header.last_sequence && consumer.capacity() > 0 {
+            return Ok(Some(now));
+        }
+        let mut next: Option<LogTime> = None;
+        let mut from = consumer.number.to_be_bytes().to_vec();
+        for _ in 0..EXAMINED_MAX {
+            let Some((subkey, receipt, pending)) = self.pending_from(consumer, &from)? else { break };
+            if next.is_some_and(|next| next <= receipt.deadline) {
+                break;
+            }
+            let due = self.due(&receipt, &pending).max(now);
+            next = Some(next.map_or(due, |next| next.min(due)));
+            from = [&subkey[..], b"\0"].concat();
+        }
+        Ok(next)
+    }
+
+    /// Adds a waiting request.
+    pub(super) fn enqueue(
+        &mut self,
+        consumer: &mut Consumer,
+        waiter: Waiter,
+        max_wait_ms: u64,
+    ) -> Outcome<()> {
+        self.header.waiting += 1;
+        consumer.waiting += 1;
+        waiting::join(self.context, &consumer.number.to_be_bytes(), waiter, max_wait_ms)
+    }
+
+    fn dequeue(&mut self, consumer: &mut Consumer, place: &[u8], waiter: &Waiter) -> Outcome<()> {
+        self.header.waiting = self.header.waiting.saturating_sub(1);
+        consumer.waiting = consumer.waiting.saturating_sub(1);
+        waiting::leave(self.context, place, waiter)
+    }
+
+    /// Ends a waiting request without a message. The number in its consumer stays.
+    pub(super) fn give_up(&mut self, place: &[u8], waiter: &Waiter) -> Outcome<()> {
+        self.header.waiting = self.header.waiting.saturating_sub(1);
+        waiting::leave(self.context, place, waiter)?;
+        let request_id = waiter.request_id.clone();
+        super::emit(self.context, &waiter.request_id, EventKind::GaveUp(GaveUp { request_id }));
+        Ok(())
+    }
+
+    /// Ends a waiting request of a consumer that stays.
+    pub(super) fn withdraw(&mut self, place: &[u8], waiter: &Waiter) -> Outcome<()> {
+        let mut consumer = self.consumer(&waiter.consumer)?;
+        consumer.waiting = consumer.waiting.saturating_sub(1);
+        self.used(&mut consumer);
+        self.give_up(place, waiter)?;
+        self.save(consumer)
+    }
+}

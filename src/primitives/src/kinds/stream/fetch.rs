@@ -1,0 +1,68 @@
+//! `stream fetch`: delivers messages of a consumer, or adds the request to those that wait. `stream withdraw` ends the wait.
+
+use synod_proto::stream::v1::{FetchRequest, FetchResponse, WithdrawRequest, WithdrawResponse};
+
+use super::transition::Transition;
+use crate::engine::apply::Apply;
+use crate::engine::bounds;
+use crate::engine::context::{Context, Outcome};
+use crate::features::waiting::{self, Waiter};
+
+/// How long a request that does not want to wait can wait for a message that this command did not reach.
+const REACH_MS: u64 = 1_000;
+
+impl Apply for FetchRequest {
+    type Response = FetchResponse;
+
+    /// Rejects with `NotFound` if the consumer does not exist, with `ResourceExhausted` if too many requests wait, and with
+    /// `AlreadyExists` if a request of another session with the same ID waits.
+    fn apply(self, context: &mut Context<'_>) -> Outcome<FetchResponse> {
+        let count = self.count.max(1);
+        bounds::name("request_id", &self.request_id, 128)?;
+        bounds::number("count", count, 1, context.limits().transaction_operations)?;
+        bounds::wait(self.max_wait_ms)?;
+        let (position, session) = (context.environment.position.get(), context.environment.session.get());
+        let waits = FetchResponse { deliveries: Vec::new(), waiting: true, position };
+        if waiting::is_repeated(context, &self.request_id)? {
+            return Ok(waits);
+        }
+        let mut transition = Transition::start(context)?;
+        let mut consumer = transition.consumer(&self.consumer)?;
+        let max_wait_ms = self.max_wait_ms.unwrap_or(0);
+        // Checked before anything is delivered, because a rejected command changes nothing.
+        let can_wait = waiting::check(transition.context, transition.header.waiting);
+        let has_messages = consumer.next_sequence <= transition.header.last_sequence || consumer.pending > 0;
+        if max_wait_ms > 0 && !has_messages {
+            can_wait.clone()?;
+        }
+        transition.used(&mut consumer);
+        // Earlier requests that wait come first.
+        let deliveries =
+            if consumer.waiting == 0 { transition.deliver(&mut consumer, count)? } else { Vec::new() };
+        let has_more = consumer.next_sequence <= transition.header.last_sequence && consumer.capacity() > 0;
+        let max_wait_ms = if has_more { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
+        let waiting = deliveries.is_empty() && max_wait_ms > 0 && can_wait.is_ok();
+        if waiting {
+            let (request_id, consumer_name) = (self.request_id, self.consumer);
+            let waiter = Waiter { request_id, session, count, consumer: consumer_name, ..Waiter::default() };
+            transition.enqueue(&mut consumer, waiter, max_wait_ms)?;
+        }
+        transition.save(consumer)?;
+        transition.finish()?;
+        Ok(if waiting { waits } else { FetchResponse { deliveries, ..FetchResponse::default() } })
+    }
+}
+
+impl Apply for WithdrawRequest {
+    type Response = WithdrawResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<WithdrawResponse> {
+        let Some((place, waiter)) = waiting::own(context, &self.request_id)? else {
+            return Ok(WithdrawResponse { was_waiting: false });
+        };
+        let mut transition = Transition::start(context)?;
+        transition.withdraw(&place, &waiter)?;
+        transition.finish()?;
+        Ok(WithdrawResponse { was_waiting: true })
+    }
+}

@@ -1,0 +1,106 @@
+//! Queries of a stream.
+
+use synod_proto::stream::v1::{
+    self as wire, GetRequest, GetResponse, InfoRequest, InfoResponse, ListConsumersRequest,
+    ListConsumersResponse, ListRequest, ListResponse,
+};
+use synod_types::ErrorCode;
+
+use super::record::{self, Consumer, Header};
+use super::subject;
+use crate::engine::context::{Failure, Outcome, View, decode};
+use crate::engine::query::Execute;
+use crate::records::keys::Record;
+use crate::records::page::Page;
+
+/// How many messages a query examines.
+const EXAMINED_MAX: usize = 10_000;
+
+impl Execute for GetRequest {
+    type Response = GetResponse;
+
+    /// Rejects with `NotFound` if there is no such message.
+    fn execute(&self, view: &View<'_>) -> Outcome<GetResponse> {
+        let log = view.within(Header::read(view)?.log());
+        let sequence = match (self.sequence, &*self.subject) {
+            (sequence, "") => Some(sequence),
+            (0, subject) => record::last_of(&log, subject)?.map(|(last, _)| last),
+            (from, subject) => record::next_of(&log, subject, from)?,
+        };
+        let message = sequence.map_or(Ok(None), |sequence| record::get(&log, sequence))?;
+        let not_found = || Failure::rejected(ErrorCode::NotFound, "message not found");
+        Ok(GetResponse { message: Some(message.ok_or_else(not_found)?) })
+    }
+}
+
+impl Execute for ListRequest {
+    type Response = ListResponse;
+
+    fn execute(&self, view: &View<'_>) -> Outcome<ListResponse> {
+        let filters = super::filters(&self.filter)?;
+        let log = view.within(Header::read(view)?.log());
+        let mut page = Page::new(self.limit.into());
+        if let Some(exact) = filters.first().filter(|filter| subject::is_exact(filter)) {
+            let mut next = record::next_of(&log, exact, self.sequence)?;
+            while let Some(sequence) = next
+                && let Some(message) = record::get(&log, sequence)?
+                && push(&mut page, message)
+            {
+                next = record::next_of(&log, exact, sequence + 1)?;
+            }
+            return Ok(ListResponse { messages: page.items, next_sequence: next.unwrap_or(0) });
+        }
+        for (examined, pair) in log.scan_from(Record::Item, &self.sequence.to_be_bytes()).enumerate() {
+            let (subkey, stored) = pair?;
+            let message = record::message(&subkey, stored)?;
+            let sequence = message.sequence;
+            let is_full = subject::is_selected(&filters, &message.subject) && !push(&mut page, message);
+            if is_full || examined == EXAMINED_MAX {
+                return Ok(ListResponse {
+                    messages: page.items,
+                    next_sequence: sequence + u64::from(!is_full),
+                });
+            }
+        }
+        Ok(ListResponse { messages: page.items, next_sequence: 0 })
+    }
+}
+
+fn push(page: &mut Page<wire::Message>, message: wire::Message) -> bool {
+    let bytes = record::size(&message);
+    page.push(message, bytes)
+}
+
+impl Execute for InfoRequest {
+    type Response = InfoResponse;
+
+    fn execute(&self, view: &View<'_>) -> Outcome<InfoResponse> {
+        let header = Header::read(view)?;
+        let Header { last_sequence, messages, bytes, subjects, consumers, .. } = header;
+        let first = record::next(&view.within(header.log()), 0)?;
+        let first_sequence = first.map_or(last_sequence + 1, |first| first.sequence);
+        Ok(InfoResponse { messages, bytes, first_sequence, last_sequence, subjects, consumers })
+    }
+}
+
+impl Execute for ListConsumersRequest {
+    type Response = ListConsumersResponse;
+
+    fn execute(&self, view: &View<'_>) -> Outcome<ListConsumersResponse> {
+        let contents = view.within(Header::read(view)?.contents);
+        let mut page = Page::new(0);
+        for pair in contents.scan_from(Record::Consumer, self.after.as_bytes()) {
+            let (subkey, stored) = pair?;
+            let bytes = stored.len();
+            if subkey == self.after.as_bytes() {
+                continue;
+            }
+            let Consumer { name, options, next_sequence, pending, waiting, .. } = decode(stored, "consumer")?;
+            let consumer = wire::Consumer { name, options: Some(options), next_sequence, pending, waiting };
+            if !page.push(consumer, bytes) {
+                break;
+            }
+        }
+        Ok(ListConsumersResponse { consumers: page.items, more: page.more })
+    }
+}

@@ -1,0 +1,205 @@
+//! Stored records of a stream. The tags are persisted: they and their meaning never change.
+
+use bytes::Bytes;
+use synod_proto::stream::v1::{ConsumerOptions, Message};
+use synod_storage::state::Blob;
+use synod_types::LogTime;
+
+use crate::engine::context::{Failure, Outcome, View, decode};
+use crate::engine::timers::StoredTimer;
+use crate::records::keys::{self, Record};
+
+/// What a message adds to the size of the stream, in addition to its subject, headers and payload.
+const OVERHEAD_BYTES: usize = 64;
+
+/// The state of the stream as a whole.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Header {
+    #[prost(uint64, tag = "1")]
+    pub(super) contents: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) last_sequence: u64,
+    #[prost(uint64, tag = "3")]
+    pub(super) messages: u64,
+    #[prost(uint64, tag = "4")]
+    pub(super) bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub(super) subjects: u64,
+    #[prost(uint64, tag = "6")]
+    pub(super) consumers: u64,
+    /// Number of waiting requests of all consumers.
+    #[prost(uint64, tag = "7")]
+    pub(super) waiting: u64,
+    /// Removes the next messages that exceed a limit.
+    #[prost(message, optional, tag = "8")]
+    pub(super) removal: Option<StoredTimer>,
+    /// Forgets the next message IDs.
+    #[prost(message, optional, tag = "9")]
+    pub(super) forgetting: Option<StoredTimer>,
+    /// Messages from here on might be superfluous since the options or consumers have changed. 0: none.
+    #[prost(uint64, tag = "10")]
+    pub(super) unchecked: u64,
+    /// The number of the contents with the messages, if they are not in `contents`: a purge of all messages starts new ones.
+    #[prost(uint64, tag = "11")]
+    pub(super) log: u64,
+    /// How often `remove` and `purge` have removed messages.
+    #[prost(uint64, tag = "12")]
+    pub(super) removals: u64,
+}
+
+/// A message of a subject.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct OfSubject {
+    /// Number of messages of the subject. Only correct in the last one.
+    #[prost(uint64, tag = "1")]
+    pub(super) count: u64,
+}
+
+/// A message ID.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Known {
+    #[prost(uint64, tag = "1")]
+    pub(super) sequence: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) time_ms: u64,
+}
+
+/// A consumer.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Consumer {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    /// The index of the command that created the consumer.
+    #[prost(uint64, tag = "2")]
+    pub(super) number: u64,
+    #[prost(message, required, tag = "3")]
+    pub(super) options: ConsumerOptions,
+    /// All messages before this one were delivered, or do not match.
+    #[prost(uint64, tag = "4")]
+    pub(super) next_sequence: u64,
+    /// Up to here, only the last message of each subject is delivered.
+    #[prost(uint64, tag = "5")]
+    pub(super) only_last_until: u64,
+    #[prost(uint64, tag = "6")]
+    pub(super) pending: u64,
+    #[prost(uint64, tag = "7")]
+    pub(super) waiting: u64,
+    #[prost(uint64, tag = "8")]
+    pub(super) used_ms: u64,
+    /// Continues to deliver to waiting requests.
+    #[prost(message, optional, tag = "9")]
+    pub(super) delivery: Option<StoredTimer>,
+    /// Deletes the consumer if it is not used.
+    #[prost(message, optional, tag = "10")]
+    pub(super) expiry: Option<StoredTimer>,
+    /// The removals of the stream when the pending messages were last compared with it.
+    #[prost(uint64, tag = "11")]
+    pub(super) removals: u64,
+}
+
+/// A message that a consumer has delivered, and that was not acknowledged.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Pending {
+    #[prost(uint32, tag = "1")]
+    pub(super) deliveries: u32,
+    /// The acknowledgment wait. 0 if the message was rejected.
+    #[prost(uint64, tag = "2")]
+    pub(super) wait_ms: u64,
+}
+
+/// Identifies a delivery. Together with the number of its consumer, the first two fields are the subkey of the record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Receipt {
+    /// When the message can be delivered again.
+    pub(super) deadline: LogTime,
+    pub(super) sequence: u64,
+    pub(super) deliveries: u32,
+}
+
+impl Header {
+    pub(super) fn read(view: &View<'_>) -> Outcome<Self> {
+        Ok(view.read(Record::Header, b"", "stream")?.unwrap_or_default())
+    }
+
+    /// The number of the contents with the messages.
+    pub(super) const fn log(&self) -> u64 {
+        if self.log == 0 { self.contents } else { self.log }
+    }
+
+    /// Whether the stream has or had data. Its sequence numbers never repeat.
+    pub(super) const fn is_used(&self) -> bool {
+        self.last_sequence > 0 || self.consumers > 0
+    }
+}
+
+impl Receipt {
+    pub(super) fn encode(self) -> Bytes {
+        [&self.place()[..], &self.deliveries.to_be_bytes()].concat().into()
+    }
+
+    pub(super) fn decode(receipt: &[u8]) -> Option<Self> {
+        let (place, deliveries) = receipt.split_first_chunk::<16>()?;
+        let deliveries = u32::from_be_bytes(deliveries.try_into().ok()?);
+        Some(Self { deliveries, ..Self::at(place)? })
+    }
+
+    /// The receipt of a record.
+    pub(super) fn at(place: &[u8]) -> Option<Self> {
+        let (deadline, sequence) = place.split_first_chunk::<8>()?;
+        let deadline = LogTime(u64::from_be_bytes(*deadline));
+        Some(Self { deadline, sequence: keys::subkey_number(sequence)?, deliveries: 0 })
+    }
+
+    /// The part of the subkey after the number of the consumer.
+    pub(super) fn place(&self) -> [u8; 16] {
+        ((u128::from(self.deadline.get()) << 64) | u128::from(self.sequence)).to_be_bytes()
+    }
+}
+
+/// The subkey of a message in the order of its subject. Subjects contain no 0 byte.
+pub(super) fn of_subject(subject: &str, sequence: u64) -> Vec<u8> {
+    [subject.as_bytes(), b"\0", &sequence.to_be_bytes()].concat()
+}
+
+/// The size of a message in the stream.
+pub(super) fn size(message: &Message) -> usize {
+    let headers: usize = message.headers.iter().map(prost::Message::encoded_len).sum();
+    message.subject.len() + headers + message.payload.len() + OVERHEAD_BYTES
+}
+
+/// Decodes a stored message.
+pub(super) fn message(subkey: &[u8], stored: Blob) -> Outcome<Message> {
+    let sequence = keys::subkey_number(subkey).ok_or_else(|| Failure::unreadable("message"))?;
+    Ok(Message { sequence, ..decode(stored, "message")? })
+}
+
+/// The message with a sequence number.
+pub(super) fn get(contents: &View<'_>, sequence: u64) -> Outcome<Option<Message>> {
+    let subkey = sequence.to_be_bytes();
+    contents.get(Record::Item, &subkey)?.map(|stored| message(&subkey, stored)).transpose()
+}
+
+/// The first message from a sequence number on.
+pub(super) fn next(contents: &View<'_>, from: u64) -> Outcome<Option<Message>> {
+    let first = contents.scan_from(Record::Item, &from.to_be_bytes()).next().transpose()?;
+    first.map(|(subkey, stored)| message(&subkey, stored)).transpose()
+}
+
+/// The sequence number of the last message of a subject, and the number of its messages.
+pub(super) fn last_of(contents: &View<'_>, subject: &str) -> Outcome<Option<(u64, u64)>> {
+    let last = contents.last_before(Record::Subject, &of_subject(subject, u64::MAX))?;
+    let Some((subkey, stored)) = last else { return Ok(None) };
+    let Some(sequence) = sequence_in(&subkey, subject) else { return Ok(None) };
+    Ok(Some((sequence, decode::<OfSubject>(stored, "subject")?.count)))
+}
+
+/// The sequence number of the first message of a subject from another one on.
+pub(super) fn next_of(contents: &View<'_>, subject: &str, from: u64) -> Outcome<Option<u64>> {
+    let next = contents.scan_from(Record::Subject, &of_subject(subject, from)).next().transpose()?;
+    Ok(next.and_then(|(subkey, _)| sequence_in(&subkey, subject)))
+}
+
+/// The sequence number in the subkey of a message, if it has this subject.
+fn sequence_in(subkey: &[u8], subject: &str) -> Option<u64> {
+    keys::subkey_number(subkey.strip_prefix(subject.as_bytes())?.strip_prefix(b"\0")?)
+}

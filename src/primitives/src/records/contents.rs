@@ -1,0 +1,131 @@
+//! Removal of many records at once, without a change that blocks the partition.
+//!
+//! A primitive that can be cleared stores its records under a number instead of its own ID: the number of its *contents*,
+//! which is the index of the command that wrote the first of them. To clear the primitive, it forgets this number. The
+//! records are then removed in steps: the first [`AT_ONCE`] by the command itself, the others by timers. Nothing refers to
+//! them any more, so they can be removed in any order, also after the primitive was deleted.
+//!
+//! An index is never equal to the ID of a primitive, whose highest bit is set.
+
+use synod_storage::state::{Fault, KeyRange, StateStore, Table};
+use synod_types::PrimitiveId;
+
+use crate::engine::context::Environment;
+use crate::engine::timers::{self, Due};
+use crate::records::keys::Timer;
+
+/// What can be discarded, and in which steps. All replicas must use the same numbers.
+struct Steps {
+    table: Table,
+    /// The primitive of the timers that continue a removal. No primitive has this ID.
+    continues: PrimitiveId,
+    /// How many records one step removes.
+    at_once: usize,
+    /// Time between steps.
+    pause_ms: u64,
+}
+
+const RECORDS: Steps = Steps { table: Table::Data, continues: PrimitiveId(1), at_once: 100, pause_ms: 0 };
+
+/// Each chunk can be a file, and removing files takes longer.
+const CHUNKS: Steps = Steps { table: Table::Chunks, continues: PrimitiveId(2), at_once: 16, pause_ms: 10 };
+
+const ARCHIVE: Steps = Steps { table: Table::Archive, continues: PrimitiveId(3), ..RECORDS };
+
+/// Removes the records of the table `Data` whose keys start with `prefix`. Sets a timer if there are more than one step can
+/// remove.
+pub(crate) fn discard(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    prefix: Vec<u8>,
+) -> Result<(), Fault> {
+    step(store, environment, &RECORDS, prefix)
+}
+
+/// As [`discard`], for the table `Chunks`.
+pub(crate) fn discard_chunks(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    prefix: Vec<u8>,
+) -> Result<(), Fault> {
+    step(store, environment, &CHUNKS, prefix)
+}
+
+/// As [`discard`], for the table `Archive`.
+pub(crate) fn discard_archived(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    prefix: Vec<u8>,
+) -> Result<(), Fault> {
+    step(store, environment, &ARCHIVE, prefix)
+}
+
+/// Continues a removal if `timer` belongs to one. Returns whether it does.
+pub(crate) fn timer_fired(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    timer: &Due,
+) -> Result<bool, Fault> {
+    let Some(steps) =
+        [&RECORDS, &CHUNKS, &ARCHIVE].into_iter().find(|steps| steps.continues == timer.primitive)
+    else {
+        return Ok(false);
+    };
+    step(store, environment, steps, timer.subkey.clone())?;
+    Ok(true)
+}
+
+fn step(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    steps: &Steps,
+    prefix: Vec<u8>,
+) -> Result<(), Fault> {
+    let keys = store.keys(steps.table, KeyRange::prefix(&*prefix)).take(steps.at_once);
+    let discarded: Vec<_> = keys.collect();
+    for key in &discarded {
+        store.delete(steps.table, key)?;
+    }
+    if discarded.len() < steps.at_once {
+        return Ok(());
+    }
+    let timer = Timer { deadline: environment.now.plus_ms(steps.pause_ms), index: environment.index };
+    timers::set(store, timer, steps.continues, &prefix)
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_storage::state::{StateRead as _, StateStore as _};
+
+    use super::*;
+    use crate::testing::Machine;
+
+    #[test]
+    fn chunks_are_removed_in_steps_with_pauses() {
+        let mut machine = Machine::new();
+        for number in 0..40_u32 {
+            machine.store.put(Table::Chunks, &number.to_be_bytes(), b"x").unwrap();
+        }
+        let environment = machine.environment();
+        discard_chunks(&mut machine.store, &environment, Vec::new()).unwrap();
+        assert_eq!(machine.advance_ms(9), 0);
+        assert_eq!((machine.advance_ms(1), machine.store.len()), (1, 9));
+        assert_eq!(machine.advance_ms(10), 1);
+        assert!(machine.is_empty());
+    }
+
+    #[test]
+    fn discard_removes_all_records_with_the_prefix_in_steps() {
+        let mut machine = Machine::new();
+        for number in 0..250_u32 {
+            let key = [&b"a"[..], &number.to_be_bytes()].concat();
+            machine.store.put(Table::Data, &key, b"").unwrap();
+        }
+        machine.store.put(Table::Data, b"b", b"").unwrap();
+        let environment = machine.environment();
+        discard(&mut machine.store, &environment, b"a".to_vec()).unwrap();
+        assert_eq!(machine.store.len(), 152, "the work of one command is bounded");
+        assert_eq!(machine.advance_ms(0), 2);
+        assert_eq!(machine.store.len(), 1);
+    }
+}
