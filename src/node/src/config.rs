@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use synod_protocol::{ProtocolKind, raft};
 use synod_replica as replica;
 
-use crate::access::ClientAccess;
-use crate::audit::AuditLevel;
+use crate::service::access::ClientAccess;
+use crate::telemetry::audit::AuditLevel;
 
 /// Maximum size of a frame from a client: the largest request and its overhead.
 pub(crate) const FRAME_BYTES_MAX: usize = 9 << 20;

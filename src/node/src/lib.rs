@@ -25,50 +25,31 @@
 //!
 //! Decisions about data do not belong here. They belong in the replica, where the simulator covers them.
 
-mod accept;
-mod access;
-mod audit;
 mod clock;
 mod config;
-mod dialer;
+mod disk;
 mod drain;
-mod driver;
-mod gateway_stream;
-mod handle;
 mod host;
-mod http;
-mod inbox;
-mod log;
-mod mailbox;
-mod metrics;
+mod memory;
+mod net;
 mod node;
-mod outbox;
-mod peers;
-mod receiving;
-mod replica_dir;
-mod responses;
-mod scans;
 mod service;
-mod snapshot_receiver;
-mod snapshots;
-mod summary;
-mod tls;
-mod writer;
+mod telemetry;
 
-pub use accept::connections;
-pub use access::ClientAccess;
-pub use audit::AuditLevel;
 pub use clock::SystemClock;
 pub use config::{Config, ListenError};
-pub use log::{LogWriter, Write};
+pub use disk::log::{LogWriter, Write};
+pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
+pub use memory::responses::Unread;
+pub use net::accept::connections;
+pub use net::tls::{TlsError, check_gateway_certificates};
 pub use node::{Node, StartError};
-pub use replica_dir::{Opened, ReplicaDir, ReplicaDirError};
-pub use responses::Unread;
+pub use service::access::ClientAccess;
 pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
     client_common_name, is_encrypted, running_replica,
 };
-pub use tls::{TlsError, check_gateway_certificates};
+pub use telemetry::audit::AuditLevel;
 
 #[cfg(test)]
 mod tests;

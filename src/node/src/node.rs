@@ -26,21 +26,21 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server as reflection;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
-use crate::accept::{Acceptor, connection_limit};
-use crate::access::{Authenticator, mark_session_stream};
 use crate::config::{Config, FRAME_BYTES_MAX, ListenError};
-use crate::dialer::Dialer;
-use crate::driver::Mail;
-use crate::handle::ReplicaStatus;
 use crate::host::Host;
-use crate::metrics::Metrics;
-use crate::peers::{MESSAGE_BYTES_MAX, Peers};
+use crate::host::driver::Mail;
+use crate::host::handle::ReplicaStatus;
+use crate::memory::{requests, responses};
+use crate::net::accept::{Acceptor, connection_limit};
+use crate::net::dialer::Dialer;
+use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
+use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
+use crate::service::access::{Authenticator, mark_session_stream};
 use crate::service::{
     AdminService, GatewayRoutes, PeerService, Primitives, SessionService, UnaryService, add_services, health,
     run_command,
 };
-use crate::tls::{self, Port, ServerConnection, Tls, TlsError};
-use crate::{receiving, responses};
+use crate::telemetry::metrics::Metrics;
 
 /// Maximum numbers of connections from clients, other nodes and administrators, and for metrics. Lower if the limit on
 /// open files is low.
@@ -143,7 +143,7 @@ impl Node {
         // The kubelet restarts a container that does not answer. So this server runs before the data is loaded.
         if let Some(metrics) = metrics {
             let acceptor = accept(metrics, "metrics", SCRAPERS_MAX);
-            servers.spawn(crate::http::serve(host.clone(), acceptor, stopping.clone()));
+            servers.spawn(crate::telemetry::http::serve(host.clone(), acceptor, stopping.clone()));
         }
         let dir = host.config().data_dir.display().to_string();
         host.load().await.map_err(|source| StartError::Data { dir, source })?;
@@ -245,7 +245,7 @@ impl Node {
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
         let of_node = self.tls.as_ref().filter(|_| tls.is_some());
         let authenticator = Authenticator::new(of_node, self.host.config().client_access);
-        let limit = || MapRequestLayer::new(receiving::limit);
+        let limit = || MapRequestLayer::new(requests::limit);
         let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
         let routes = authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()));
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
@@ -378,7 +378,7 @@ fn client_routes(
     let mut routes = RoutesBuilder::default();
     routes.add_service(session);
     add_services(&mut routes, &UnaryService::new(host));
-    let limited = routes.routes().into_axum_router().layer(MapRequestLayer::new(receiving::limit));
+    let limited = routes.routes().into_axum_router().layer(MapRequestLayer::new(requests::limit));
     let authenticated = limited.layer(InterceptorLayer::new(authenticator));
     let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
     // Everyone can use the services below. They contain no data.
@@ -394,7 +394,7 @@ fn client_routes(
         _ => tracing::error!("gRPC reflection is disabled: cannot read the service descriptors"),
     }
     let router = routes.routes().into_axum_router();
-    let limit = MapRequestLayer::new(receiving::limit_anonymous);
+    let limit = MapRequestLayer::new(requests::limit_anonymous);
     router.layer((limit, MapResponseLayer::new(responses::hold))).into()
 }
 

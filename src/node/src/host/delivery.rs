@@ -9,9 +9,9 @@ use synod_replica::wire;
 use synod_types::{Error, ErrorCode};
 
 use super::{Host, group_hash};
-use crate::handle::{ReplicaHandle, ReplicaStatus};
-use crate::peers::Address;
-use crate::tls::PeerIdentity;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus};
+use crate::net::peers::Address;
+use crate::net::tls::PeerIdentity;
 
 impl Host {
     /// Delivers a message from another node. Drops snapshot offers: they must come with the snapshot.

@@ -7,7 +7,7 @@ use synod_storage::identity::Identity;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;
-use crate::handle::ReplicaHandle;
+use crate::host::handle::ReplicaHandle;
 
 impl Host {
     /// The identity of a replica, or `None` if it is uninitialized.

@@ -10,8 +10,8 @@ use synod_storage::disk::replace_file;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;
-use crate::handle::ReplicaHandle;
-use crate::replica_dir::ReplicaDirError;
+use crate::disk::replica_dir::ReplicaDirError;
+use crate::host::handle::ReplicaHandle;
 
 /// Name of the file in the directory of a replica. Without it, the protocol is Raft.
 const FILE: &str = "protocol";

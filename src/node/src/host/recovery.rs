@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 
 use super::Host;
 use crate::clock::SystemRandom;
-use crate::driver::Mail;
-use crate::handle::{ReplicaHandle, ReplicaStatus};
+use crate::host::driver::Mail;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 
 impl Host {
     /// Makes a replica the only member of its partition and restarts it. Returns its new member ID.

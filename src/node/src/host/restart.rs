@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::fs::statvfs;
 
 use super::Host;
-use crate::handle::ReplicaHandle;
+use crate::host::handle::ReplicaHandle;
 
 /// Interval for checking the free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ mod tests {
     use synod_storage::wal::WalError;
     use synod_types::{Error, ErrorCode};
 
-    use crate::replica_dir::ReplicaDirError;
+    use crate::disk::replica_dir::ReplicaDirError;
 
     #[test]
     fn full_disk_is_resource_exhausted_except_after_failed_sync() {

@@ -26,11 +26,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use crate::driver::Mail;
-use crate::handle::{ReplicaHandle, ReplicaStatus, Running};
 use crate::host::Host;
+use crate::host::driver::Mail;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
+use crate::net::tls::PeerIdentity;
 use crate::service::status;
-use crate::tls::PeerIdentity;
 
 /// Maximum time until a change is committed.
 const TIMEOUT: Duration = Duration::from_secs(30);

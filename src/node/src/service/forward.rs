@@ -16,7 +16,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 use tonic::metadata::MetadataValue;
 
-use crate::dialer::{Dialer, reason};
+use crate::net::dialer::{Dialer, reason};
 
 /// A stream is closed after this time without requests, because leaders change.
 const IDLE: Duration = Duration::from_secs(60);

@@ -22,12 +22,12 @@ use tonic::{Extensions, Status};
 use super::group_client::{Call, GroupClient};
 use super::session::SessionService;
 use super::unary::{Filter, RequestId, Target, UnaryService, watch};
-use crate::access::{Authenticator, Caller, ClientAccess};
-use crate::driver::Mail;
+use crate::host::driver::Mail;
 use crate::host::{Host, group_hash};
-use crate::outbox::Outgoing;
-use crate::responses::Unread;
-use crate::tls::{Peer, PeerIdentity};
+use crate::memory::outbox::Outgoing;
+use crate::memory::responses::Unread;
+use crate::net::tls::{Peer, PeerIdentity};
+use crate::service::access::{Authenticator, Caller, ClientAccess};
 
 /// The routes of a gateway.
 pub struct GatewayRoutes {

@@ -13,15 +13,15 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
 
-use crate::access::Caller;
-use crate::audit::Source;
-use crate::driver::Mail;
-use crate::handle::Running;
 use crate::host::Host;
-use crate::outbox::{OutboxReceiver, Outgoing, outbox};
+use crate::host::driver::Mail;
+use crate::host::handle::Running;
+use crate::host::summary::Summary;
+use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
+use crate::net::tls::PeerIdentity;
+use crate::service::access::Caller;
 use crate::service::forward::Destination;
-use crate::summary::Summary;
-use crate::tls::PeerIdentity;
+use crate::telemetry::audit::Source;
 
 /// Timeout of calls without a `grpc-timeout` header.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);

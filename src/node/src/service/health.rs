@@ -11,8 +11,8 @@ use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::server::{HealthReporter, health_reporter};
 
-use crate::handle::ReplicaStatus;
 use crate::host::Host;
+use crate::host::handle::ReplicaStatus;
 use crate::service::unary::SERVICE_NAMES;
 
 /// The health service, and a task that updates it.

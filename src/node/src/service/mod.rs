@@ -1,12 +1,14 @@
 //! The gRPC services of a node.
 
+mod abandoned_transactions;
+pub(crate) mod access;
 mod admin;
-mod finish;
 mod forward;
 mod gateway;
 mod group_client;
 mod health;
 mod peer;
+pub(crate) mod scans;
 mod session;
 mod unary;
 
@@ -14,9 +16,9 @@ use synod_proto::types::v1 as wire;
 use synod_types::Error;
 use tonic::Status;
 
+pub(crate) use abandoned_transactions::finisher;
 pub use admin::running_replica;
 pub(crate) use admin::{AdminService, run_command};
-pub(crate) use finish::finisher;
 #[cfg(test)]
 pub(crate) use forward::Destination;
 pub(crate) use forward::Forwarder;

@@ -9,11 +9,11 @@ use synod_replica::machine::ADDRESS_BYTES_MAX;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::disk::snapshot_receiver;
 use crate::host::Host;
-use crate::peers::Address;
+use crate::net::peers::Address;
+use crate::net::tls::PeerIdentity;
 use crate::service::status;
-use crate::snapshot_receiver;
-use crate::tls::PeerIdentity;
 
 /// The peer service of a node.
 pub(crate) struct PeerService {

@@ -18,15 +18,15 @@ use synod_types::{Error, ErrorCode};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::access::{Authenticator, Caller};
-use crate::audit::Source;
-use crate::driver::Mail;
-use crate::handle::{Running, is_keep_alive};
 use crate::host::Host;
-use crate::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
-use crate::service::finish::check_reads_outcome;
+use crate::host::driver::Mail;
+use crate::host::handle::{Running, is_keep_alive};
+use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
+use crate::service::abandoned_transactions::check_reads_outcome;
+use crate::service::access::{Authenticator, Caller};
 use crate::service::group_client::{GroupClient, Retry};
 use crate::service::status;
+use crate::telemetry::audit::Source;
 
 /// Maximum number of requests in flight per stream. Above it, the node stops reading from the stream, and flow control
 /// slows the client down.

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request};
 
 use super::*;
-use crate::handle::ReplicaStatus;
+use crate::host::handle::ReplicaStatus;
 
 /// Writes within one session, and uses another node whenever one fails. Retries keep their sequence number.
 struct RetryingWriter {

@@ -10,7 +10,7 @@ use synod_types::fnv1a32;
 
 use super::*;
 use crate::host::group_hash;
-use crate::metrics::resident_bytes;
+use crate::telemetry::metrics::resident_bytes;
 
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;
 

@@ -16,7 +16,7 @@ use tonic::Code;
 use tonic::codegen::{Service as _, http};
 
 use super::*;
-use crate::metrics::resident_bytes;
+use crate::telemetry::metrics::resident_bytes;
 
 /// Maximum memory increase after thousands of bad connections. Other tests run in the same process.
 const RESIDENT_BYTES_MAX: u64 = 400 << 20;

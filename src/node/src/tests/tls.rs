@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::*;
-use crate::dialer::{Dialer, reason};
 use crate::host::group_hash;
-use crate::tls::{PeerIdentity, Tls};
+use crate::net::dialer::{Dialer, reason};
+use crate::net::tls::{PeerIdentity, Tls};
 
 /// Issues certificates.
 pub(super) struct CertificateAuthority {

@@ -12,9 +12,9 @@ use synod_proto::session::v1::{self as session, reply, request};
 use synod_types::{Error, PrimitiveId, PrimitiveKind};
 
 use super::*;
-use crate::dialer::Dialer;
+use crate::net::dialer::Dialer;
+use crate::net::tls::Tls;
 use crate::service::{Destination, Forwarder};
-use crate::tls::Tls;
 
 /// Node N hosts partition N, has a certificate only for it, and has the addresses of both nodes.
 async fn separate_partitions() -> Cluster {

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status};
 
 use super::target::{Addressed, Target, addressed};
 use super::{PrimitiveRequest, UnaryService, decode, is_locked};
-use crate::outbox::Outgoing;
+use crate::memory::outbox::Outgoing;
 use crate::service::group_client::Call;
 use crate::service::status;
 

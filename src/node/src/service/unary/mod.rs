@@ -20,7 +20,6 @@ mod indexed_map;
 mod keyspace;
 mod list;
 mod lock;
-mod locks;
 mod map;
 mod multimap;
 mod objects;
@@ -32,6 +31,7 @@ mod stream;
 mod t_digest;
 mod target;
 mod top_k;
+mod transactions;
 mod value;
 mod waiting;
 
@@ -53,13 +53,13 @@ use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::answers::{Filter, watch};
-pub(crate) use self::locks::decode as decode_reply;
 pub(crate) use self::request_id::RequestId;
 pub(crate) use self::target::Target;
 use self::target::{Addressed, addressed};
+pub(crate) use self::transactions::decode as decode_reply;
 use crate::config::FRAME_BYTES_MAX;
 use crate::host::Host;
-use crate::responses::Unread;
+use crate::memory::responses::Unread;
 use crate::service::status;
 
 /// Maximum number of primitives that are remembered as existing.

@@ -7,8 +7,8 @@ use synod_proto::session::v1::{Chunk, Reply, reply};
 use synod_replica::Tag;
 use synod_types::{Error, ErrorCode, Index};
 
-use crate::metrics::ReplicaMetrics;
-use crate::outbox::{Outbox, Outgoing};
+use crate::memory::outbox::{Outbox, Outgoing};
+use crate::telemetry::metrics::ReplicaMetrics;
 
 /// A scan that is being read.
 pub(crate) struct Reader {

@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
 
-use crate::tls::{Tls, dial};
+use crate::net::tls::{Tls, dial};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 

@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use crate::metrics::IntGauge;
+use crate::telemetry::metrics::IntGauge;
 
 /// A connection is closed if nothing was received for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);

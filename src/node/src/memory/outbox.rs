@@ -13,7 +13,7 @@ use synod_types::{Error, ErrorCode};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-use crate::metrics::ReplicaMetrics;
+use crate::telemetry::metrics::ReplicaMetrics;
 
 /// Maximum number of queued scan chunks per client.
 const CHUNKS: usize = 8;
@@ -156,7 +156,7 @@ impl Drop for OutboxReceiver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::Metrics;
+    use crate::telemetry::metrics::Metrics;
 
     #[tokio::test]
     async fn take_returns_frames_of_limited_size_in_order() {

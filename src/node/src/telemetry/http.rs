@@ -10,9 +10,9 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use tokio::sync::watch;
 
-use crate::accept::Acceptor;
-use crate::handle::ReplicaStatus;
 use crate::host::Host;
+use crate::host::handle::ReplicaStatus;
+use crate::net::accept::Acceptor;
 
 /// A replica hangs if its next step is late by more than this.
 const HANG_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ async fn live(State(host): State<Arc<Host>>) -> (StatusCode, String) {
     if host.is_loading() {
         return answer(Vec::new());
     }
-    let overdue = |handle: &Arc<crate::handle::ReplicaHandle>| match handle.status() {
+    let overdue = |handle: &Arc<crate::host::handle::ReplicaHandle>| match handle.status() {
         ReplicaStatus::Running(running) => Some(running.overdue()).filter(|overdue| *overdue > HANG_TIMEOUT),
         _ => None,
     };

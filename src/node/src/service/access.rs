@@ -29,11 +29,11 @@ use tonic::codegen::http;
 use tonic::service::Interceptor;
 use tonic::{Extensions, Request, Status};
 
-use crate::audit::{AuditLevel, Source};
-use crate::driver::Mail;
-use crate::handle::Running;
+use crate::host::driver::Mail;
+use crate::host::handle::Running;
+use crate::net::tls::{Memberships, Peer, PeerIdentity, Tls};
 use crate::service::status;
-use crate::tls::{Memberships, Peer, PeerIdentity, Tls};
+use crate::telemetry::audit::{AuditLevel, Source};
 
 /// Maximum number of verified grants that are remembered.
 const KNOWN_MAX: usize = 4_096;

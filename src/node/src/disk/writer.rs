@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use synod_replica::Input;
 use synod_storage::wal::{Wal, WalError};
 
-use crate::driver::Mail;
-use crate::inbox::Inbox;
-use crate::log::{LogWriter, Write};
-use crate::mailbox::Mailbox;
-use crate::metrics::ReplicaMetrics;
-use crate::replica_dir::ReplicaDirError;
+use crate::disk::log::{LogWriter, Write};
+use crate::disk::mailbox::Mailbox;
+use crate::disk::replica_dir::ReplicaDirError;
+use crate::host::driver::Mail;
+use crate::host::inbox::Inbox;
+use crate::telemetry::metrics::ReplicaMetrics;
 
 /// After this time without writes, the thread seals the log and prepares a spare segment.
 const IDLE: Duration = Duration::from_millis(20);

@@ -17,18 +17,18 @@ use synod_storage::state::Fault;
 use synod_types::{Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, StatePressure};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::audit::{Audit, AuditLevel, Source};
 use crate::clock::SystemClock;
-use crate::inbox::Inbox;
-use crate::log::Write;
-use crate::metrics::ReplicaMetrics;
-use crate::outbox::{Outbox, Outgoing};
-use crate::peers::{Address, Peers};
-use crate::replica_dir::ReplicaDir;
-use crate::scans;
-use crate::snapshots;
-use crate::summary::Summary;
-use crate::writer::Writer;
+use crate::disk::log::Write;
+use crate::disk::replica_dir::ReplicaDir;
+use crate::disk::snapshots;
+use crate::disk::writer::Writer;
+use crate::host::inbox::Inbox;
+use crate::host::summary::Summary;
+use crate::memory::outbox::{Outbox, Outgoing};
+use crate::net::peers::{Address, Peers};
+use crate::service::scans;
+use crate::telemetry::audit::{Audit, AuditLevel, Source};
+use crate::telemetry::metrics::ReplicaMetrics;
 
 /// Maximum number of reply addresses to keep for senders that are not known as members yet.
 const UNKNOWN_SENDERS_MAX: usize = 16;

@@ -218,7 +218,11 @@ impl Metrics {
         let help = "Messages from and to other nodes that were dropped because a queue was full";
         registry.register("node_peer_messages_dropped", help, self.peer_messages_dropped.clone());
         let help = "Requests that were rejected before they were complete, because of their size or duration";
-        registry.register("node_rejected_incomplete_requests", help, crate::receiving::REJECTED.clone());
+        registry.register(
+            "node_rejected_incomplete_requests",
+            help,
+            crate::memory::requests::REJECTED.clone(),
+        );
         let help = "Resident memory of the process";
         registry.register_with_unit("node_resident_memory", help, Unit::Bytes, self.resident.clone());
     }

@@ -1,6 +1,6 @@
 //! The log of a replica: converts between entries of the protocol and records of the write-ahead log.
 //!
-//! Synchronous and without its own thread: the server runs it on the [writer thread](crate::writer), the simulator on
+//! Synchronous and without its own thread: the server runs it on the [writer thread](crate::disk::writer), the simulator on
 //! its only thread.
 
 use synod_protocol::{Entry, EntryKind, Persist, Token};

@@ -13,12 +13,12 @@ use synod_types::{Error, ErrorCode, MemberId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::dialer::reason;
-use crate::driver::{DriverContext, Mail};
-use crate::inbox::Inbox;
-use crate::metrics::SnapshotOperation;
-use crate::peers::{self, Address, Peers};
-use crate::replica_dir::{ReplicaDir, ReplicaDirError};
+use crate::disk::replica_dir::{ReplicaDir, ReplicaDirError};
+use crate::host::driver::{DriverContext, Mail};
+use crate::host::inbox::Inbox;
+use crate::net::dialer::reason;
+use crate::net::peers::{self, Address, Peers};
+use crate::telemetry::metrics::SnapshotOperation;
 
 const CHUNK_BYTES: u32 = 512 << 10;
 

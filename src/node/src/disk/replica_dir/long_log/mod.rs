@@ -11,7 +11,7 @@ use synod_storage::wal::{self, Wal, WalOptions};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::{Opened, ReplicaDir, ReplicaDirError, metadata_of};
-use crate::log::from_record;
+use crate::disk::log::from_record;
 
 /// Maximum size of the log entries that are in memory when a replica starts, in bytes.
 pub(super) const BYTES_MAX: u64 = 64 << 20;

@@ -1,5 +1,5 @@
 //! A queue with many producers, whose consumer is a thread. The counterpart for a task is
-//! [`Inbox`](crate::inbox::Inbox).
+//! [`Inbox`](crate::host::inbox::Inbox).
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

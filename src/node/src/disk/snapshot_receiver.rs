@@ -20,13 +20,13 @@ use tokio::time::timeout;
 use tonic::Streaming;
 
 use crate::clock::SystemRandom;
-use crate::driver::Mail;
-use crate::handle::{ReplicaHandle, ReplicaStatus};
+use crate::disk::replica_dir::ReplicaDirError;
+use crate::disk::snapshots::{offered, snapshot_of};
 use crate::host::Host;
-use crate::metrics::SnapshotOperation;
-use crate::replica_dir::ReplicaDirError;
-use crate::snapshots::{offered, snapshot_of};
-use crate::tls::PeerIdentity;
+use crate::host::driver::Mail;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus};
+use crate::net::tls::PeerIdentity;
+use crate::telemetry::metrics::SnapshotOperation;
 
 /// Maximum time until the next chunk arrives, so that a silent sender does not block others.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);

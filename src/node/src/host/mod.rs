@@ -7,11 +7,15 @@
 //! - **stalled**: its disk is full. It restarts when there is enough disk space.
 
 mod delivery;
+pub(crate) mod driver;
+pub(crate) mod handle;
 mod identity;
+pub(crate) mod inbox;
 mod load;
 mod protocol;
 mod recovery;
 mod restart;
+pub(crate) mod summary;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,16 +34,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::clock::{SystemClock, SystemRandom};
 use crate::config::Config;
+use crate::disk::replica_dir::ReplicaDir;
+use crate::disk::writer::Writer;
 use crate::drain::Drain;
-use crate::driver::{Driver, DriverContext, Mail};
-use crate::handle::{ReplicaHandle, ReplicaStatus, Running, State};
-use crate::inbox::Inbox;
-use crate::metrics::Metrics;
-use crate::peers::{Address, Peers};
-use crate::replica_dir::ReplicaDir;
-use crate::responses::Responses;
+use crate::host::driver::{Driver, DriverContext, Mail};
+use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running, State};
+use crate::host::inbox::Inbox;
+use crate::memory::responses::Responses;
+use crate::net::peers::{Address, Peers};
 use crate::service::{Forwarder, finisher};
-use crate::writer::Writer;
+use crate::telemetry::metrics::Metrics;
 
 /// Upper bound of a log entry's overhead in addition to its largest request.
 const ENTRY_OVERHEAD_BYTES: u64 = 64 << 10;

@@ -10,10 +10,10 @@ use synod_storage::identity::Identity;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, SlotTable};
 use tokio::sync::watch;
 
-use crate::driver::{Driver, Mail};
-use crate::peers::Address;
-use crate::replica_dir::ReplicaDir;
-use crate::summary::Summary;
+use crate::disk::replica_dir::ReplicaDir;
+use crate::host::driver::{Driver, Mail};
+use crate::host::summary::Summary;
+use crate::net::peers::Address;
 
 /// Maximum length and size of a replica's queue. Client requests beyond it are rejected immediately.
 const MAIL_MAX: usize = 65_536;

@@ -15,8 +15,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-use crate::dialer::{Dialer, reason};
-use crate::metrics::Metrics;
+use crate::net::dialer::{Dialer, reason};
+use crate::telemetry::metrics::Metrics;
 
 /// The `host:port` of a node.
 pub(crate) type Address = Arc<str>;

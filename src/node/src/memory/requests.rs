@@ -17,9 +17,9 @@ use http_body::Frame;
 use synod_types::{Error, ErrorCode};
 use tokio::time::{Sleep, sleep};
 
-use crate::access::Caller;
-use crate::metrics::Counter;
+use crate::service::access::Caller;
 use crate::service::status;
+use crate::telemetry::metrics::Counter;
 
 /// Maximum total size of incomplete requests.
 const BYTES_MAX: usize = 256 << 20;

@@ -30,7 +30,7 @@ use synod_storage::state::{ChunkDir, Fault, MemoryStore, StateStore as _};
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
-use crate::log::from_record;
+use crate::disk::log::from_record;
 
 /// Number of the snapshot section that contains the history.
 const HISTORY_SECTION: u8 = 128;

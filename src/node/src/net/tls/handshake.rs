@@ -20,9 +20,9 @@ use tonic::transport::server::Connected;
 
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
-use crate::accept::{Acceptor, Connection, reject};
-use crate::gateway_stream::GatewayStream;
-use crate::metrics::Counter;
+use crate::net::accept::{Acceptor, Connection, reject};
+use crate::net::gateway_stream::GatewayStream;
+use crate::telemetry::metrics::Counter;
 
 /// Maximum duration of a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

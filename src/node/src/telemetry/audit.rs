@@ -22,7 +22,7 @@ use synod_replica::{ClientId, Tag};
 use synod_storage::state::StateRead;
 use synod_types::{Error, ErrorCode, Index, PrimitiveId};
 
-use crate::outbox::Outgoing;
+use crate::memory::outbox::Outgoing;
 
 /// The target of the log messages, for filters.
 const TARGET: &str = "synod::audit";

@@ -1,0 +1,8 @@
+//! The files of a replica, and the threads that write them.
+
+pub(crate) mod log;
+pub(crate) mod mailbox;
+pub(crate) mod replica_dir;
+pub(crate) mod snapshot_receiver;
+pub(crate) mod snapshots;
+pub(crate) mod writer;

@@ -1,0 +1,5 @@
+//! Limits on the memory for the requests and responses of clients.
+
+pub(crate) mod outbox;
+pub(crate) mod requests;
+pub(crate) mod responses;

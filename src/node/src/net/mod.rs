@@ -1,0 +1,7 @@
+//! Connections: accepting and dialing them, TLS, and the streams between nodes.
+
+pub(crate) mod accept;
+pub(crate) mod dialer;
+pub(crate) mod gateway_stream;
+pub(crate) mod peers;
+pub(crate) mod tls;
