@@ -10,9 +10,9 @@ use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_types::{FeatureLevel, LogIndex, MemberId, PartitionId};
 use tonic::transport::Channel;
 
-use crate::connections;
+use crate::connection::pool;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::trust::Trust;
 
 pub use synod_proto::admin::v1::{
     BootstrapRequest, MemberStatus, Phase, Replica, Role, StatusResponse as NodeStatus,
@@ -60,7 +60,7 @@ impl Admin {
     /// # Errors
     /// As [`Admin::new`].
     pub fn with_trust(trust: &Trust, address: &str) -> Result<Self> {
-        Ok(Self { client: AdminClient::new(connections::channel_to_replica(address, trust)?) })
+        Ok(Self { client: AdminClient::new(pool::channel_to_replica(address, trust)?) })
     }
 
     /// Returns the status of all replicas on the node.

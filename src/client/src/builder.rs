@@ -9,16 +9,16 @@ use std::time::Duration;
 use synod_types::{Application, DEFAULT_NAMESPACE, ErrorCode, check_label};
 
 use crate::client::{Client, Shared};
-use crate::connections::Connections;
+use crate::connection::controller_tls::POD_DIRECTORY;
+use crate::connection::credentials::Credentials;
+use crate::connection::pool::Connections;
+use crate::connection::resolver::{ControllerResolver, Resolver, TrustOverride};
+use crate::connection::runtime::Runtime;
+use crate::connection::trust::Trust;
 use crate::controller::{Controller, ControllerCa};
-use crate::controller_tls::POD_DIRECTORY;
-use crate::credentials::Credentials;
 use crate::error::{Error, Result};
 use crate::group::Environment;
 use crate::partition::pipeline::Settings;
-use crate::resolver::{ControllerResolver, Resolver, TrustOverride};
-use crate::runtime::Runtime;
-use crate::trust::Trust;
 
 /// The default controller outside a pod: `synod dev` on the same host.
 const LOCAL_CONTROLLER: &str = "http://127.0.0.1:5679";

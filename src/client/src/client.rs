@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use synod_types::Application;
 
 use crate::builder::ClientBuilder;
-use crate::connections::Connections;
+use crate::connection::lanes::Lane;
+use crate::connection::pool::Connections;
+use crate::connection::resolver::Resolver;
+use crate::connection::runtime::Runtime;
 use crate::controller::Controller;
 use crate::error::Result;
 use crate::group::{Environment, Group, Shared as SharedGroup};
-use crate::lanes::Lane;
-use crate::resolver::Resolver;
-use crate::runtime::Runtime;
 
 /// Key of the only group of the namespace in the cache. No group has an empty name.
 const DEFAULT_GROUP: &str = "";

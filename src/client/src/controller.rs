@@ -11,14 +11,14 @@ use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::connections;
-use crate::credentials::Credentials;
+use crate::connection::credentials::Credentials;
+use crate::connection::pool;
+use crate::connection::resolver::Grant;
+use crate::connection::runtime::Runtime;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::resolver::Grant;
-use crate::runtime::Runtime;
-use crate::trust::Trust;
 
-pub use crate::controller_tls::{ApiServer, ControllerCa};
+pub use crate::connection::controller_tls::{ApiServer, ControllerCa};
 pub use synod_proto::controller::v1::{
     Group, Member, MovedSlot, Partition, Primitive, Role, WatchGroupsResponse as GroupChange,
 };
@@ -73,7 +73,7 @@ impl Controller {
     /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the address or the credentials are malformed, or if
     /// no CA certificate is known for an `https` address.
     pub fn new(address: &str, credentials: Credentials) -> Result<Self> {
-        Self::over(connections::channel_to_controller(address, None)?, credentials)
+        Self::over(pool::channel_to_controller(address, None)?, credentials)
     }
 
     /// A controller at `https://host:port` whose certificate is signed by a CA of `ca`.
@@ -81,7 +81,7 @@ impl Controller {
     /// # Errors
     /// As [`Controller::new`].
     pub fn with_ca(ca: ControllerCa, address: &str, credentials: Credentials) -> Result<Self> {
-        Self::over(connections::channel_to_controller(address, Some(ca))?, credentials)
+        Self::over(pool::channel_to_controller(address, Some(ca))?, credentials)
     }
 
     fn over(channel: Channel, credentials: Credentials) -> Result<Self> {

@@ -15,8 +15,8 @@ use tokio::sync::oneshot;
 use crate::admin::{Admin, BootstrapRequest, Member, ReplicaName};
 use crate::builder::ClientBuilder;
 use crate::client::Client;
+use crate::connection::resolver::FixedResolver;
 use crate::error::{Error, Result};
-use crate::resolver::FixedResolver;
 
 const NAMESPACE: &str = "default";
 const GROUP: &str = "embedded";

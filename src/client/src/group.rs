@@ -10,18 +10,18 @@ use futures::stream::BoxStream;
 use synod_types::{Application, ErrorCode, Monotonic, PartitionId, PrimitiveId};
 use tokio::sync::watch;
 
-use crate::backoff::Backoff;
 use crate::clock;
-use crate::connections::Connections;
+use crate::connection::backoff::Backoff;
+use crate::connection::grants::Grants;
+use crate::connection::lanes::{Lane, Partitions};
+use crate::connection::pool::Connections;
+use crate::connection::resolver::{Resolver, Topology};
+use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
-use crate::grants::Grants;
-use crate::lanes::{Lane, Partitions};
-use crate::latest_owners::LatestOwners;
 use crate::lock;
+use crate::ownership::latest_owners::LatestOwners;
 use crate::partition::pipeline::Settings;
 use crate::partition::{LastLeader, LinkContext, Partition, StreamIdentity};
-use crate::resolver::{Resolver, Topology};
-use crate::runtime::Runtime;
 
 /// First and maximum delay between requests to a controller that does not respond.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));

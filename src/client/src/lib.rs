@@ -123,36 +123,23 @@
 
 pub mod admin;
 pub mod controller;
-pub mod resolver;
 
-mod backoff;
 mod builder;
 mod catalog;
 mod client;
 mod clock;
-mod connections;
-mod controller_tls;
-mod credentials;
-mod declare;
+mod connection;
 #[cfg(any(test, feature = "embedded"))]
 mod embedded;
 mod error;
 mod events;
-mod grants;
 mod group;
 mod handle;
-mod lanes;
-mod latest_owners;
-mod locks;
 mod ownership;
 mod partition;
 mod primitives;
-mod runtime;
-mod session_liveness;
 #[cfg(feature = "simulation")]
 pub mod simulation;
-mod timer;
-mod trust;
 
 #[cfg(test)]
 mod tests;
@@ -164,7 +151,9 @@ extern crate self as synod_client;
 pub use builder::ClientBuilder;
 pub use catalog::{PrimitiveDescription, PrimitiveOptions};
 pub use client::Client;
-pub use credentials::Credentials;
+pub use connection::credentials::Credentials;
+pub use connection::resolver;
+pub use connection::trust::Trust;
 #[cfg(any(test, feature = "embedded"))]
 pub use embedded::EmbeddedBuilder;
 pub use error::{Error, Result};
@@ -174,4 +163,3 @@ pub use ownership::{Loss, Ownership};
 pub use partition::Consistency;
 pub use primitives::*;
 pub use synod_types::{ErrorCode, Fence, PartitionId, Position, PrimitiveKind, Version};
-pub use trust::Trust;

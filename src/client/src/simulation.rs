@@ -13,10 +13,10 @@ use synod_proto::session::v1::{ClientFrame, Consistency, ServerFrame};
 use synod_types::{Monotonic, SessionId};
 use tokio::sync::oneshot;
 
+use crate::connection::resolver::PartitionTopology;
 use crate::error::Result;
 use crate::partition::pipeline::{Answer, Pipeline, Request, SessionScope, Settings, Work};
 use crate::partition::route::{Route, Target};
-use crate::resolver::PartitionTopology;
 
 /// The response to a request.
 #[derive(Clone, Debug)]

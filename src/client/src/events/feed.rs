@@ -10,8 +10,8 @@ use synod_proto::session::v1::Watch;
 use synod_types::{ErrorCode, Position, PrimitiveId};
 
 use super::Filter;
-use crate::backoff::Backoff;
 use crate::clock;
+use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
 use crate::partition::pipeline::WatchItem;

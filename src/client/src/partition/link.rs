@@ -17,12 +17,12 @@ use super::pipeline::{Answer, Pipeline, Request, RequestId, Settings, WatchItem,
 use super::route::{Route, Target};
 use super::stream::{ReplicaStream, StreamIdentity};
 use crate::clock;
-use crate::connections::Connections;
+use crate::connection::grants::Grants;
+use crate::connection::pool::Connections;
+use crate::connection::resolver::{PartitionTopology, Topology};
+use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
-use crate::grants::Grants;
-use crate::resolver::{PartitionTopology, Topology};
-use crate::runtime::Runtime;
-use crate::timer::Timer;
+use crate::partition::timer::Timer;
 
 /// Maximum number of commands taken from the queue at once.
 const INBOX: usize = 1_024;

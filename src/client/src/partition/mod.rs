@@ -5,6 +5,7 @@
 //! does not block anything else.
 
 pub(crate) mod pipeline;
+pub(crate) mod timer;
 
 mod link;
 pub(crate) mod route;

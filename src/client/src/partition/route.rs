@@ -5,8 +5,8 @@ use std::time::Duration;
 use synod_proto::types::v1::LeaderHint;
 use synod_types::Term;
 
-use crate::backoff::Backoff;
-use crate::resolver::PartitionTopology;
+use crate::connection::backoff::Backoff;
+use crate::connection::resolver::PartitionTopology;
 
 /// First and maximum delay while there is no leader. An election takes about 200 ms, and every longer delay adds to the
 /// time without a leader.

@@ -12,10 +12,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Streaming};
 
-use crate::connections::{CONNECT_TIMEOUT, Connections};
+use crate::connection::grants::Grants;
+use crate::connection::pool::{CONNECT_TIMEOUT, Connections};
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::grants::Grants;
-use crate::trust::Trust;
 
 /// Frames that can wait for the connection. A low number lets requests accumulate in the pipeline, so that they are
 /// sent in larger frames.

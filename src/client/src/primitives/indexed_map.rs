@@ -16,9 +16,9 @@ use synod_types::Version;
 
 pub use super::options::Options;
 use super::{expected, pages};
-use crate::declare::ttl;
 use crate::error::Result;
 use crate::events::{Events, Filter};
+use crate::handle::declare::ttl;
 use crate::handle::{Handle, handle};
 
 handle! {

@@ -18,9 +18,9 @@ pub use super::options::TtlOptions as Options;
 use super::span::{Span, wire_limit};
 use super::versions::versioned;
 use super::watch::{self, Watched};
-use crate::declare::ttl;
 use crate::error::Result;
 use crate::events::{Events, Filter};
+use crate::handle::declare::ttl;
 use crate::handle::{Handle, decode, handle};
 
 handle! {

@@ -11,9 +11,9 @@ use synod_proto::value::v1::event::Event as WireChange;
 use synod_types::Version;
 
 use super::{Versioned, Written, expected};
-use crate::declare::ttl;
 use crate::error::Result;
 use crate::events::Events;
+use crate::handle::declare::ttl;
 use crate::handle::{Handle, handle};
 
 handle! {

@@ -9,8 +9,8 @@ use synod_types::{ErrorCode, Index, PartitionId, Position};
 
 use super::listing::{Listed, PartitionListing};
 use super::span::Span;
-use crate::backoff::Backoff;
 use crate::clock;
+use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::events::{ChangeFeed, Event, FeedItem, Filter, Start};
 use crate::handle::Handle;

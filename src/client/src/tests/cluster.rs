@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::proxy::Proxy;
 use crate::admin::{Admin, BootstrapRequest, Limits, Member, Phase, Replica, ReplicaName};
-use crate::resolver::FixedResolver;
+use crate::connection::resolver::FixedResolver;
 use crate::{Client, ClientBuilder, Group};
 
 const NAMESPACE: &str = "default";

@@ -14,7 +14,7 @@ use synod_types::{AccessLevel, Application, Error, ErrorCode};
 use tokio::time::Instant;
 
 use super::tls::{GROUP, TlsNode};
-use crate::resolver::{FixedResolver, Grant, Resolver, Topology};
+use crate::connection::resolver::{FixedResolver, Grant, Resolver, Topology};
 use crate::{Client, Result};
 
 /// A controller that signs grants with the permissions in a table.

@@ -11,7 +11,7 @@ use synod_types::{ErrorCode, PartitionId, SlotTable, slot_count};
 use tempfile::TempDir;
 
 use crate::admin::{Admin, BootstrapRequest, Member, ReplicaName};
-use crate::resolver::{FixedResolver, PartitionTopology, Topology};
+use crate::connection::resolver::{FixedResolver, PartitionTopology, Topology};
 use crate::{Client, ClientBuilder, Trust};
 
 pub(super) const GROUP: &str = "default/sample";

@@ -48,9 +48,9 @@ use tokio::sync::oneshot;
 
 use self::session::{Open, Session};
 use self::watches::Watches;
-use crate::backoff::Backoff;
+use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
-use crate::session_liveness::SessionLiveness;
+use crate::ownership::session_liveness::SessionLiveness;
 
 /// Maximum number of pending requests, queued or in flight. More are rejected.
 const PENDING_MAX: usize = 100_000;

@@ -8,7 +8,7 @@ use synod_types::{Monotonic, SessionId};
 use tokio::sync::oneshot;
 
 use crate::error::Result;
-use crate::session_liveness::SessionLiveness;
+use crate::ownership::session_liveness::SessionLiveness;
 
 /// Identifies a request or a watch within one pipeline.
 pub(crate) type RequestId = u64;

@@ -9,9 +9,9 @@ use synod_proto::session::v1::request::Body;
 use synod_types::{Monotonic, SessionId};
 
 use super::{InFlight, Settings, WriteId};
-use crate::backoff::Backoff;
 use crate::clock::millis;
-use crate::session_liveness::SessionLiveness;
+use crate::connection::backoff::Backoff;
+use crate::ownership::session_liveness::SessionLiveness;
 
 /// Maximum distance between the latest and the acknowledged sequence number. With every limit, the server keeps more
 /// small results than this. If results are large, the window shrinks.

@@ -6,10 +6,10 @@ use synod_proto::keyspace::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::ErrorCode;
 
+use crate::connection::lanes::Lane;
+use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
-use crate::lanes::Lane;
-use crate::runtime::Runtime;
 
 /// Maximum pause after a failed renewal: the lease might end before the next regular one.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);

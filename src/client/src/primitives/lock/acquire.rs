@@ -23,11 +23,11 @@ use crate::clock::{self, millis};
 use crate::error::{Error, Result};
 use crate::events::{ChangeFeed, FeedItem, Filter, Start};
 use crate::handle::{Executed, Handle};
-use crate::latest_owners::Turn;
+use crate::ownership::latest_owners::Turn;
+use crate::ownership::session_liveness::SessionLiveness;
 use crate::ownership::{Lease, Ownership, OwnershipTracker};
 use crate::partition::Consistency;
 use crate::partition::pipeline::SessionScope;
-use crate::session_liveness::SessionLiveness;
 
 /// How long after the end of the waiting time the client still expects a response from the server.
 const WAIT_GRACE: Duration = Duration::from_secs(1);

@@ -16,8 +16,8 @@ use tokio::task::JoinHandle;
 use super::acquire::Acquire;
 use super::guard::{Grant, Guard};
 use super::protected;
-use crate::backoff::Backoff;
 use crate::clock;
+use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::ownership::{Loss, Ownership};
 

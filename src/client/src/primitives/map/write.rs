@@ -8,9 +8,9 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::Version;
 
 use super::written;
-use crate::declare::ttl;
 use crate::error::Result;
 use crate::handle::Handle;
+use crate::handle::declare::ttl;
 use crate::primitives::{Versioned, Written, expected};
 
 ttl!("entry": Put, Insert, Update);

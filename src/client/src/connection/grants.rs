@@ -12,11 +12,11 @@ use synod_types::{Application, ErrorCode, Monotonic};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::backoff::Backoff;
 use crate::clock;
+use crate::connection::backoff::Backoff;
+use crate::connection::resolver::Resolver;
+use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
-use crate::resolver::Resolver;
-use crate::runtime::Runtime;
 
 /// First and maximum delay before another attempt to get a grant.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));

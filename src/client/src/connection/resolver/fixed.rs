@@ -5,8 +5,8 @@ use futures::stream::{self, BoxStream};
 use synod_types::{ErrorCode, SlotTable};
 
 use super::{PartitionTopology, Resolver, Topology};
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::trust::Trust;
 
 /// A resolver for one group that never changes. Use it without a controller, for example in tests.
 ///

@@ -22,8 +22,8 @@ use futures::future::{self, BoxFuture};
 use futures::stream::BoxStream;
 use synod_types::{Application, PartitionId, SlotTable, Term};
 
+use crate::connection::trust::Trust;
 use crate::error::Result;
-use crate::trust::Trust;
 
 /// Finds groups and reports changes of their topology.
 pub trait Resolver: fmt::Debug + Send + Sync + 'static {

@@ -3,6 +3,9 @@
 //! The state is computed from the clock on every read, so it is correct even right after the process was paused. Only
 //! notifications of changes depend on a running task. `Lost` is final.
 
+pub(crate) mod latest_owners;
+pub(crate) mod session_liveness;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,7 +14,7 @@ use synod_types::Monotonic;
 use tokio::sync::watch;
 
 use crate::clock;
-use crate::session_liveness::SessionLiveness;
+use crate::ownership::session_liveness::SessionLiveness;
 
 /// Whether a client still owns a lock or a candidacy.
 ///

@@ -16,8 +16,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{ControllerCa, authority, tls_config};
 use crate::clock;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::trust::Trust;
 
 /// Minimum time between two requests to the API server.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);

@@ -7,10 +7,10 @@ use std::time::Duration;
 use synod_types::ErrorCode;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-use crate::controller_tls::{self, ControllerCa};
+use crate::connection::controller_tls::{self, ControllerCa};
+use crate::connection::runtime::Runtime;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::runtime::Runtime;
-use crate::trust::Trust;
 
 /// Time limit for connecting.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

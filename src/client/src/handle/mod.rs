@@ -14,7 +14,9 @@
 //! primitive, the client creates it and sends the request again, as a new request. Such rare steps are boxed,
 //! which keeps the futures of all requests small.
 
+pub(crate) mod declare;
 mod if_exists;
+pub(crate) mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,14 +37,14 @@ use synod_types::{
 };
 
 use crate::clock;
-pub(crate) use crate::declare::handle;
+use crate::connection::lanes::Lane;
 use crate::error::{Error, Result};
 use crate::group::Group;
-use crate::lanes::Lane;
-use crate::locks::is_locked;
+pub(crate) use crate::handle::declare::handle;
+use crate::handle::transactions::is_locked;
+use crate::ownership::session_liveness::SessionLiveness;
 use crate::partition::pipeline::{Answer, SessionScope};
 use crate::partition::{Chunks, Consistency, Partition};
-use crate::session_liveness::SessionLiveness;
 
 /// A primitive, with the options of one handle.
 #[derive(Clone, Debug)]

@@ -19,9 +19,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::{authority, tls_config};
-use crate::credentials::Credentials;
+use crate::connection::credentials::Credentials;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::trust::Trust;
 
 /// Where Kubernetes mounts the ServiceAccount files of a pod: namespace, token and CA certificate of the API server.
 pub(crate) const POD_DIRECTORY: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

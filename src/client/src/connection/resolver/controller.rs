@@ -9,9 +9,9 @@ use synod_proto::controller::v1 as wire;
 use synod_types::{Application, ErrorCode, PartitionId, Slot, SlotTable, Term};
 
 use super::{Grant, PartitionTopology, Resolver, Topology};
+use crate::connection::trust::Trust;
 use crate::controller::Controller;
 use crate::error::{Error, Result};
-use crate::trust::Trust;
 
 /// Gets the topology from the controller and watches its changes.
 #[derive(Clone, Debug)]

@@ -17,8 +17,8 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Identity, Server, ServerTlsConfig};
 
 use super::*;
+use crate::connection::credentials::Credentials;
 use crate::controller::Controller;
-use crate::credentials::Credentials;
 use crate::tests::cluster::until;
 use crate::tests::resolver::FakeController;
 

@@ -9,8 +9,8 @@ use futures::stream::BoxStream;
 use synod_types::Application;
 
 use super::{Grant, Resolver, Topology};
+use crate::connection::trust::Trust;
 use crate::error::Result;
-use crate::trust::Trust;
 
 /// Returns the topologies of another resolver, but with the CA certificates that the program has configured.
 #[derive(Debug)]

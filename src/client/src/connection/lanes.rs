@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::connections::Connections;
+use crate::connection::pool::Connections;
 use crate::partition::Partition;
 
 /// Why a client connects to a partition. Each has its own connections and session.

@@ -31,8 +31,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 pub use self::api_server::ApiServer;
 pub(crate) use self::api_server::POD_DIRECTORY;
 pub(crate) use self::channel::channel;
+use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
-use crate::trust::Trust;
 
 /// Where the trusted CA certificates for a controller come from.
 #[derive(Clone)]
