@@ -1,4 +1,4 @@
-//! The configuration of a group that runs the [`Log`](crate::log::Log) protocol.
+//! The configuration of a group that runs the [`Log`](crate::primary_backup::Log) protocol.
 //!
 //! It is stored in a register outside the group, which changes only by compare-and-swap. So the group itself needs no
 //! majority to agree on it.

@@ -10,7 +10,7 @@ pub enum ProtocolKind {
     /// A majority elects a leader: [`Raft`](crate::raft::Raft).
     #[default]
     Raft,
-    /// A primary with backups: [`Log`](crate::log::Log).
+    /// A primary with backups: [`Log`](crate::primary_backup::Log).
     Log,
     /// Writes need fewer voters than elections: [`Paxos`](crate::paxos::Paxos).
     Paxos,
@@ -35,7 +35,7 @@ impl ProtocolKind {
         }
         Ok(match self {
             Self::Raft => Box::new(crate::raft::Raft::new(now, id, options, start)?),
-            Self::Log => Box::new(crate::log::Log::new(now, id, options, start)?),
+            Self::Log => Box::new(crate::primary_backup::Log::new(now, id, options, start)?),
             Self::Paxos => Box::new(crate::paxos::Paxos::new(now, id, options, start)?),
         })
     }

@@ -5,7 +5,7 @@
 //! server and the simulator run the same code.
 //!
 //! - [`raft`]: Raft, based on the `raft` crate, with our own leader leases.
-//! - [`log`]: a primary with backups, based on PacificA. Two replicas survive the loss of one.
+//! - [`primary_backup`]: a primary with backups, based on PacificA. Two replicas survive the loss of one.
 //! - [`paxos`]: multi-Paxos with flexible quorums. Writes need fewer replicas, and elections need more.
 //!
 //! Every implementation keeps these invariants, provided that the caller follows the rules of [`Protocol`]:
@@ -20,11 +20,11 @@ mod configuration;
 mod contract;
 mod kind;
 mod lease;
-pub mod log;
 mod membership;
 mod message;
 mod options;
 pub mod paxos;
+pub mod primary_backup;
 pub mod raft;
 mod replication;
 #[cfg(test)]
@@ -39,3 +39,5 @@ pub use kind::ProtocolKind;
 pub use membership::{Change, Membership};
 pub use message::{Message, MessageKind, StateCheck};
 pub use options::Options;
+/// The earlier name of [`primary_backup`].
+pub use primary_backup as log;

@@ -1,4 +1,4 @@
-//! Replication of a log from one member to the others, for [`Log`](crate::log::Log) and [`Paxos`](crate::paxos::Paxos):
+//! Replication of a log from one member to the others, for [`Log`](crate::primary_backup::Log) and [`Paxos`](crate::paxos::Paxos):
 //! appends, disk writes, snapshots, heartbeats, leases and reads.
 //!
 //! The protocols decide which member leads in a term, and which [`Quorum`]s it needs. In this module, the leader is called
