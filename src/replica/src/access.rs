@@ -26,8 +26,8 @@ use synod_types::{AccessLevel, Error, ErrorCode, PrimitiveId};
 
 use crate::event::ClientId;
 use crate::reads::Read;
+use crate::reads::usage::User;
 use crate::replica::Replica;
-use crate::usage::User;
 
 /// An authenticated user and its permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]

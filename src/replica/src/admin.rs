@@ -10,8 +10,8 @@ use synod_types::{Error, ErrorCode, FeatureLevel, Limits, LogIndex, MemberId, Mo
 use crate::Effect;
 use crate::event::Admin;
 use crate::machine::check_member;
-use crate::proposals::Waiter;
 use crate::replica::Replica;
+use crate::writes::proposals::Waiter;
 
 /// A member at most this many entries behind the commit index counts as caught up.
 const CAUGHT_UP_ENTRIES: u64 = 1_000;

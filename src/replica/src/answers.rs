@@ -6,9 +6,9 @@ use synod_protocol::Leadership;
 use synod_types::{Error, ErrorCode, Index, Term};
 
 use crate::event::{ClientId, Effect, Tag};
-use crate::proposals::Waiter;
+use crate::reads::reply_budget::payload_bytes;
 use crate::replica::Replica;
-use crate::replies::payload_bytes;
+use crate::writes::proposals::Waiter;
 
 impl Replica {
     pub(crate) fn reply(&mut self, client: ClientId, tag: Tag, body: reply::Body) {

@@ -28,35 +28,22 @@
 mod access;
 mod admin;
 mod answers;
-mod committed;
 mod event;
-mod eviction;
-mod expiry;
-#[cfg(test)]
-mod expiry_model;
-mod feature_level;
 mod leader;
 pub mod machine;
-mod proposals;
 mod reads;
-mod recovery;
 mod replica;
-mod replies;
-mod requests;
-mod slow_disk;
 mod snapshots;
-mod state_check;
-mod usage;
-mod watches;
 pub mod wire;
+mod writes;
 
 #[cfg(test)]
 mod tests;
 
 pub use access::Caller;
 pub use event::{Admin, ClientId, Effect, Input, Options, SnapshotJob, Tag};
-pub use feature_level::{FIRST_LEVEL, Features};
+pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};
-pub use recovery::{PersistedState, Recovered, recover};
+pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
 pub use replica::{Replica, Status};
-pub use replies::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
+pub use snapshots::recovery::{PersistedState, Recovered, recover};

@@ -13,7 +13,7 @@ use synod_types::{Error, ErrorCode, FeatureLevel, LogTime, PrimitiveId, Sequence
 use super::sessions::{self, Admission};
 use super::{Effects, Machine, Outcome};
 use crate::access;
-use crate::feature_level::DecodedBatch;
+use crate::machine::feature_level::DecodedBatch;
 
 /// How many added or removed records count as one timer. All replicas must use the same number.
 const RECORDS_PER_TIMER: u64 = 4;

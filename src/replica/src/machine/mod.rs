@@ -16,10 +16,12 @@
 //! | snapshot section 128 | position(8) | 1, `Event` message with the filter key: see [`History`] |
 
 mod batch;
+pub(crate) mod feature_level;
 mod history;
 mod meta;
 mod results;
 mod sessions;
+pub(crate) mod state_check;
 
 pub use history::{History, Recorded};
 pub use meta::{ADDRESS_BYTES_MAX, Applied, BootstrapConfiguration, Configuration, Members, check_member};

@@ -14,7 +14,7 @@ use synod_types::{Position, PrimitiveId};
 
 use crate::event::{ClientId, Tag};
 use crate::machine::{History, Recorded};
-use crate::usage::{Usage, User};
+use crate::reads::usage::{Usage, User};
 
 /// Maximum number of changes that watches read from the history in one turn, so that many watches that resume at the
 /// same time do not delay other requests.

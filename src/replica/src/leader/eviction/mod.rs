@@ -32,8 +32,8 @@ use synod_types::{Error, Monotonic, PrimitiveId};
 
 use self::hand::Hand;
 pub(crate) use self::uses::Uses;
-use crate::proposals::Waiter;
 use crate::replica::Replica;
+use crate::writes::proposals::Waiter;
 
 /// Maximum number of caches for which one call chooses entries.
 const CACHES_AT_ONCE: usize = 64;

@@ -3,6 +3,10 @@
 //!
 //! Keep-alives are counted separately, so that no number of reads can end a session.
 
+pub(crate) mod reply_budget;
+pub(crate) mod usage;
+pub(crate) mod watches;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,8 +15,8 @@ use synod_protocol::ReadReady;
 use synod_types::{Index, LogIndex, SessionId};
 
 use crate::event::{ClientId, Tag};
-use crate::usage::{Usage, User};
-use crate::watches::Filter;
+use crate::reads::usage::{Usage, User};
+use crate::reads::watches::Filter;
 
 /// Reads up to this encoded size are limited only by their number.
 const SMALL_BYTES: usize = 128;

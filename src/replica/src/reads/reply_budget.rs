@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use synod_proto::session::v1::reply;
 
 use crate::event::ClientId;
-use crate::usage::{Usage, User};
+use crate::reads::usage::{Usage, User};
 
 /// The size of the unsent replies of a client that takes them. A driver can report sent replies in steps of half of it.
 pub const SMALL_BYTES: usize = 128 << 10;

@@ -8,8 +8,8 @@ use synod_types::{Error, Monotonic};
 
 use crate::event::Effect;
 use crate::machine::{History, Machine, Outcome};
-use crate::proposals::Waiter;
 use crate::replica::Replica;
+use crate::writes::proposals::Waiter;
 
 /// A snapshot that was received from another member, before the protocol has processed the message that offers it.
 pub(crate) struct ReceivedSnapshot {

@@ -1,5 +1,7 @@
 //! When to take a snapshot, and which part of the log to drop after it.
 
+pub(crate) mod recovery;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 

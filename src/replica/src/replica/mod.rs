@@ -1,5 +1,8 @@
 //! The replica: processes inputs, drives the protocol and the state machine, and returns effects.
 
+pub(crate) mod committed;
+pub(crate) mod requests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,19 +14,19 @@ use synod_types::{Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTi
 
 use crate::access::Caller;
 use crate::admin::AdminRequests;
-use crate::committed::ReceivedSnapshot;
 use crate::event::{ClientId, Effect, Input, Options};
-use crate::eviction::Uses;
-use crate::expiry::{ActiveClock, CALL_INTERVAL_MAX};
 use crate::leader::Leading;
+use crate::leader::eviction::Uses;
+use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
 use crate::machine::Machine;
-use crate::proposals::Proposals;
+use crate::machine::state_check::{StateChecks, StateReport};
 use crate::reads::Reads;
-use crate::replies::Replies;
-use crate::slow_disk::DiskWork;
+use crate::reads::reply_budget::Replies;
+use crate::reads::watches::{Delivery, Watches};
+use crate::replica::committed::ReceivedSnapshot;
 use crate::snapshots::Snapshots;
-use crate::state_check::{StateChecks, StateReport};
-use crate::watches::{Delivery, Watches};
+use crate::writes::proposals::Proposals;
+use crate::writes::slow_disk::DiskWork;
 
 /// Deadline of a replica that has stopped permanently: it has no more work, but must return some deadline.
 const NO_DEADLINE: Duration = Duration::from_secs(3_600);

@@ -1,6 +1,11 @@
 //! The leader's own work: it advances log time, expires sessions, fires timers, evicts entries of caches, and batches queued
 //! writes into log entries.
 
+pub(crate) mod eviction;
+pub(crate) mod expiry;
+#[cfg(test)]
+mod expiry_model;
+
 use std::time::Duration;
 
 use synod_proto::log::v1::proposal::Body;
@@ -9,10 +14,10 @@ use synod_protocol::{Rejected, Role};
 use synod_storage::state::Fault;
 use synod_types::{Error, ErrorCode, LogIndex, LogTime, Monotonic, SessionId, Term};
 
-use crate::eviction::Eviction;
-use crate::expiry::Expiry;
-use crate::proposals::Waiter;
+use crate::leader::eviction::Eviction;
+use crate::leader::expiry::Expiry;
 use crate::replica::Replica;
+use crate::writes::proposals::Waiter;
 
 /// Delay before a leader retries its own rejected proposals. Proposals are rejected during a leadership transfer.
 const REJECTED_DELAY: Duration = Duration::from_millis(20);

@@ -12,13 +12,13 @@ use synod_storage::state::Fault;
 use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId};
 
 use crate::event::{ClientId, Effect, Options, Tag};
-use crate::expiry::Renewal;
+use crate::leader::expiry::Renewal;
 use crate::machine::check_open;
-use crate::proposals::Waiter;
+use crate::reads::usage::user_share;
+use crate::reads::watches::{Filter, Keys};
 use crate::reads::{LARGE_BYTES_MAX, Read, Waiting};
 use crate::replica::{Replica, compacted};
-use crate::usage::user_share;
-use crate::watches::{Filter, Keys};
+use crate::writes::proposals::Waiter;
 
 /// Maximum size of an encoded scan, in addition to its keys.
 const READ_OVERHEAD_BYTES: u64 = 1_024;

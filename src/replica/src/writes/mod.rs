@@ -1,0 +1,4 @@
+//! Writes, from the queue of the leader to the disk.
+
+pub(crate) mod proposals;
+pub(crate) mod slow_disk;
