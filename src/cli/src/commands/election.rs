@@ -7,7 +7,7 @@ use synod_client::election::{Candidacy, Term as ElectionTerm};
 use synod_client::{Election, ErrorCode, Fence, Group};
 
 use super::command_runner::{Ended, Held, Program, Signals};
-use super::lock_events;
+use super::lock::events;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, Row, quoted};
@@ -265,7 +265,7 @@ async fn not_leading(candidacy: &Candidacy, fence: Fence, election: &str) -> Str
     while candidacy.fence() == Some(fence) {
         tokio::select! {
             loss = candidacy.lost() => {
-                return format!("lost the leadership of {election:?}: {}", lock_events::reason(loss));
+                return format!("lost the leadership of {election:?}: {}", events::reason(loss));
             }
             // The sender lives as long as the candidacy.
             _ = terms.changed() => {}

@@ -7,8 +7,8 @@ use synod_client::semaphore::Options;
 use synod_client::{Fence, Group, Semaphore};
 
 use super::command_runner::Program;
+use super::lock::events;
 use super::lock::{Acquisition, Status, print_current};
-use super::lock_events;
 use super::watching::{self, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
@@ -155,7 +155,7 @@ async fn run(semaphore: Semaphore, verb: Verb, printing: Printing) -> Result<Exi
         Verb::Release { fence, .. } => semaphore.force_release(Fence(fence)).await?,
         Verb::Configure { limit, .. } => semaphore.configure(Options { limit }).await?,
         Verb::Watch { from, .. } => {
-            watching::changes(from.apply(semaphore.events()), printing, lock_events::report).await?;
+            watching::changes(from.apply(semaphore.events()), printing, events::report).await?;
         }
     }
     Ok(Exit::SUCCESS)

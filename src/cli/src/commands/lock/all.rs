@@ -4,9 +4,9 @@ use futures::FutureExt as _;
 use synod_client::ErrorCode;
 use synod_client::lock::{AcquireAll, Guard};
 
-use super::command_runner::{Held, Program, Signals};
-use super::lock::exit_after_release;
-use super::lock_events;
+use super::events;
+use super::exit_after_release;
+use crate::commands::command_runner::{Held, Program, Signals};
 use crate::exit::{Exit, Failure};
 use crate::progress;
 
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let fence = fence_of(first)?;
     let fences = others.iter().map(|name| fence_of(name.as_str())).collect::<Result<Vec<_>, _>>()?;
     let held = Held { fence, others: &fences, variable: "SYNOD_LOCK", name: first, has_watchdog: true };
-    let lost = guards.lost().map(|loss| format!("lost {what}: {}", lock_events::reason(loss)));
+    let lost = guards.lost().map(|loss| format!("lost {what}: {}", events::reason(loss)));
     let ended = program.run(held, &mut signals, lost).await;
     let released = guards.release().await;
     exit_after_release(ended?, released, &what)

@@ -1,15 +1,17 @@
 //! `synod stream`.
 
+mod options;
+mod receipts;
+
 use std::time::Duration;
 
 use serde::Serialize;
 use synod_client::Stream;
 use synod_client::stream::{Change, ConsumerInfo, Info, Message as StreamMessage, Purge, StartAt};
 
+use self::options::{ConsumerLimits, StreamOptions};
 use super::records::{self, Cleared};
-use super::stream_options::{ConsumerLimits, StreamOptions};
 use super::watching::{self, Report, Since};
-use super::{receipts, stream_receipts};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Printing, RecordValue, Row};
@@ -149,7 +151,7 @@ enum Verb {
         no_ack: bool,
     },
     #[command(flatten)]
-    Receipt(stream_receipts::Verb),
+    Receipt(receipts::Verb),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the stream.
@@ -377,8 +379,8 @@ async fn fetch(
     for delivery in &deliveries {
         let message = Message::from(delivery.message.clone());
         if no_ack {
-            let receipt = stream_receipts::receipt_of(delivery);
-            receipts::print(printing, &receipt, delivery.deliveries, &message, &message.text)?;
+            let receipt = receipts::receipt_of(delivery);
+            super::receipts::print(printing, &receipt, delivery.deliveries, &message, &message.text)?;
         } else {
             printer.line_or(&message, &message.text)?;
             delivery.acknowledge().await?;

@@ -4,11 +4,11 @@ use serde::Serialize;
 use synod_client::Loss;
 use synod_client::lock::{Change as LockChange, Event as LockEvent};
 
-use super::lock::mode;
-use super::watching::Report;
+use super::mode;
+use crate::commands::watching::Report;
 
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Record {
+pub(crate) struct Record {
     event: &'static str,
     request_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -23,7 +23,7 @@ pub(super) struct Record {
     reason: Option<&'static str>,
 }
 
-pub(super) fn report(change: LockChange) -> Report<Record> {
+pub(crate) fn report(change: LockChange) -> Report<Record> {
     let LockChange { request_id, event } = change;
     let details = match event {
         LockEvent::Queued { ahead } => Record { event: "queued", ahead: Some(ahead), ..Record::default() },
@@ -54,7 +54,7 @@ fn with_fence(event: &'static str, fence: u64) -> Record {
 }
 
 /// Returns why a lock or leadership was lost.
-pub(super) const fn reason(loss: Loss) -> &'static str {
+pub(crate) const fn reason(loss: Loss) -> &'static str {
     match loss {
         Loss::LeaseExpired => "lease expired",
         Loss::SessionEnded => "session ended",

@@ -9,7 +9,7 @@ use serde::Serialize;
 use synod_client::Stream;
 use synod_client::stream::Delivery;
 
-use super::receipts;
+use crate::commands::receipts;
 use crate::exit::Failure;
 use crate::input;
 use crate::output::Printing;

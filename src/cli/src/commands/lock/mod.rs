@@ -1,5 +1,8 @@
 //! `synod lock`.
 
+mod all;
+pub(super) mod events;
+
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -10,7 +13,6 @@ use synod_client::{ErrorCode, Fence, Group, Lock};
 
 use super::command_runner::{Ended, Held, Program, Signals};
 use super::watching::{self, Since};
-use super::{lock_all, lock_events};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{self, Encoding, Printing, Row};
@@ -192,7 +194,7 @@ impl Arguments {
                     return Err(Failure::usage("--and cannot be used with --existing or --if-fence"));
                 }
                 let acquire = options.apply_to_all(group.lock_all(std::iter::once(&name).chain(&and)));
-                lock_all::run(acquire, &name, &and, Exit(options.conflict_exit_code), program).await
+                all::run(acquire, &name, &and, Exit(options.conflict_exit_code), program).await
             }
             verb => {
                 let lock = access.lock(&group, verb.name().clone());
@@ -225,7 +227,7 @@ async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure
         Verb::Check { fence, .. } => return print_current(lock.is_current(Fence(fence)).await?, printing),
         Verb::Release { fence, .. } => lock.force_release(Fence(fence)).await?,
         Verb::Watch { from, .. } => {
-            watching::changes(from.apply(lock.events()), printing, lock_events::report).await?;
+            watching::changes(from.apply(lock.events()), printing, events::report).await?;
         }
     }
     Ok(Exit::SUCCESS)
@@ -251,7 +253,7 @@ impl Acquisition<'_> {
             Err(interrupted) => return Ok(interrupted),
         };
         let Self { noun, name, variable, .. } = self;
-        let lost = guard.lost().map(|loss| format!("lost {noun} {name:?}: {}", lock_events::reason(loss)));
+        let lost = guard.lost().map(|loss| format!("lost {noun} {name:?}: {}", events::reason(loss)));
         let held = Held { fence: guard.fence(), others: &[], variable, name, has_watchdog: true };
         let ended = program.run(held, &mut signals, lost).await;
         let released = guard.release().await;
