@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use synod_api::PartitionGroup;
-use synod_operator::controller::{
+use synod_controller::service::{
     Access, Catalog, ControllerService, Directory, Groups, Permission, Reviews, User,
 };
 use synod_types::{Error, ErrorCode};

@@ -28,7 +28,7 @@ fn page_lists_every_limit_with_default_range_and_metric() {
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
     let fields = schema["spec"]["properties"]["limits"]["properties"].as_object().unwrap();
     let defaults =
-        synod_operator::membership::BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 0);
+        synod_controller::membership::BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 0);
     let defaults = serde_json::to_value(defaults.unwrap().limits).unwrap();
     for (name, field) in fields {
         let row = rows.get(name.as_str()).unwrap_or_else(|| panic!("{name} is missing in limits.md"));

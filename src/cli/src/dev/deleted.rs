@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use synod_controller::service::GroupKey;
 use synod_node::SystemClock;
-use synod_operator::controller::GroupKey;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::Clock as _;
 

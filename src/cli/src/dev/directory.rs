@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use synod_api::{PartitionGroup, VolumePolicy};
-use synod_operator::controller::{Directory, GroupKey, Groups};
+use synod_controller::service::{Directory, GroupKey, Groups};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;

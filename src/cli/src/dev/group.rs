@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use synod_api::ProtocolType;
-use synod_node::SystemClock;
-use synod_operator::controller::{Catalog, GroupView, PartitionView};
-use synod_operator::membership::{
+use synod_controller::membership::{
     AdminChannel, BootstrapConfiguration, NewMember, Node as SeenNode, Nodes, Observation, Replica, Step,
     can_decommission, carry_out, is_rejection, plan, register, with_limits,
 };
+use synod_controller::service::{Catalog, GroupView, PartitionView};
+use synod_node::SystemClock;
 use synod_proto::controller::v1 as wire;
 use synod_types::{Clock as _, Error, PartitionId, slot_count};
 use tokio::sync::{Notify, watch};

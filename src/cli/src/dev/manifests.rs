@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use synod_api::manifest::{self, Manifest, Object};
 use synod_api::{Location, PartitionGroup, Primitive, Problem, TlsType};
-use synod_operator::controller::GroupKey;
+use synod_controller::service::GroupKey;
 use synod_types::DEFAULT_NAMESPACE;
 
 use super::StartError;

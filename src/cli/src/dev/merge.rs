@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use synod_api::{Location, PartitionGroup, Problem};
+use synod_controller::service::GroupKey;
 use synod_node::SystemClock;
-use synod_operator::controller::GroupKey;
 use synod_types::Clock as _;
 
 use super::StartError;

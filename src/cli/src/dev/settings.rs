@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use synod_operator::controller::GroupKey;
+use synod_controller::service::GroupKey;
 
 use super::ports::Scheme;
 

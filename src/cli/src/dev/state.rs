@@ -14,8 +14,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context as _, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use synod_api::{Configuration, PartitionGroup};
-use synod_operator::controller::GroupKey;
-use synod_operator::membership::BootstrapConfiguration;
+use synod_controller::membership::BootstrapConfiguration;
+use synod_controller::service::GroupKey;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::DEFAULT_NAMESPACE;
 
@@ -234,7 +234,7 @@ fn write(dir: &Path, state: &State) -> anyhow::Result<()> {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use synod_operator::membership::NewMember;
+    use synod_controller::membership::NewMember;
     use synod_types::{Limits, MemberId};
 
     use super::*;

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures::future::join_all;
 use synod_api::Primitive;
-use synod_node::SystemClock;
-use synod_operator::controller::{
+use synod_controller::service::{
     Access, Atomix2019Controller, Catalog, ControllerService, Directory as _, GroupKey, PrimitiveKey,
     create_primitive, options_of,
 };
+use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
 use synod_storage::disk::{Disk as _, RealDisk};
 use synod_types::Clock as _;
@@ -121,7 +121,7 @@ impl Supervisor {
             .add_service(Atomix2019Controller::server(directory.clone()))
             .add_service(health)
             .add_service(reflection.build_v1().context("cannot start gRPC reflection")?);
-        tokio::spawn(synod_operator::controller::serve(router, synod_node::connections(listener)));
+        tokio::spawn(synod_controller::service::serve(router, synod_node::connections(listener)));
         let ready = async {
             tokio::join!(all_ready(&directory, &run), create_all(&directory, &primitives));
             console::info(banner(&directory, &run, &primitives, started.elapsed()));
@@ -160,7 +160,7 @@ async fn listen(settings: &Settings, port: u16) -> anyhow::Result<TcpListener> {
 /// Waits until all groups are ready.
 async fn all_ready(directory: &LocalDirectory, keys: &BTreeSet<GroupKey>) {
     let mut groups = directory.groups();
-    let is_ready = |key: &GroupKey, groups: &synod_operator::controller::Groups| {
+    let is_ready = |key: &GroupKey, groups: &synod_controller::service::Groups| {
         groups.get(key).is_none_or(|group| group.ready)
     };
     // An error means that the catalog was dropped, which happens only at the end of the process.

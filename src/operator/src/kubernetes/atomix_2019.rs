@@ -17,7 +17,7 @@ use tonic::transport::server::TcpIncoming;
 
 use super::directory::{ClusterDirectory, namespace_of};
 use super::{OperatorError, listen};
-use crate::controller::{Atomix2019Controller, Directory, GroupKey, Groups};
+use synod_controller::service::{Atomix2019Controller, Directory, GroupKey, Groups};
 
 /// Maximum time until the cache contains a change.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,6 +93,6 @@ pub(super) async fn serve(
     };
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let service = Atomix2019Controller::server(Arc::new(WritableDirectory { client, directory }));
-    let ended = crate::controller::serve(Server::builder().add_service(service), incoming).await;
+    let ended = synod_controller::service::serve(Server::builder().add_service(service), incoming).await;
     OperatorError::Serve(ended.err().map_or_else(|| "controller for Atomix clients".into(), Into::into))
 }

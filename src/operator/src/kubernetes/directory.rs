@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use super::certificates::{CertificateAuthority, TlsCredentials};
 use super::group::{ADMIN_PORT, ATOMIX_2019_PORT};
-use crate::controller::{Catalog, ClientCertificate, Directory, GroupKey, Groups, TtlCache};
+use synod_controller::service::{Catalog, ClientCertificate, Directory, GroupKey, Groups, TtlCache};
 
 /// How long the certificates of the operator are cached, and how many.
 const CERTIFICATE_TTL: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@
 //! - Only the operator that holds the lease reconciles. Every operator serves clients, and the failovers of protocol `Log`.
 //! - In a cluster without changes, the operator writes nothing except its lease.
 //!
-//! This module does not decide about partition members: [`crate::membership`] does.
+//! This module does not decide about partition members: [`synod_controller::membership`] does.
 
 mod apply;
 mod atomix_2019;
@@ -70,7 +70,7 @@ use self::reviews::ClusterReviews;
 pub use self::settings::{AccessMode, ControllerTls, Settings};
 use self::unreadable::Unreadable;
 use self::work_queue::WorkQueue;
-use crate::controller::{Access, ControllerService};
+use synod_controller::service::{Access, ControllerService};
 use synod_proto::controller::v1::controller_server::ControllerServer;
 use synod_types::without_ipv6;
 
@@ -220,8 +220,10 @@ async fn serve(
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let server = Server::builder().add_service(service);
     let ended = match tls {
-        Some(config) => crate::controller::serve(server, controller_tls::accept(incoming, config)).await,
-        None => crate::controller::serve(server, incoming).await,
+        Some(config) => {
+            synod_controller::service::serve(server, controller_tls::accept(incoming, config)).await
+        }
+        None => synod_controller::service::serve(server, incoming).await,
     };
     OperatorError::Serve(ended.err().map_or_else(|| "controller".into(), Into::into))
 }

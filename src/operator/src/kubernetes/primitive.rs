@@ -18,7 +18,7 @@ use synod_types::{Error, ErrorCode};
 use super::backoff::jittered;
 use super::condition::{NewCondition, merge};
 use super::directory::ClusterDirectory;
-use crate::controller::{GroupKey, PrimitiveKey, create_primitive, delete_primitive, options_of};
+use synod_controller::service::{GroupKey, PrimitiveKey, create_primitive, delete_primitive, options_of};
 
 /// Finalizer that keeps the object until its primitive is deleted.
 const FINALIZER: &str = "synod.dev/delete-primitive";

@@ -9,7 +9,7 @@ use kube::{Api, Client, Resource as _};
 use synod_api::PartitionGroup;
 use synod_types::{CONTROLLER_TOKEN_AUDIENCE, Error, ErrorCode};
 
-use crate::controller::{Permission, Reviews, User};
+use synod_controller::service::{Permission, Reviews, User};
 
 /// Timeout of a review.
 const TIMEOUT: Duration = Duration::from_secs(4);

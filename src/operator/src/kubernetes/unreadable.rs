@@ -18,7 +18,7 @@ use synod_api::conditions::{self, reasons};
 use synod_api::{PartitionGroup, names};
 
 use super::condition::{NewCondition, merge};
-use crate::message;
+use synod_controller::message;
 
 /// An object that cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

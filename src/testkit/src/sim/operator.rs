@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_operator::membership::{Action, Node as Observed, Observation, Replica, Step, plan};
+use synod_controller::membership::{Action, Node as Observed, Observation, Replica, Step, plan};
 use synod_replica::Admin;
 use synod_types::{Error, MemberId, Monotonic};
 

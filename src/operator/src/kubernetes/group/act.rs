@@ -17,7 +17,7 @@ use super::build::DesiredObjects;
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
-use crate::membership::{Action, Step, carry_out, is_rejection};
+use synod_controller::membership::{Action, Step, carry_out, is_rejection};
 
 /// Applies all objects that differ from the desired state, dependencies first.
 ///

@@ -3,7 +3,7 @@
 use synod_api::{Configuration, ProtocolType};
 
 use super::observe::ObservedPartition;
-use crate::membership::tolerated_failures;
+use synod_controller::membership::tolerated_failures;
 
 /// Describes the partition that tolerates the fewest failures. `stored` is the register of a group with protocol `Log`.
 pub(super) fn describe(

@@ -11,7 +11,7 @@ use synod_types::PartitionId;
 
 use super::super::cache::Cache;
 use super::bootstrap::read_configuration;
-use crate::membership::BootstrapConfiguration;
+use synod_controller::membership::BootstrapConfiguration;
 
 /// The Kubernetes objects of one partition.
 pub(super) struct PartitionObjects {

@@ -57,7 +57,7 @@ use self::status::Report;
 use super::apply::{ApplyError, Writer};
 use super::backoff::jittered;
 use super::cache::Cache;
-use crate::membership::{BootstrapConfiguration, Step, register, with_limits};
+use synod_controller::membership::{BootstrapConfiguration, Step, register, with_limits};
 
 /// Port of a replica for clients.
 const CLIENT_PORT: u16 = 5678;

@@ -14,8 +14,8 @@ use synod_types::PartitionId;
 use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, Scope};
-use crate::channel::NodeTls;
-use crate::membership::{AdminChannel, Node, Nodes, Observation, Replica};
+use synod_controller::channel::NodeTls;
+use synod_controller::membership::{AdminChannel, Node, Nodes, Observation, Replica};
 
 /// Timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

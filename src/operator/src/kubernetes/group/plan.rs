@@ -10,7 +10,7 @@ use synod_types::MemberId;
 
 use super::Scope;
 use super::lookup::{PartitionObjects, ReplicaObjects};
-use crate::membership::{
+use synod_controller::membership::{
     Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
     most_up_to_date, plan as plan_members, plan_recovery, plan_restart,
 };

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::lookup::ReplicaObjects;
-use crate::message::join_names;
+use synod_controller::message::join_names;
 
 /// A pod is stuck if it still exists this long after the end of its grace period.
 const STUCK_AFTER: Duration = Duration::from_secs(30);

@@ -4,8 +4,8 @@ use synod_api::conditions::{self, reasons};
 use synod_types::{PartitionId, REDUCE_STATE, StatePressure};
 
 use super::super::condition::NewCondition;
-use crate::membership::Observation;
-use crate::message::{Problem, summarize};
+use synod_controller::membership::Observation;
+use synod_controller::message::{Problem, summarize};
 
 /// The condition for the observed partitions. Its reason is that of the fullest one.
 pub(super) fn condition<'a>(

@@ -18,11 +18,11 @@ use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use super::pod_problem::pod_problem;
 use super::{Scope, fault_tolerance, registers};
-use crate::controller::{GroupView, PartitionView};
-use crate::membership::{
+use synod_controller::membership::{
     CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
-use crate::message::{self, Problem};
+use synod_controller::message::{self, Problem};
+use synod_controller::service::{GroupView, PartitionView};
 
 /// The inputs for the status.
 pub(super) struct Report<'a> {

@@ -42,7 +42,7 @@ use super::super::certificates::{
 use super::super::create_or_replace::create_or_replace;
 use super::lookup::belongs_to;
 use super::{Context, Scope};
-use crate::channel::ClientCertificate;
+use synod_controller::channel::ClientCertificate;
 
 /// The certificates that a group uses.
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use serde_json::json;
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
 use super::*;
-use crate::membership::{Member, Node, Role, Running};
+use synod_controller::membership::{Member, Node, Role, Running};
 
 fn scope() -> Scope {
     Scope { namespace: "default".into(), name: "sample".into(), uid: "uid".into(), data_of: "uid".into() }

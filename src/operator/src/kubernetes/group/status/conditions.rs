@@ -10,8 +10,8 @@ use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
 use super::super::state_pressure;
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
-use crate::membership::{Action, Step, snapshot_problems, state_difference};
-use crate::message::{Problem, join_names, summarize};
+use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
+use synod_controller::message::{Problem, join_names, summarize};
 
 impl Report<'_> {
     pub(super) fn conditions(

@@ -7,7 +7,9 @@ use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::*;
 use crate::kubernetes::group::lookup::ReplicaObjects;
-use crate::membership::{BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running};
+use synod_controller::membership::{
+    BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running,
+};
 
 fn scope() -> Scope {
     Scope { namespace: "default".into(), name: "sample".into(), uid: "uid".into(), data_of: "uid".into() }
@@ -494,7 +496,7 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
             let all: Vec<_> = ids().map(|_| one()).collect();
             let bootstrap_configuration = all_objects[0].bootstrap_configuration.as_ref().unwrap().as_ref();
             let step = |observed: &ObservedPartition| {
-                crate::membership::plan(&observed.observation, bootstrap_configuration)
+                synod_controller::membership::plan(&observed.observation, bootstrap_configuration)
             };
             let plans: Vec<_> = all.iter().map(|observed| plan(step(observed), Rollout::Nothing)).collect();
             status_of_all(group, &all_objects, &all, &plans)

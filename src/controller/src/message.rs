@@ -6,20 +6,20 @@
 
 /// Maximum length of a message, in bytes. Kubernetes limits the text of an event to 1024 bytes, including what the
 /// operator adds.
-pub(crate) const BYTES_MAX: usize = 1_000;
+pub const BYTES_MAX: usize = 1_000;
 
 /// Maximum number of names in a list. Further ones are counted.
 const NAMES_MAX: usize = 3;
 
 /// A problem of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
+pub struct Problem {
     /// The partition.
-    pub(crate) partition: u32,
+    pub partition: u32,
     /// A description of the problem.
-    pub(crate) problem: String,
+    pub problem: String,
     /// What the user must do, if anything.
-    pub(crate) next: Option<String>,
+    pub next: Option<String>,
 }
 
 /// Problems with the same instructions.
@@ -30,7 +30,7 @@ struct Clause<'a> {
 
 /// Combines `lead` and the problems into one message. Instructions that apply to several partitions appear once.
 /// Partitions that do not fit are counted.
-pub(crate) fn summarize(lead: &str, problems: &[Problem]) -> String {
+pub fn summarize(lead: &str, problems: &[Problem]) -> String {
     summarize_within(BYTES_MAX, lead, problems)
 }
 
@@ -89,7 +89,7 @@ fn more(partitions: usize) -> String {
 }
 
 /// Joins the names. Of a long list, only the first ones are included.
-pub(crate) fn join_names(names: &[impl AsRef<str>]) -> String {
+pub fn join_names(names: &[impl AsRef<str>]) -> String {
     let first: Vec<_> = names.iter().take(NAMES_MAX).map(AsRef::as_ref).collect();
     let more = names.len() - first.len();
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
@@ -97,7 +97,7 @@ pub(crate) fn join_names(names: &[impl AsRef<str>]) -> String {
 }
 
 /// The text, truncated to `bytes_max` bytes. An ellipsis marks a truncated text.
-pub(crate) fn truncated(text: &str, bytes_max: usize) -> String {
+pub fn truncated(text: &str, bytes_max: usize) -> String {
     const CUT: &str = "…";
     if text.len() <= bytes_max {
         return text.to_owned();

@@ -10,8 +10,8 @@ use synod_types::AccessLevel;
 use tonic::Request;
 
 use super::*;
-use crate::controller::ClientCertificate;
-use crate::controller::access::{Permission, Resource, Reviews, User, Verb};
+use crate::service::ClientCertificate;
+use crate::service::access::{Permission, Resource, Reviews, User, Verb};
 
 /// Groups whose replicas require grants.
 struct Secured(Catalog);

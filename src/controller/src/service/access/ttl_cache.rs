@@ -9,23 +9,26 @@ use tokio::time::Instant;
 
 /// A cache with a limited number of entries. Each entry has its own expiration time. If the cache is full, the entry
 /// that expires first is removed.
-pub(crate) struct TtlCache<K, V> {
+pub struct TtlCache<K, V> {
     entries: Mutex<HashMap<K, (Instant, V)>>,
     entries_max: usize,
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> TtlCache<K, V> {
-    pub(crate) fn new(entries_max: usize) -> Self {
+    /// An empty cache for at most this many entries.
+    pub fn new(entries_max: usize) -> Self {
         Self { entries: Mutex::default(), entries_max }
     }
 
-    pub(crate) fn get(&self, key: &K) -> Option<V> {
+    /// The value of a key, unless it has expired.
+    pub fn get(&self, key: &K) -> Option<V> {
         let entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         let (end, value) = entries.get(key)?;
         (Instant::now() < *end).then(|| value.clone())
     }
 
-    pub(crate) fn put(&self, key: K, value: V, ttl: Duration) {
+    /// Stores a value for this long.
+    pub fn put(&self, key: K, value: V, ttl: Duration) {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         if entries.len() >= self.entries_max && !entries.contains_key(&key) {

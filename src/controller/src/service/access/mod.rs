@@ -32,7 +32,7 @@ use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
 
 pub use self::permission::{Permission, Resource, Verb};
-pub(crate) use self::ttl_cache::TtlCache;
+pub use self::ttl_cache::TtlCache;
 
 /// How long valid tokens and granted permissions are cached.
 const GRANTED_TTL: Duration = Duration::from_secs(30);

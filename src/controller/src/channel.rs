@@ -25,13 +25,13 @@ impl std::fmt::Debug for ClientCertificate {
 
 /// How to verify the TLS certificate of a node, and how to authenticate to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NodeTls {
+pub struct NodeTls {
     /// The trusted CA certificates, in PEM.
-    pub(crate) ca_pem: String,
+    pub ca_pem: String,
     /// The DNS name that the certificate must contain [default: the host of the address].
-    pub(crate) server_name: Option<String>,
+    pub server_name: Option<String>,
     /// Required by the port for administrators.
-    pub(crate) client: Option<ClientCertificate>,
+    pub client: Option<ClientCertificate>,
 }
 
 /// The endpoint of the node at `address` (host:port). Without `tls`, the connection is not encrypted.

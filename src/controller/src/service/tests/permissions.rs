@@ -17,8 +17,8 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Status};
 
 use super::{List, named, rejection};
-use crate::controller::access::{Access, Permission, Resource, Reviews, User, Verb};
-use crate::controller::{Catalog, ControllerService};
+use crate::service::access::{Access, Permission, Resource, Reviews, User, Verb};
+use crate::service::{Catalog, ControllerService};
 
 /// Reviews for a single user with a list of permissions. Records the last permission that was checked.
 #[derive(Clone, Default)]

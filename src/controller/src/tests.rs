@@ -20,11 +20,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::TcpListenerStream;
 
-use crate::controller::{Access, Catalog, ControllerService, Directory, GroupView, Groups, PartitionView};
 use crate::membership::{
     AdminChannel, BootstrapConfiguration, Node, Nodes, Observation, Replica, Step, can_decommission,
     carry_out, plan,
 };
+use crate::service::{Access, Catalog, ControllerService, Directory, GroupView, Groups, PartitionView};
 
 const GROUP: &str = "default/sample";
 const PARTITIONS: u32 = 2;

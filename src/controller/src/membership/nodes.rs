@@ -36,7 +36,7 @@ impl AdminChannel {
     }
 
     /// Like [`AdminChannel::new`], but over TLS if `tls` is set.
-    pub(crate) fn with_tls(address: &str, tls: Option<&NodeTls>) -> Result<Self, Error> {
+    pub fn with_tls(address: &str, tls: Option<&NodeTls>) -> Result<Self, Error> {
         let channel = endpoint(address, tls)?
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)

@@ -1,6 +1,5 @@
 //! Tests of the controller service with real sockets and a directory without nodes.
 
-#[cfg(feature = "kubernetes")]
 mod grants;
 mod permissions;
 

@@ -27,24 +27,23 @@ mod catalog;
 mod describe;
 mod directory;
 mod grants;
+mod grpc;
 mod options;
 mod primitives;
 mod server;
-mod service;
 
 #[cfg(test)]
 mod tests;
 
-#[cfg(feature = "kubernetes")]
-pub(crate) use access::TtlCache;
+pub use access::TtlCache;
 pub use access::{Access, Permission, Resource, Reviews, User, Verb};
 pub use atomix_2019::Atomix2019Controller;
 pub use catalog::{Catalog, GroupKey, Groups};
 pub use describe::{GroupView, PartitionView};
 pub use directory::Directory;
+pub use grpc::ControllerService;
 pub use options::options_of;
 pub use primitives::{PrimitiveKey, create_primitive, delete_primitive};
 pub use server::serve;
-pub use service::ControllerService;
 
 pub use crate::channel::ClientCertificate;

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 use super::catalog::Groups;
 use super::directory::Directory;
-use super::service::status;
+use super::grpc::status;
 
 /// Maximum time to wait until a new group is ready. Clients use a group as soon as it is created, and try only once.
 const READY_TIMEOUT: Duration = Duration::from_secs(180);

@@ -56,7 +56,7 @@ impl GroupView<'_> {
     }
 
     /// The problems of partitions that are not ready. `partitions` is the result of the conversion.
-    pub(crate) fn problems(&self, partitions: &[wire::Partition]) -> Vec<Problem> {
+    pub fn problems(&self, partitions: &[wire::Partition]) -> Vec<Problem> {
         let views = self.partitions.iter().zip(partitions);
         views.filter_map(|(view, partition)| view.problem(partition, self.replicas)).collect()
     }

@@ -1,0 +1,19 @@
+//! What manages groups, wherever their nodes run. The operator uses it for pods, and `synod dev` for local processes.
+//!
+//! - [`membership`]: plans the next membership change of a partition with pure functions, and executes it through the
+//!   admin services of the nodes.
+//! - [`service`]: the gRPC service with which clients discover groups.
+//!
+//! Invariants:
+//! - Code that decides does no I/O, and code that does I/O makes no decisions.
+//! - At most one disruptive step per partition is in progress. Each step is checked to be safe before it starts.
+//!
+//! Out of scope: how nodes are started.
+
+pub mod channel;
+pub mod membership;
+pub mod message;
+pub mod service;
+
+#[cfg(test)]
+mod tests;
