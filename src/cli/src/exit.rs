@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use synod_client::ErrorCode;
 
 /// The section on exit codes in `synod --help`.
-pub(crate) const HELP: &str = "\
+pub const HELP: &str = "\
 Exit codes:
   0  success
   1  internal error, or an error of this host
@@ -23,11 +23,13 @@ signal that killed it.";
 
 /// An exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Exit(pub(crate) u8);
+pub struct Exit(pub(crate) u8);
 
 impl Exit {
-    pub(crate) const SUCCESS: Self = Self(0);
-    pub(crate) const FAULT: Self = Self(1);
+    /// The command succeeded.
+    pub const SUCCESS: Self = Self(0);
+    /// An internal error, or an error of this host.
+    pub const FAULT: Self = Self(1);
     pub(crate) const USAGE: Self = Self(2);
     pub(crate) const NOT_FOUND: Self = Self(3);
     pub(crate) const CONDITION: Self = Self(4);
@@ -77,7 +79,7 @@ impl From<Exit> for ExitCode {
 
 /// The error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub struct Failure {
     pub(crate) exit: Exit,
     /// Not printed if empty.
     pub(crate) message: String,
@@ -85,7 +87,8 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+    /// An error with this exit code.
+    pub fn new(exit: Exit, message: impl Into<String>) -> Self {
         Self { exit, message: message.into(), hint: None }
     }
 
@@ -98,7 +101,7 @@ impl Failure {
     }
 
     /// Adds what the user can do next.
-    pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
+    pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }

@@ -56,13 +56,13 @@ struct Arguments {
 }
 
 /// Returns whether this process was started as a kubectl plugin.
-pub(crate) fn is_called() -> bool {
+pub fn is_called() -> bool {
     let called = std::env::args_os().next();
     called.as_deref().and_then(|name| Path::new(name).file_name()) == Some(OsStr::new(NAME))
 }
 
 /// Runs the command that the arguments of this process name.
-pub(crate) fn run() -> ExitCode {
+pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
     let local = arguments.command.first().filter(|command| LOCAL.iter().any(|local| local == command));
     if let Some(command) = local.map(|command| command.display()) {

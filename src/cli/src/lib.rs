@@ -1,78 +1,10 @@
-//! The commands of the binary `synod`.
-//!
-//! One binary contains the server (`node`), the Kubernetes operator (`operator`), local groups for development (`dev`),
-//! a load generator (`bench`) and the client commands. Each command has its own module; this file only dispatches.
+//! The client commands of the binary `synod`, and its load generator. They depend on no server crate.
 
-mod atomix;
-mod bench;
-mod commands;
-mod dev;
-mod exit;
-mod help;
+pub mod bench;
+pub mod commands;
+pub mod exit;
 mod input;
-mod kubectl;
-mod logging;
-mod node;
-#[cfg_attr(not(feature = "operator"), path = "without_operator.rs")]
-mod operator;
+pub mod kubectl;
 mod output;
 mod progress;
-mod signals;
-mod target;
-
-use std::process::ExitCode;
-
-use clap::{CommandFactory as _, FromArgMatches as _, Parser};
-
-/// Coordination service for Kubernetes: replicated maps, sets, queues, counters, locks and elections.
-#[derive(Parser)]
-#[command(name = "synod", version, after_long_help = exit::HELP)]
-struct Arguments {
-    #[command(flatten)]
-    logging: logging::Arguments,
-
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(clap::Subcommand)]
-enum Command {
-    #[command(flatten)]
-    Client(commands::Command),
-    Bench(bench::Arguments),
-    Dev(dev::Arguments),
-    Atomix(atomix::Arguments),
-    /// Run a node, the server process that hosts replicas.
-    Node(node::Arguments),
-    /// Run the Kubernetes operator, which manages groups and primitives.
-    Operator(operator::Arguments),
-}
-
-/// Runs the command that the arguments of this process name.
-pub fn run() -> ExitCode {
-    if kubectl::is_called() {
-        return kubectl::run();
-    }
-    let matches = help::with_groups(Arguments::command()).get_matches();
-    let Arguments { logging, command } =
-        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    logging.start(match command {
-        Command::Client(_) | Command::Bench(_) => "warn",
-        Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator(_) => "info",
-    });
-    let result = match command {
-        Command::Client(command) => Ok(command.run()),
-        Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
-        Command::Bench(arguments) => bench::run(arguments),
-        Command::Dev(arguments) => dev::run(arguments),
-        Command::Node(arguments) => node::run(arguments).map(|()| ExitCode::SUCCESS),
-        Command::Operator(arguments) => operator::run(arguments).map(|()| ExitCode::SUCCESS),
-    };
-    match result {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
-}
+pub mod target;

@@ -13,7 +13,7 @@ use crate::{input, progress};
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 #[command(next_help_heading = "Connection options")]
-pub(crate) struct Target {
+pub struct Target {
     /// Address of the controller [default: https://synod-controller.synod-system:5679 in a pod, otherwise
     /// http://127.0.0.1:5679]
     ///
@@ -56,7 +56,7 @@ pub(crate) struct Target {
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 #[command(next_help_heading = "Primitive options")]
-pub(crate) struct Owner {
+pub struct Owner {
     /// Application that the primitive belongs to [default: "default"].
     #[arg(long, short, global = true, value_name = "NAME", env = "SYNOD_APPLICATION")]
     application: Option<String>,
@@ -157,7 +157,7 @@ impl Target {
     }
 
     /// Returns a client builder with these options, for the primitives of an application.
-    pub(crate) fn application_builder(&self, owner: &Owner) -> ClientBuilder {
+    pub fn application_builder(&self, owner: &Owner) -> ClientBuilder {
         let builder = self.builder();
         match non_empty(owner.application.as_ref()) {
             Some(application) => builder.application(application),
@@ -262,7 +262,7 @@ impl Owner {
 }
 
 /// Returns the name by which other users can identify this process: its ID and host.
-pub(crate) fn process_name() -> String {
+pub fn process_name() -> String {
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let mut name = format!("synod-{}@{host}", std::process::id());
     name.truncate(name.floor_char_boundary(200));

@@ -10,6 +10,8 @@
 
 #[cfg(feature = "grpc")]
 pub mod atomix_2019;
+#[cfg(feature = "grpc")]
+pub mod atomix_source;
 pub mod atomix_v4;
 mod convert;
 mod envelopes;

@@ -29,10 +29,10 @@ mod watchers;
 
 use std::process::ExitCode;
 
-pub(crate) use settings::Arguments;
+pub use settings::Arguments;
 
 /// Runs the load and prints the report. Returns a failure if no operation succeeded.
-pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let settings = arguments.resolve()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let report = runtime.block_on(clients::run(&settings))?;

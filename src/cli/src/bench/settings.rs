@@ -22,7 +22,7 @@ use crate::output::Printing;
 /// delete them.
 #[derive(clap::Args)]
 #[command(after_long_help = EXAMPLES)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     #[arg(
         long,
         value_name = "OP=WEIGHT,...",

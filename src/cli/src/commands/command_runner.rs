@@ -29,7 +29,7 @@ use super::watchdog::{Processes, Watchdog};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::progress::{notice, notice_in_background};
-use crate::signals::SignalReceiver;
+use synod_signals::SignalReceiver;
 
 /// The signals that are forwarded to the command.
 const FORWARDED: [Signal; 6] =

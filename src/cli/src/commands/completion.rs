@@ -2,7 +2,6 @@
 
 use std::io;
 
-use clap::CommandFactory as _;
 use clap_complete::Shell;
 
 use crate::exit::{Exit, Failure};
@@ -21,10 +20,10 @@ Examples:
   source <(synod completion bash)";
 
 impl Arguments {
-    pub(crate) fn run(self) -> Result<Exit, Failure> {
+    pub(crate) fn run(self, mut program: clap::Command) -> Result<Exit, Failure> {
         // Generate into memory first, because the generator does not report that the reader closed standard output.
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut crate::Arguments::command(), "synod", &mut script);
+        clap_complete::generate(self.shell, &mut program, "synod", &mut script);
         Printer::new(Format::Table, io::stdout()).raw(&script)?;
         Ok(Exit::SUCCESS)
     }

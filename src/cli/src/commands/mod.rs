@@ -48,7 +48,7 @@ use crate::exit::{Exit, Failure};
 use crate::target::{Access, LockFence};
 
 /// Runs a command and prints its error, if any.
-pub(crate) fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitCode {
+pub fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = match runtime {
         Ok(runtime) => runtime.block_on(command),
@@ -60,9 +60,8 @@ pub(crate) fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitC
 /// Declares all commands, from those of the primitive types.
 macro_rules! commands {
     ($($Kind:ident: $module:ident,)+) => {
-        /// A client command.
         #[derive(clap::Subcommand)]
-        pub(crate) enum Command {
+        enum Noun {
             $(
                 #[command(name = PrimitiveKind::$Kind.as_str())]
                 $Kind($module::Arguments),
@@ -77,8 +76,8 @@ macro_rules! commands {
             Watchdog(watchdog::Arguments),
         }
 
-        impl Command {
-            async fn execute(self) -> Result<Exit, Failure> {
+        impl Noun {
+            async fn execute(self, program: fn() -> clap::Command) -> Result<Exit, Failure> {
                 match self {
                     $(Self::$Kind(arguments) => arguments.run().await,)+
                     Self::Status(arguments) => arguments.run().await,
@@ -86,7 +85,7 @@ macro_rules! commands {
                     Self::Primitive(arguments) => arguments.run().await,
                     Self::Member(arguments) => arguments.run().await,
                     Self::Import(arguments) => arguments.run().await,
-                    Self::Completion(arguments) => arguments.run(),
+                    Self::Completion(arguments) => arguments.run(program()),
                     Self::Watchdog(arguments) => arguments.run().await,
                 }
             }
@@ -131,9 +130,19 @@ commands! {
     Election: election,
 }
 
+/// A client command.
+#[derive(clap::Subcommand)]
+#[non_exhaustive]
+#[allow(private_interfaces, missing_docs, reason = "only clap looks inside")]
+pub enum Command {
+    #[command(flatten)]
+    Noun(Noun),
+}
+
 impl Command {
-    /// Runs the command and prints its error, if any.
-    pub(crate) fn run(self) -> ExitCode {
-        run(self.execute())
+    /// Runs the command and prints its error, if any. `program` describes all commands, for shell completion.
+    pub fn run(self, program: fn() -> clap::Command) -> ExitCode {
+        let Self::Noun(noun) = self;
+        run(noun.execute(program))
     }
 }

@@ -8,7 +8,7 @@ use tokio::signal::unix::SignalKind;
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
 use crate::progress;
-use crate::signals::SignalReceiver;
+use synod_signals::SignalReceiver;
 
 /// The option `--from` of watches.
 #[derive(Clone, Debug, clap::Args)]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use synod_client::Group;
-use synod_gateways::atomix_v4::is_from_group;
+use synod_proto::atomix_source;
 use synod_proto::atomix_v4::counter::v1 as counter;
 use synod_proto::atomix_v4::counter::v1::counter_client::CounterClient;
 use synod_proto::atomix_v4::indexedmap::v1 as indexed_map;
@@ -100,7 +100,7 @@ fn failure(from: &str, status: &Status) -> Failure {
 
 /// Checks the response of a source that has opened a primitive. Without this, a copy of a group to itself would succeed.
 fn check_source<R>(response: &Response<R>, group: &Group) -> Result<(), Status> {
-    if !is_from_group(response.metadata(), group) {
+    if !atomix_source::matches(response.metadata(), group.name(), group.application()) {
         return Ok(());
     }
     Err(Status::failed_precondition(

@@ -21,7 +21,7 @@ use super::state::{GroupState, Origin, key_of};
 
 /// The groups that this supervisor runs.
 #[derive(Debug)]
-pub(super) struct LocalDirectory {
+pub(crate) struct LocalDirectory {
     shared: Arc<Shared>,
     running: Mutex<BTreeMap<GroupKey, Running>>,
 }
@@ -33,16 +33,16 @@ struct Running {
 }
 
 impl LocalDirectory {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { shared, running: Mutex::default() }
     }
 
-    pub(super) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> &Shared {
         &self.shared
     }
 
     /// Starts a group that is in the state file.
-    pub(super) async fn start(&self, key: &GroupKey) -> anyhow::Result<()> {
+    pub(crate) async fn start(&self, key: &GroupKey) -> anyhow::Result<()> {
         let mut running = self.running.lock().await;
         self.start_locked(&mut running, key)
     }
@@ -57,7 +57,7 @@ impl LocalDirectory {
     }
 
     /// Stops all groups. Returns when all their processes have ended.
-    pub(super) async fn stop_all(&self, order: watch::Receiver<Order>) {
+    pub(crate) async fn stop_all(&self, order: watch::Receiver<Order>) {
         let running = std::mem::take(&mut *self.running.lock().await);
         forward(running.into_values().map(|Running { order, task }| (order, task)), order).await;
     }
@@ -115,7 +115,7 @@ impl LocalDirectory {
 }
 
 /// Checks that the ports of a group's nodes are free. `advice` ends the message if one is not.
-pub(super) async fn check_ports(
+pub(crate) async fn check_ports(
     listen: std::net::IpAddr,
     group: &GroupState,
     advice: &str,

@@ -11,9 +11,9 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 
-use crate::exit::{Exit, Failure};
-use crate::signals::SignalReceiver;
-use crate::target::{Owner, Target, process_name};
+use synod_commands::exit::{Exit, Failure};
+use synod_commands::target::{Owner, Target, process_name};
+use synod_signals::SignalReceiver;
 
 /// Time between attempts to find the group.
 const RETRY: Duration = Duration::from_secs(2);

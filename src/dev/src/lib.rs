@@ -34,7 +34,7 @@ mod supervisor;
 use std::process::ExitCode;
 use std::time::Instant;
 
-pub(crate) use settings::Arguments;
+pub use settings::Arguments;
 use settings::Settings;
 use supervisor::Supervisor;
 
@@ -53,7 +53,10 @@ enum StartError {
 }
 
 /// Runs groups until SIGINT or SIGTERM, then stops them.
-pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+///
+/// # Errors
+/// If this host cannot run the groups, for example because a port is in use.
+pub fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {

@@ -7,10 +7,14 @@ use tokio::signal::unix::{self, SignalKind};
 
 /// Receives a signal, unless the parent process has set it to be ignored. It then stays ignored, as in other programs:
 /// `nohup` ignores SIGHUP, and scripts ignore SIGINT and SIGQUIT for commands in the background.
-pub(crate) struct SignalReceiver(Option<unix::Signal>);
+pub struct SignalReceiver(Option<unix::Signal>);
 
 impl SignalReceiver {
-    pub(crate) fn new(kind: SignalKind) -> io::Result<Self> {
+    /// Starts to receive a signal.
+    ///
+    /// # Errors
+    /// If the handler cannot be installed.
+    pub fn new(kind: SignalKind) -> io::Result<Self> {
         // If the file cannot be read, no signal is treated as ignored.
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let is_ignored = is_ignored(&status, kind.as_raw_value());
@@ -18,7 +22,7 @@ impl SignalReceiver {
     }
 
     /// Completes when the signal arrives. Cancel safe.
-    pub(crate) async fn recv(&mut self) {
+    pub async fn recv(&mut self) {
         match &mut self.0 {
             Some(signal) => drop(signal.recv().await),
             None => pending().await,

@@ -11,12 +11,12 @@ const FILE: &str = "supervisor.lock";
 
 /// The lock. It is released when this is dropped or the process ends.
 #[derive(Debug)]
-pub(super) struct Lock {
+pub(crate) struct Lock {
     _file: File,
 }
 
 /// Locks an existing directory. `shown` is its path for messages.
-pub(super) fn take(dir: &Path, shown: &str) -> anyhow::Result<Lock> {
+pub(crate) fn take(dir: &Path, shown: &str) -> anyhow::Result<Lock> {
     let path = dir.join(FILE);
     let cannot = || format!("cannot lock the data directory \"{shown}\"");
     let mut options = OpenOptions::new();

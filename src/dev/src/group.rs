@@ -33,14 +33,14 @@ const REJECTIONS_MAX: u32 = 8;
 
 /// State that all groups share.
 #[derive(Debug)]
-pub(super) struct Shared {
-    pub(super) settings: Settings,
-    pub(super) state: StateFile,
-    pub(super) catalog: Catalog,
+pub(crate) struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) state: StateFile,
+    pub(crate) catalog: Catalog,
 }
 
 /// A running group.
-pub(super) struct Group {
+pub(crate) struct Group {
     shared: Arc<Shared>,
     /// The part of `state.yaml` for this group.
     state: GroupState,
@@ -69,7 +69,7 @@ struct Partition {
 
 impl Group {
     /// Starts the nodes of a group and publishes the group in the catalog.
-    pub(super) fn start(shared: Arc<Shared>, state: GroupState) -> anyhow::Result<Self> {
+    pub(crate) fn start(shared: Arc<Shared>, state: GroupState) -> anyhow::Result<Self> {
         let (namespace, name) = state.key();
         let partition = |id| Partition {
             id: PartitionId(id),
@@ -111,7 +111,7 @@ impl Group {
     }
 
     /// Reconciles the group until it receives the order to stop, then stops its nodes.
-    pub(super) async fn run(mut self, mut order: watch::Receiver<Order>) {
+    pub(crate) async fn run(mut self, mut order: watch::Receiver<Order>) {
         while *order.borrow_and_update() == Order::Run {
             tokio::select! {
                 () = self.wake.notified() => {}

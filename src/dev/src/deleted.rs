@@ -15,7 +15,7 @@ use super::state::{GroupState, Origin, State};
 const FILE: &str = "deleted.yaml";
 
 /// Saves the state of a group in its directory. Call this before the group is removed from `state.yaml`.
-pub(super) fn save_state(settings: &Settings, group: &GroupState) -> anyhow::Result<()> {
+pub(crate) fn save_state(settings: &Settings, group: &GroupState) -> anyhow::Result<()> {
     let dir = settings.group_dir(&group.key());
     if !dir.exists() {
         return Ok(());
@@ -27,7 +27,7 @@ pub(super) fn save_state(settings: &Settings, group: &GroupState) -> anyhow::Res
 
 /// Renames the directory of an earlier group with the same name, if there is one. The new group must not use the data
 /// of the old members. Returns the new path.
-pub(super) fn set_aside(settings: &Settings, key: &GroupKey) -> anyhow::Result<Option<PathBuf>> {
+pub(crate) fn set_aside(settings: &Settings, key: &GroupKey) -> anyhow::Result<Option<PathBuf>> {
     let dir = settings.group_dir(key);
     if !dir.exists() {
         return Ok(None);
@@ -39,7 +39,7 @@ pub(super) fn set_aside(settings: &Settings, key: &GroupKey) -> anyhow::Result<O
 
 /// Brings back the group whose directory was renamed to `deleted`: moves the directory back and adds the group to the
 /// state.
-pub(super) fn restore(settings: &Settings, state: &mut State, deleted: &Path) -> anyhow::Result<GroupKey> {
+pub(crate) fn restore(settings: &Settings, state: &mut State, deleted: &Path) -> anyhow::Result<GroupKey> {
     let file = deleted.join(FILE);
     let text = std::fs::read_to_string(&file).with_context(|| {
         format!("\"{}\" is not the directory of a deleted group: cannot read {FILE}", deleted.display())

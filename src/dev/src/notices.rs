@@ -15,7 +15,7 @@ const UNREADY_DELAY: Duration = Duration::from_secs(2);
 
 /// The messages that were printed about a group.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
+pub(crate) struct Notices {
     /// Whether the group was ready at least once.
     was_ready: bool,
     unready_since: Option<Instant>,
@@ -33,7 +33,7 @@ pub(super) struct Notices {
 
 impl Notices {
     /// Prints changes of the readiness of the group.
-    pub(super) fn group(&mut self, label: &str, group: &Group) {
+    pub(crate) fn group(&mut self, label: &str, group: &Group) {
         if group.ready {
             if std::mem::take(&mut self.unready_printed) {
                 let again = if self.was_ready { " again" } else { "" };
@@ -54,7 +54,7 @@ impl Notices {
     }
 
     /// Prints why a node rejected a step.
-    pub(super) fn rejected(&mut self, label: &str, partition: PartitionId, error: &Error) {
+    pub(crate) fn rejected(&mut self, label: &str, partition: PartitionId, error: &Error) {
         let text = format!("partition {partition} of {label}: a node rejected a change, will retry: {error}");
         if self.rejected.insert(text.clone()) {
             console::warn(text);
@@ -74,7 +74,7 @@ impl Notices {
     }
 
     /// Prints problems that the user must solve, and remembers members that are replaced.
-    pub(super) fn steps<'a>(
+    pub(crate) fn steps<'a>(
         &mut self,
         label: &str,
         steps: impl Iterator<Item = (&'a Observation, &'a Step)>,

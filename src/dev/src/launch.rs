@@ -19,7 +19,7 @@ const WAL_SEGMENT_BYTES: u64 = 8 << 20;
 
 /// The command line and files of a node process.
 #[derive(Clone, Debug)]
-pub(super) struct Launch {
+pub(crate) struct Launch {
     executable: PathBuf,
     arguments: Vec<OsString>,
     log: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Launch {
 }
 
 impl Launch {
-    pub(super) fn new(settings: &Settings, group: &GroupState, node: &NodeState) -> Self {
+    pub(crate) fn new(settings: &Settings, group: &GroupState, node: &NodeState) -> Self {
         let key = group.key();
         let listen = |port| SocketAddr::new(settings.listen, port).to_string();
         let spec = &group.manifest.spec;
@@ -71,7 +71,7 @@ impl Launch {
 
     /// Starts the process. It exits when this process ends, because its standard input closes. It has its own process
     /// group, so that Ctrl-C in the terminal reaches only the supervisor.
-    pub(super) fn start(&self) -> io::Result<Process> {
+    pub(crate) fn start(&self) -> io::Result<Process> {
         let mut child = Command::new(&self.executable)
             .args(&self.arguments)
             .stdin(Stdio::piped())
@@ -94,19 +94,19 @@ impl Launch {
 
 /// A running node process.
 #[derive(Debug)]
-pub(super) struct Process {
-    pub(super) child: Child,
+pub(crate) struct Process {
+    pub(crate) child: Child,
     /// The copier of its log.
-    pub(super) log: Option<LogCopier>,
+    pub(crate) log: Option<LogCopier>,
     /// Standard input of the process, which exits when this is dropped. Nothing is written to it. It is taken out of
     /// `child`, because waiting for a child closes its standard input.
-    pub(super) lifeline: Option<ChildStdin>,
-    pub(super) pid: Option<PidFile>,
+    pub(crate) lifeline: Option<ChildStdin>,
+    pub(crate) pid: Option<PidFile>,
 }
 
 /// The file with the process ID. It is deleted when this is dropped.
 #[derive(Debug)]
-pub(super) struct PidFile(PathBuf);
+pub(crate) struct PidFile(PathBuf);
 
 impl PidFile {
     fn write(path: &Path, id: u32) -> io::Result<Self> {
@@ -123,7 +123,7 @@ impl Drop for PidFile {
 }
 
 /// Sends SIGTERM, so that the process shuts down cleanly.
-pub(super) fn terminate(child: &Child) {
+pub(crate) fn terminate(child: &Child) {
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
     if let Some(pid) = pid {
         // An error means that the process has ended. The caller waits for its end anyway.

@@ -20,7 +20,7 @@ use super::ports::Scheme;
 /// configure TLS, except with --etcd-tls-dir. Press Ctrl-C to stop all groups.
 #[derive(clap::Args)]
 #[command(after_long_help = EXAMPLES)]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// YAML or JSON files with PartitionGroup and Primitive manifests.
     #[arg(value_name = "FILES")]
     files: Vec<PathBuf>,
@@ -98,23 +98,23 @@ Exit codes:
 
 /// The validated options of `synod dev`.
 #[derive(Clone, Debug)]
-pub(super) struct Settings {
-    pub(super) files: Vec<PathBuf>,
+pub(crate) struct Settings {
+    pub(crate) files: Vec<PathBuf>,
     /// Absolute path.
-    pub(super) data_dir: PathBuf,
-    pub(super) listen: IpAddr,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) listen: IpAddr,
     /// `None` if no option sets it.
-    pub(super) scheme: Option<Scheme>,
-    pub(super) etcd_tls_dir: Option<PathBuf>,
+    pub(crate) scheme: Option<Scheme>,
+    pub(crate) etcd_tls_dir: Option<PathBuf>,
     /// The directory of a deleted group to bring back.
-    pub(super) restore: Option<PathBuf>,
-    pub(super) verbose: bool,
+    pub(crate) restore: Option<PathBuf>,
+    pub(crate) verbose: bool,
     /// The path of this binary, which the nodes run as well.
-    pub(super) executable: PathBuf,
+    pub(crate) executable: PathBuf,
 }
 
 impl Settings {
-    pub(super) fn new(arguments: Arguments) -> anyhow::Result<Self> {
+    pub(crate) fn new(arguments: Arguments) -> anyhow::Result<Self> {
         let Arguments { files, data_dir, listen, port_base, ports, etcd_tls_dir, restore, verbose } =
             arguments;
         if let Some(dir) = &etcd_tls_dir {
@@ -132,7 +132,7 @@ impl Settings {
     }
 
     /// Returns the IP address that members and clients use for the nodes.
-    pub(super) fn host(&self) -> IpAddr {
+    pub(crate) fn host(&self) -> IpAddr {
         match self.listen {
             IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
             IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
@@ -141,13 +141,13 @@ impl Settings {
     }
 
     /// Returns the host:port that members and clients use for a port.
-    pub(super) fn address(&self, port: u16) -> String {
+    pub(crate) fn address(&self, port: u16) -> String {
         SocketAddr::new(self.host(), port).to_string()
     }
 
     /// Returns the host:port at which a node serves administrators. They need no certificate, so the address is always a
     /// loopback address.
-    pub(super) fn admin_address(&self, port: u16) -> SocketAddr {
+    pub(crate) fn admin_address(&self, port: u16) -> SocketAddr {
         let host = match self.host() {
             ip if ip.is_loopback() => ip,
             IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -157,27 +157,27 @@ impl Settings {
     }
 
     /// Returns the directory of a group.
-    pub(super) fn group_dir(&self, (namespace, name): &GroupKey) -> PathBuf {
+    pub(crate) fn group_dir(&self, (namespace, name): &GroupKey) -> PathBuf {
         self.data_dir.join(namespace).join(name)
     }
 
     /// Returns the data directory of a node.
-    pub(super) fn node_dir(&self, group: &GroupKey, node: &str) -> PathBuf {
+    pub(crate) fn node_dir(&self, group: &GroupKey, node: &str) -> PathBuf {
         self.group_dir(group).join(node)
     }
 
     /// Returns the log file of a node. It is outside the directory of the node, which can be deleted.
-    pub(super) fn node_log(&self, group: &GroupKey, node: &str) -> PathBuf {
+    pub(crate) fn node_log(&self, group: &GroupKey, node: &str) -> PathBuf {
         self.group_dir(group).join(format!("{node}.log"))
     }
 
     /// Returns the file that contains the process ID of a node while it runs.
-    pub(super) fn node_pid(&self, group: &GroupKey, node: &str) -> PathBuf {
+    pub(crate) fn node_pid(&self, group: &GroupKey, node: &str) -> PathBuf {
         self.group_dir(group).join(format!("{node}.pid"))
     }
 
     /// Returns the data directory for messages, relative to the working directory if possible.
-    pub(super) fn shown_data_dir(&self) -> String {
+    pub(crate) fn shown_data_dir(&self) -> String {
         let here = std::env::current_dir().unwrap_or_default();
         let shown: &Path = self.data_dir.strip_prefix(here).unwrap_or(&self.data_dir);
         shown.display().to_string()

@@ -12,20 +12,20 @@ use super::StartError;
 use super::state::key_of;
 
 /// The manifest that is used without files.
-pub(super) const SAMPLE: &str = include_str!("../../../../config/samples/partitiongroup.yaml");
+pub(crate) const SAMPLE: &str = include_str!("../../../config/samples/partitiongroup.yaml");
 
 /// The groups and primitives in the files.
 #[derive(Debug, Default)]
-pub(super) struct Manifests {
+pub(crate) struct Manifests {
     /// The groups with their locations in the files.
-    pub(super) groups: Vec<(Location, PartitionGroup)>,
+    pub(crate) groups: Vec<(Location, PartitionGroup)>,
     /// The primitives with their locations in the files.
-    pub(super) primitives: Vec<(Location, Primitive)>,
+    pub(crate) primitives: Vec<(Location, Primitive)>,
 }
 
 impl Manifests {
     /// Reads the files, or the built-in sample if there are none.
-    pub(super) fn read(files: &[PathBuf]) -> Result<Self, StartError> {
+    pub(crate) fn read(files: &[PathBuf]) -> Result<Self, StartError> {
         let read = if files.is_empty() {
             manifest::read("the built-in group", SAMPLE.as_bytes())
         } else {
@@ -58,7 +58,7 @@ impl Manifests {
     }
 
     /// Checks that the group of each primitive exists, either in the files or in `others`.
-    pub(super) fn check_primitives(&self, others: &BTreeSet<GroupKey>) -> Result<(), StartError> {
+    pub(crate) fn check_primitives(&self, others: &BTreeSet<GroupKey>) -> Result<(), StartError> {
         let known: BTreeSet<_> =
             self.groups.iter().map(|(_, group)| key_of(group)).chain(others.iter().cloned()).collect();
         let without_group =
@@ -84,7 +84,7 @@ impl Manifests {
 }
 
 /// Returns a problem if the group needs a feature that is available only on Kubernetes.
-pub(super) fn unsupported(group: &PartitionGroup) -> Option<Problem> {
+pub(crate) fn unsupported(group: &PartitionGroup) -> Option<Problem> {
     let needs_secret = group.spec.security.tls.tls_type == TlsType::Secret;
     needs_secret.then(|| {
         let message = "`synod dev` has no Secrets and does not use TLS: use type PlainText, or Operator if the same \
@@ -94,13 +94,13 @@ pub(super) fn unsupported(group: &PartitionGroup) -> Option<Problem> {
 }
 
 /// Returns the group of a primitive.
-pub(super) fn group_of(primitive: &Primitive) -> GroupKey {
+pub(crate) fn group_of(primitive: &Primitive) -> GroupKey {
     let namespace = primitive.metadata.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
     (namespace.to_owned(), primitive.spec.group.clone())
 }
 
 /// Returns an error with one line per problem.
-pub(super) fn invalid_files(problems: &[Problem]) -> StartError {
+pub(crate) fn invalid_files(problems: &[Problem]) -> StartError {
     StartError::Files(problems.iter().map(|problem| format!("error: {problem}")).collect())
 }
 

@@ -16,21 +16,21 @@ use super::state::{GroupState, Origin, State, key_of};
 
 /// The new state, and what to do with it.
 #[derive(Debug)]
-pub(super) struct Merged {
-    pub(super) state: State,
+pub(crate) struct Merged {
+    pub(crate) state: State,
     /// The groups to run.
-    pub(super) run: BTreeSet<GroupKey>,
+    pub(crate) run: BTreeSet<GroupKey>,
     /// The groups in `run` that are new.
-    pub(super) new: BTreeSet<GroupKey>,
+    pub(crate) new: BTreeSet<GroupKey>,
     /// Messages for the user.
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 /// Merges the manifests with the state of earlier runs. Changes nothing on disk.
 ///
 /// # Errors
 /// [`StartError::Files`] with every change that is not possible.
-pub(super) fn merge(
+pub(crate) fn merge(
     settings: &Settings,
     manifests: &Manifests,
     stored: Option<State>,
@@ -147,7 +147,7 @@ impl Merged {
 }
 
 /// Adds a group to the state, or updates its spec.
-pub(super) fn accept(
+pub(crate) fn accept(
     state: &mut State,
     settings: &Settings,
     origin: Origin,

@@ -22,7 +22,7 @@ const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The rule for choosing ports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Scheme {
+pub(crate) enum Scheme {
     /// The standard ports: 5678, 5679, 5680, 5681, 9090 and so on.
     #[default]
     Standard,
@@ -35,21 +35,21 @@ pub(super) enum Scheme {
 /// The ports of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct NodePorts {
-    pub(super) client: u16,
-    pub(super) peer: u16,
-    pub(super) admin: u16,
-    pub(super) metrics: u16,
-    pub(super) etcd: u16,
+pub(crate) struct NodePorts {
+    pub(crate) client: u16,
+    pub(crate) peer: u16,
+    pub(crate) admin: u16,
+    pub(crate) metrics: u16,
+    pub(crate) etcd: u16,
 }
 
 impl NodePorts {
-    pub(super) const fn all(self) -> [u16; 5] {
+    pub(crate) const fn all(self) -> [u16; 5] {
         [self.client, self.peer, self.admin, self.metrics, self.etcd]
     }
 
     /// Returns each port with its purpose.
-    pub(super) const fn purposes(self) -> [(u16, &'static str); 5] {
+    pub(crate) const fn purposes(self) -> [(u16, &'static str); 5] {
         [
             (self.client, "clients"),
             (self.peer, "other nodes"),
@@ -62,7 +62,7 @@ impl NodePorts {
 
 impl Scheme {
     /// Returns the port of the controller. `taken` contains the ports of the nodes.
-    pub(super) fn controller(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
+    pub(crate) fn controller(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
         match self {
             Self::Standard => Ok(5_679),
             Self::From(base) => offset(base, 0, 1),
@@ -71,7 +71,7 @@ impl Scheme {
     }
 
     /// Returns the port for Atomix clients of another partition. `taken` contains all other ports in use.
-    pub(super) fn atomix_2019(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
+    pub(crate) fn atomix_2019(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
         let base = match self {
             Self::Auto => return free_port(listen, taken),
             Self::From(base) => offset(base, 0, 6)?,
@@ -87,7 +87,7 @@ impl Scheme {
     }
 
     /// Returns the ports for another node. `taken` contains all other ports in use.
-    pub(super) fn node(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<NodePorts> {
+    pub(crate) fn node(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<NodePorts> {
         if self == Self::Auto {
             let mut taken = taken.clone();
             let mut next = || {
@@ -147,7 +147,7 @@ fn try_bind(listen: IpAddr, port: u16) -> io::Result<()> {
 ///
 /// # Errors
 /// The error of the last attempt to bind.
-pub(super) async fn await_free(listen: IpAddr, port: u16) -> io::Result<()> {
+pub(crate) async fn await_free(listen: IpAddr, port: u16) -> io::Result<()> {
     let give_up_at = Instant::now() + BIND_TIMEOUT;
     loop {
         match try_bind(listen, port) {
@@ -160,7 +160,7 @@ pub(super) async fn await_free(listen: IpAddr, port: u16) -> io::Result<()> {
 }
 
 /// Returns the message for a port that cannot be used.
-pub(super) fn bind_error(
+pub(crate) fn bind_error(
     listen: IpAddr,
     port: u16,
     purpose: &str,

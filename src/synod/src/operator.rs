@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use synod_operator::kubernetes::{self, AccessMode, ControllerTls, Settings};
 use tokio::signal::unix::SignalKind;
 
-use crate::signals::SignalReceiver;
+use synod_signals::SignalReceiver;
 
 /// The options of the operator.
 #[derive(clap::Args)]

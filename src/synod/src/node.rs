@@ -12,7 +12,7 @@ use synod_protocol::{ProtocolKind, raft};
 use synod_replica::{self as replica, Features};
 use tokio::signal::unix::SignalKind;
 
-use crate::signals::SignalReceiver;
+use synod_signals::SignalReceiver;
 
 /// The options of a node.
 #[derive(clap::Args)]

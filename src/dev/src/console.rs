@@ -4,12 +4,12 @@ use std::fmt::Display;
 use std::io::Write as _;
 
 /// Prints an event.
-pub(super) fn info(text: impl Display) {
+pub(crate) fn info(text: impl Display) {
     // If the terminal is closed, there is no way to report that.
     let _ = writeln!(std::io::stdout(), "{text}");
 }
 
 /// Prints a warning or an error.
-pub(super) fn warn(text: impl Display) {
+pub(crate) fn warn(text: impl Display) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }

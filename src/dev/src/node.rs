@@ -43,7 +43,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An instruction to a node or a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Order {
+pub(crate) enum Order {
     #[default]
     Run,
     /// Shut down cleanly.
@@ -54,16 +54,16 @@ pub(super) enum Order {
 
 /// The result of the last status request.
 #[derive(Clone, Debug)]
-pub(super) struct View {
+pub(crate) struct View {
     /// Time of the request. Later changes might be missing in the status.
-    pub(super) requested_at: Instant,
+    pub(crate) requested_at: Instant,
     /// `None` if the node did not respond.
-    pub(super) status: Option<StatusResponse>,
+    pub(crate) status: Option<StatusResponse>,
 }
 
 /// A running node.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(crate) struct Node {
     view: watch::Receiver<View>,
     order: watch::Sender<Order>,
     poll_now: Arc<Notify>,
@@ -73,7 +73,7 @@ pub(super) struct Node {
 
 impl Node {
     /// Starts a node. `group` has the form "namespace/name". `wake` is notified after every status request.
-    pub(super) fn start(
+    pub(crate) fn start(
         name: &str,
         group: &str,
         launch: Launch,
@@ -102,24 +102,24 @@ impl Node {
     }
 
     /// Returns the result of the last status request.
-    pub(super) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         self.view.borrow().clone()
     }
 
     /// Requests the status immediately.
-    pub(super) fn poll_now(&self) {
+    pub(crate) fn poll_now(&self) {
         self.poll_now.notify_one();
     }
 
     /// Stops polling. Returns the sender for the order to stop, and the task that ends with the process.
-    pub(super) fn into_runner(self) -> (watch::Sender<Order>, JoinHandle<()>) {
+    pub(crate) fn into_runner(self) -> (watch::Sender<Order>, JoinHandle<()>) {
         self.poller.abort();
         (self.order, self.runner)
     }
 }
 
 /// Forwards the current order and all later orders to the tasks, until all tasks have ended.
-pub(super) async fn forward(
+pub(crate) async fn forward(
     tasks: impl Iterator<Item = (watch::Sender<Order>, JoinHandle<()>)>,
     mut order: watch::Receiver<Order>,
 ) {

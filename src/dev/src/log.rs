@@ -13,19 +13,19 @@ const LINE_BYTES_MAX: u64 = 64 << 10;
 
 /// A thread that copies the log of a node.
 #[derive(Debug)]
-pub(super) struct LogCopier(JoinHandle<String>);
+pub(crate) struct LogCopier(JoinHandle<String>);
 
 impl LogCopier {
     /// Waits until the log ends, which happens when the node exits. Returns the last line, which usually has the
     /// reason.
-    pub(super) fn last_line(self) -> String {
+    pub(crate) fn last_line(self) -> String {
         self.0.join().unwrap_or_default()
     }
 }
 
 /// Copies the log of a node to a file until the log ends. With a `label`, also prints each line, with the label as
 /// prefix. Runs on its own thread, so that a slow disk or terminal does not block the supervisor.
-pub(super) fn copy(
+pub(crate) fn copy(
     source: impl Read + Send + 'static,
     path: &Path,
     label: Option<String>,

@@ -33,7 +33,7 @@ use super::node::Order;
 use super::settings::Settings;
 use super::state::{State, StateFile};
 use super::{StartError, console, ports};
-use crate::signals::SignalReceiver;
+use synod_signals::SignalReceiver;
 
 /// Time to wait before the creation of a primitive is retried.
 const PRIMITIVE_RETRY: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED: u8 = 130;
 
 /// The supervisor of all groups of `synod dev`.
-pub(super) struct Supervisor {
+pub(crate) struct Supervisor {
     directory: Arc<LocalDirectory>,
     run: BTreeSet<GroupKey>,
     primitives: Vec<Primitive>,
@@ -59,7 +59,7 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     /// Reads the files, and checks the data directory and the ports. Starts no process.
-    pub(super) async fn prepare(settings: Settings) -> Result<Self, StartError> {
+    pub(crate) async fn prepare(settings: Settings) -> Result<Self, StartError> {
         let manifests = Manifests::read(&settings.files)?;
         let shown = settings.shown_data_dir();
         RealDisk
@@ -104,7 +104,7 @@ impl Supervisor {
     }
 
     /// Runs all groups until SIGINT, SIGTERM or SIGHUP. A second signal kills the nodes.
-    pub(super) async fn run(self, started: Instant) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, started: Instant) -> anyhow::Result<ExitCode> {
         let mut signals = Signals::new()?;
         let Self { directory, run, primitives, listener, _lock } = self;
         for key in &run {

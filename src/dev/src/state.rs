@@ -30,13 +30,13 @@ const VERSION: u32 = 1;
 /// The content of the state file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct State {
+pub(crate) struct State {
     version: u32,
     /// The IP address of the nodes, as members and clients use it.
-    pub(super) host: IpAddr,
-    pub(super) ports: Scheme,
-    pub(super) controller_port: u16,
-    pub(super) groups: Vec<GroupState>,
+    pub(crate) host: IpAddr,
+    pub(crate) ports: Scheme,
+    pub(crate) controller_port: u16,
+    pub(crate) groups: Vec<GroupState>,
 }
 
 /// The part that all versions of the file have in common.
@@ -48,29 +48,29 @@ struct Header {
 /// One group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct GroupState {
-    pub(super) origin: Origin,
+pub(crate) struct GroupState {
+    pub(crate) origin: Origin,
     /// Time of creation, in milliseconds since 1970.
-    pub(super) created_ms: u64,
+    pub(crate) created_ms: u64,
     /// The last accepted manifest.
     #[serde(deserialize_with = "synod_api::manifest::deserialize")]
-    pub(super) manifest: PartitionGroup,
-    pub(super) nodes: Vec<NodeState>,
+    pub(crate) manifest: PartitionGroup,
+    pub(crate) nodes: Vec<NodeState>,
     /// The port of each partition for Atomix clients of 2019. All nodes listen on it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) atomix_2019_ports: Vec<u16>,
+    pub(crate) atomix_2019_ports: Vec<u16>,
     /// The bootstrap configurations of the partitions that have been bootstrapped.
     #[serde(default)]
-    pub(super) bootstrapped: BTreeMap<u32, BootstrapConfiguration>,
+    pub(crate) bootstrapped: BTreeMap<u32, BootstrapConfiguration>,
     /// With protocol `Log`: the primary and the backups of each partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) configurations: Vec<Configuration>,
+    pub(crate) configurations: Vec<Configuration>,
 }
 
 /// The source of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// A file. The group runs only if the file is given.
     File,
     /// The controller service. The group runs until the service deletes it.
@@ -80,40 +80,40 @@ pub(super) enum Origin {
 /// A node of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct NodeState {
-    pub(super) name: String,
-    pub(super) ports: NodePorts,
+pub(crate) struct NodeState {
+    pub(crate) name: String,
+    pub(crate) ports: NodePorts,
     /// The node is being removed, which ends when no partition needs it. It is never reused: a new node with its name
     /// would find the data of a removed member.
     #[serde(default)]
-    pub(super) leaving: bool,
+    pub(crate) leaving: bool,
 }
 
 /// Returns the namespace and name of a group.
-pub(super) fn key_of(group: &PartitionGroup) -> GroupKey {
+pub(crate) fn key_of(group: &PartitionGroup) -> GroupKey {
     let namespace = group.metadata.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
     (namespace.to_owned(), group.metadata.name.clone().unwrap_or_default())
 }
 
 impl GroupState {
-    pub(super) fn key(&self) -> GroupKey {
+    pub(crate) fn key(&self) -> GroupKey {
         key_of(&self.manifest)
     }
 
     /// Returns the partitions that serve Atomix clients of 2019, with their ports.
-    pub(super) fn atomix_2019_ports(&self) -> impl Iterator<Item = (u32, u16)> {
+    pub(crate) fn atomix_2019_ports(&self) -> impl Iterator<Item = (u32, u16)> {
         let is_enabled = self.manifest.spec.atomix_2019.is_some();
         (0..).zip(self.atomix_2019_ports.iter().copied()).filter(move |_| is_enabled)
     }
 
     /// Returns the number of nodes that are not being removed.
-    pub(super) fn staying(&self) -> usize {
+    pub(crate) fn staying(&self) -> usize {
         self.nodes.iter().filter(|node| !node.leaving).count()
     }
 
     /// Adapts the nodes to the number of replicas: marks surplus nodes as leaving, and adds missing nodes with the
     /// ports that `allocate` returns.
-    pub(super) fn scale(
+    pub(crate) fn scale(
         &mut self,
         mut allocate: impl FnMut() -> anyhow::Result<NodePorts>,
     ) -> anyhow::Result<()> {
@@ -134,27 +134,27 @@ impl GroupState {
 
 impl State {
     /// Returns a state without groups.
-    pub(super) const fn new(host: IpAddr, ports: Scheme, controller_port: u16) -> Self {
+    pub(crate) const fn new(host: IpAddr, ports: Scheme, controller_port: u16) -> Self {
         Self { version: VERSION, host, ports, controller_port, groups: Vec::new() }
     }
 
-    pub(super) fn group(&self, key: &GroupKey) -> Option<&GroupState> {
+    pub(crate) fn group(&self, key: &GroupKey) -> Option<&GroupState> {
         self.groups.iter().find(|group| group.key() == *key)
     }
 
-    pub(super) fn group_mut(&mut self, key: &GroupKey) -> Option<&mut GroupState> {
+    pub(crate) fn group_mut(&mut self, key: &GroupKey) -> Option<&mut GroupState> {
         self.groups.iter_mut().find(|group| group.key() == *key)
     }
 
     /// Returns all ports in use.
-    pub(super) fn taken(&self) -> BTreeSet<u16> {
+    pub(crate) fn taken(&self) -> BTreeSet<u16> {
         let nodes = self.groups.iter().flat_map(|group| &group.nodes);
         let of_partitions = self.groups.iter().flat_map(|group| group.atomix_2019_ports.iter().copied());
         nodes.flat_map(|node| node.ports.all()).chain(of_partitions).chain([self.controller_port]).collect()
     }
 
     /// Reads the state file of a directory, if it exists. `shown` is the path of the directory for messages.
-    pub(super) fn read(dir: &Path, shown: &str) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn read(dir: &Path, shown: &str) -> anyhow::Result<Option<Self>> {
         let path = dir.join(FILE);
         let text = match std::fs::read_to_string(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -181,7 +181,7 @@ impl State {
 
 /// The state and the file that contains it.
 #[derive(Debug)]
-pub(super) struct StateFile {
+pub(crate) struct StateFile {
     dir: PathBuf,
     state: Mutex<State>,
 }
@@ -191,13 +191,13 @@ impl StateFile {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub(super) fn create(dir: &Path, state: State) -> anyhow::Result<Self> {
+    pub(crate) fn create(dir: &Path, state: State) -> anyhow::Result<Self> {
         write(dir, &state)?;
         Ok(Self { dir: dir.to_owned(), state: Mutex::new(state) })
     }
 
     /// Returns a copy of the state.
-    pub(super) fn get(&self) -> State {
+    pub(crate) fn get(&self) -> State {
         self.lock().clone()
     }
 
@@ -205,7 +205,7 @@ impl StateFile {
     ///
     /// # Errors
     /// If `change` fails, or the file cannot be written. The state is then unchanged.
-    pub(super) fn update<T>(
+    pub(crate) fn update<T>(
         &self,
         change: impl FnOnce(&mut State) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {

@@ -1,0 +1,69 @@
+//! The commands of the binary `synod`.
+//!
+//! One binary contains the server (`node`), the Kubernetes operator (`operator`), local groups for development (`dev`),
+//! a load generator (`bench`) and the client commands. This file only dispatches.
+
+mod atomix;
+mod help;
+mod logging;
+mod node;
+#[cfg_attr(not(feature = "operator"), path = "without_operator.rs")]
+mod operator;
+
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use synod_commands::{bench, commands, exit, kubectl};
+
+/// Coordination service for Kubernetes: replicated maps, sets, queues, counters, locks and elections.
+#[derive(Parser)]
+#[command(name = "synod", version, after_long_help = exit::HELP)]
+struct Arguments {
+    #[command(flatten)]
+    logging: logging::Arguments,
+
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Client(commands::Command),
+    Bench(bench::Arguments),
+    Dev(synod_dev::Arguments),
+    Atomix(atomix::Arguments),
+    /// Run a node, the server process that hosts replicas.
+    Node(node::Arguments),
+    /// Run the Kubernetes operator, which manages groups and primitives.
+    Operator(operator::Arguments),
+}
+
+/// Runs the command that the arguments of this process name.
+pub fn run() -> ExitCode {
+    if kubectl::is_called() {
+        return kubectl::run();
+    }
+    let matches = help::with_groups(Arguments::command()).get_matches();
+    let Arguments { logging, command } =
+        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    logging.start(match command {
+        Command::Client(_) | Command::Bench(_) => "warn",
+        Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator(_) => "info",
+    });
+    let result = match command {
+        Command::Client(command) => Ok(command.run(Arguments::command)),
+        Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
+        Command::Bench(arguments) => bench::run(arguments),
+        Command::Dev(arguments) => synod_dev::run(arguments),
+        Command::Node(arguments) => node::run(arguments).map(|()| ExitCode::SUCCESS),
+        Command::Operator(arguments) => operator::run(arguments).map(|()| ExitCode::SUCCESS),
+    };
+    match result {
+        Ok(code) => code,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
