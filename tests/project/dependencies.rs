@@ -12,10 +12,10 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 20] = [
+const ALLOWED: [(&str, &[&str]); 23] = [
     ("types", &[]),
-    ("inert-derives", &[]),
-    ("api", &["inert-derives", "types"]),
+    ("signals", &[]),
+    ("api", &["types"]),
     ("proto", &["types"]),
     ("grants", &["types", "proto"]),
     ("transactions", &["types", "proto"]),
@@ -27,23 +27,10 @@ const ALLOWED: [(&str, &[&str]); 20] = [
     ("node", &["types", "proto", "grants", "transactions", "protocol", "storage", "primitives", "replica"]),
     ("gateways", &["types", "proto", "node", "client"]),
     ("client", &["types", "proto", "transactions", "node?"]),
-    ("operator", &["api", "client", "types", "proto", "grants"]),
-    (
-        "cli",
-        &[
-            "types",
-            "api",
-            "proto",
-            "protocol",
-            "storage",
-            "primitives",
-            "replica",
-            "node",
-            "gateways",
-            "client",
-            "operator",
-        ],
-    ),
+    ("controller", &["api", "types", "proto", "grants"]),
+    ("operator", &["api", "types", "proto", "grants", "controller"]),
+    ("dev", &["api", "types", "proto", "storage", "node", "controller", "signals"]),
+    ("commands", &["types", "proto", "client", "signals"]),
     (
         "testkit",
         &[
@@ -56,10 +43,17 @@ const ALLOWED: [(&str, &[&str]); 20] = [
             "replica",
             "node",
             "client",
-            "operator",
+            "controller",
         ],
     ),
-    ("synod", &["cli"]),
+    (
+        "synod",
+        &[
+            "api", "types", "protocol", "replica", "node", "gateways", "client", "operator", "dev",
+            "commands", "signals",
+        ],
+    ),
+    ("cli", &[]),
     ("xtask", &["types", "api", "proto"]),
     (
         "tests",
@@ -74,7 +68,7 @@ const ALLOWED: [(&str, &[&str]); 20] = [
             "replica",
             "node",
             "client",
-            "operator",
+            "controller",
             "testkit",
         ],
     ),

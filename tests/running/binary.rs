@@ -17,8 +17,7 @@ pub fn binary() -> &'static Path {
         let profile = profile();
         // The test `usage` needs the binary. This command selects the same features of all dependencies as
         // `cargo test --workspace`, so nothing is compiled twice.
-        let features = if cfg!(feature = "cluster") { "synod-cli/operator" } else { "" };
-        build(&profile, &["test", "--workspace", "--test", "usage", "--no-run", "--features", features]);
+        build(&profile, &["test", "--workspace", "--test", "usage", "--no-run"]);
         profile.join("synod")
     })
 }

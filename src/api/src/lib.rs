@@ -12,38 +12,26 @@
 //! What must not go here: a client of the API server, async code, the behavior of the operator.
 
 pub mod conditions;
-#[cfg(feature = "kubernetes")]
 mod crd;
-mod derives;
 pub mod labels;
 pub mod manifest;
 pub mod names;
 mod partition_group;
 mod primitive;
 mod problem;
-#[cfg(not(feature = "kubernetes"))]
-mod resource;
-#[cfg(feature = "kubernetes")]
 mod rule;
 mod validation;
 
-#[cfg(feature = "kubernetes")]
 pub use crd::crds;
 pub use partition_group::{
     AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, EtcdSpec, LimitsSpec, MEMBERS_MAX,
-    NetworkPolicyMode, PARTITIONS_MAX, PartitionGroupSpec, ProtocolOptions, ProtocolSpec, ProtocolType,
-    REPLICAS_MAX, RecoverySpec, SecuritySpec, StorageSpec, TlsSpec, TlsType, UpdatePolicy, UpdateType,
-    VolumePolicy,
-};
-#[cfg(feature = "kubernetes")]
-pub use partition_group::{
-    MemberRole, MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec,
-    StatusSummary,
+    MemberRole, MemberStatus, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroup, PartitionGroupSpec,
+    PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec, ProtocolOptions, ProtocolSpec,
+    ProtocolType, REPLICAS_MAX, RecoverySpec, SecuritySpec, StatusSummary, StorageSpec, TlsSpec, TlsType,
+    UpdatePolicy, UpdateType, VolumePolicy,
 };
 pub use primitive::*;
 pub use problem::{Location, Problem};
-#[cfg(not(feature = "kubernetes"))]
-pub use resource::{Metadata, PartitionGroup, Primitive, Resource};
 
 /// The API group of all custom resources.
 pub const GROUP: &str = "synod.dev";

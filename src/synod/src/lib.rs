@@ -7,7 +7,7 @@ mod atomix;
 mod help;
 mod logging;
 mod node;
-#[cfg_attr(not(feature = "operator"), path = "without_operator.rs")]
+#[cfg(feature = "operator")]
 mod operator;
 
 use std::process::ExitCode;
@@ -36,7 +36,14 @@ enum Command {
     /// Run a node, the server process that hosts replicas.
     Node(node::Arguments),
     /// Run the Kubernetes operator, which manages groups and primitives.
+    #[cfg(feature = "operator")]
     Operator(operator::Arguments),
+    /// Not in this build: run the Kubernetes operator.
+    #[cfg(not(feature = "operator"))]
+    Operator {
+        #[arg(hide = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        _arguments: Vec<String>,
+    },
 }
 
 /// Runs the command that the arguments of this process name.
@@ -49,7 +56,7 @@ pub fn run() -> ExitCode {
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     logging.start(match command {
         Command::Client(_) | Command::Bench(_) => "warn",
-        Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator(_) => "info",
+        Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => "info",
     });
     let result = match command {
         Command::Client(command) => Ok(command.run(Arguments::command)),
@@ -57,7 +64,12 @@ pub fn run() -> ExitCode {
         Command::Bench(arguments) => bench::run(arguments),
         Command::Dev(arguments) => synod_dev::run(arguments),
         Command::Node(arguments) => node::run(arguments).map(|()| ExitCode::SUCCESS),
+        #[cfg(feature = "operator")]
         Command::Operator(arguments) => operator::run(arguments).map(|()| ExitCode::SUCCESS),
+        #[cfg(not(feature = "operator"))]
+        Command::Operator { .. } => Err(anyhow::anyhow!(
+            "this build has no operator: build again without --no-default-features, or use the Synod image"
+        )),
     };
     match result {
         Ok(code) => code,

@@ -1,8 +1,7 @@
 //! `spec.atomix2019`: the protocol of Atomix clients of 2019.
 
+use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::derives::KubeSchema;
 
 /// The protocol of Atomix clients of 2019, on port 5677 of the replicas.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

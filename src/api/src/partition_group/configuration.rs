@@ -1,8 +1,7 @@
 //! The configuration of a partition with protocol `Log`. It is persisted in the status, or in the state of `synod dev`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::derives::JsonSchema;
 
 /// The primary of a partition and its backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

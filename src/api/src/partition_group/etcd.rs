@@ -1,10 +1,10 @@
 //! `spec.etcd`: the API of etcd v3.
 
+use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 use synod_types::{PartitionId, SlotTable};
 
 use super::PartitionGroupSpec;
-use crate::derives::KubeSchema;
 
 /// The API of etcd v3, on port 2379 of the replicas.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,11 +1,10 @@
 //! `spec.limits`: the limits of each partition.
 
+use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 use synod_types::Limits;
 
-#[cfg(feature = "kubernetes")]
 use super::rules::request_fits_key_and_value;
-use crate::derives::KubeSchema;
 
 /// Limits of each partition. They can change on a running group.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

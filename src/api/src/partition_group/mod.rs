@@ -8,15 +8,12 @@ mod atomix_2019;
 mod configuration;
 mod etcd;
 mod limits;
-#[cfg(feature = "kubernetes")]
 mod pod;
 mod protocol;
 mod recovery;
-#[cfg(feature = "kubernetes")]
 mod rules;
 mod security;
 mod spec;
-#[cfg(feature = "kubernetes")]
 mod status;
 mod storage;
 
@@ -24,15 +21,12 @@ pub use atomix_2019::Atomix2019Spec;
 pub use configuration::Configuration;
 pub use etcd::EtcdSpec;
 pub use limits::LimitsSpec;
-#[cfg(feature = "kubernetes")]
 pub use pod::PodSpec;
 pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType};
 pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
-#[cfg(feature = "kubernetes")]
 pub use spec::PartitionGroup;
 pub use spec::{MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType};
-#[cfg(feature = "kubernetes")]
 pub use status::{
     MemberRole, MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, StatusSummary,
 };

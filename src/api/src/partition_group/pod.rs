@@ -6,11 +6,10 @@ use k8s_openapi::api::core::v1::{
     Affinity, EnvVar, LocalObjectReference, PodSecurityContext, ResourceRequirements, Toleration,
     TopologySpreadConstraint,
 };
+use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "kubernetes")]
 use super::rules::{annotations_are_not_reserved, labels_are_not_reserved, variables_are_not_reserved};
-use crate::derives::KubeSchema;
 
 /// Settings of the replicas' pods.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -1,13 +1,13 @@
 //! `spec.protocol`: the replication protocol and its options. Each protocol with options has its own field.
 
+use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "kubernetes")]
 use super::rules::{
     accept_quorum_is_immutable, election_timeout_fits_heartbeats, option_requires_protocol,
     protocol_is_immutable,
 };
-use crate::derives::{JsonSchema, KubeSchema};
 
 /// Replication protocol of the partitions.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

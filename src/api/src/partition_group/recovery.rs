@@ -1,10 +1,10 @@
 //! `spec.recovery`: recovery of partitions that have permanently lost their majority.
 
+use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "kubernetes")]
 use super::rules::survivor_is_member_id;
-use crate::derives::{JsonSchema, KubeSchema};
 
 /// Recovery of a partition that has permanently lost its majority. The partition continues with one surviving member
 /// and loses the writes that this member does not have.

@@ -1,12 +1,11 @@
 //! `spec.security`: encryption, authentication and sources of connections.
 
-#[cfg(feature = "kubernetes")]
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "kubernetes")]
 use super::rules::{plain_text_requires_network_policy, secret_name_matches_type, tls_is_immutable};
-use crate::derives::{JsonSchema, KubeSchema};
 
 /// Encryption, authentication and sources of connections.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -33,7 +32,6 @@ pub struct SecuritySpec {
 
     /// Pods and IP ranges that can connect to the client port of the replicas, as in `from` of a NetworkPolicy. At most
     /// 32. The replicas and the operator can always connect. Defaults to all pods in the namespace of the group.
-    #[cfg(feature = "kubernetes")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub clients: Option<Vec<NetworkPolicyPeer>>,

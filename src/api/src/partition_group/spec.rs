@@ -1,16 +1,15 @@
 //! The spec of a `PartitionGroup`.
 
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "kubernetes")]
 use super::rules::{
     log_partitions_are_limited, member_count_is_limited, name_is_not_reserved, name_is_valid_service_name,
     name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum, voting_replicas_are_odd,
 };
 use super::{Atomix2019Spec, EtcdSpec, LimitsSpec, ProtocolSpec, RecoverySpec, SecuritySpec, StorageSpec};
-#[cfg(feature = "kubernetes")]
 use super::{PartitionGroupStatus, PodSpec};
-use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
 /// Maximum number of partitions in a group. Each partition has a StatefulSet, a PodDisruptionBudget, a ConfigMap and
 /// two Services, so one namespace should not have many more than a thousand. The data format would allow 32768.
@@ -152,7 +151,6 @@ pub struct PartitionGroupSpec {
     pub atomix_2019: Option<Atomix2019Spec>,
 
     /// Settings of the replicas' pods. `synod dev` ignores them.
-    #[cfg(feature = "kubernetes")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<PodSpec>,
 

@@ -1,12 +1,13 @@
 //! The status of a `PartitionGroup`. Clients find the members through it.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Configuration;
 use super::rules::LOG_PARTITIONS_MAX;
 use super::spec::{PARTITIONS_MAX, REPLICAS_MAX};
-use crate::derives::{JsonSchema, KubeSchema};
 
 /// Maximum number of members that one partition reports. During a replacement, the old and the new member both count.
 pub(super) const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;

@@ -1,13 +1,13 @@
 //! `spec.storage`: the volumes of the replicas.
 
+use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[cfg(feature = "kubernetes")]
 use super::rules::{
     restored_group_is_immutable, restored_group_is_uid, size_has_minimum, size_is_quantity,
     storage_class_is_immutable,
 };
-use crate::derives::{JsonSchema, KubeSchema};
 
 /// Volumes of the replicas.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

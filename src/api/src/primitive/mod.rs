@@ -5,17 +5,13 @@
 )]
 
 mod options;
-#[cfg(feature = "kubernetes")]
 mod rules;
 mod spec;
-#[cfg(feature = "kubernetes")]
 mod status;
 
 pub use options::*;
-#[cfg(feature = "kubernetes")]
 pub use spec::Primitive;
 pub use spec::{DeletionPolicy, PrimitiveKind, PrimitiveSpec};
-#[cfg(feature = "kubernetes")]
 pub use status::PrimitiveStatus;
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Options of primitives. Each type has its own, and some types have none.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::derives::JsonSchema;
 
 /// Options of a keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -83,7 +82,6 @@ pub enum EvictionPolicy {
 }
 
 /// Maximum of other limits.
-#[cfg(feature = "kubernetes")]
 const LIMIT_MAX: u64 = 1_000_000_000_000;
 
 /// Options that differ only in their descriptions.

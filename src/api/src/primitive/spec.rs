@@ -1,17 +1,16 @@
 //! The spec of a `Primitive`.
 
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synod_types::DEFAULT_APPLICATION;
 
-#[cfg(feature = "kubernetes")]
 use super::PrimitiveStatus;
 use super::options::*;
-#[cfg(feature = "kubernetes")]
 use super::rules::{
     application_is_immutable, group_is_immutable, group_name_is_valid, has_no_control_characters,
     kind_is_immutable, length_in_bytes_is_valid, name_is_immutable, options_are_of_kind,
 };
-use crate::derives::{CustomResource, JsonSchema, KubeSchema};
 
 /// Desired state of the primitive.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

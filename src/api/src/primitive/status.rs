@@ -1,9 +1,9 @@
 //! The status of a `Primitive`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::derives::KubeSchema;
 use crate::partition_group::PARTITIONS_MAX;
 
 /// Observed state of the primitive, written by the operator.

@@ -20,7 +20,6 @@ mod structure;
 mod suggest;
 
 #[cfg(test)]
-#[cfg(feature = "kubernetes")]
 mod tests;
 
 use std::collections::BTreeSet;

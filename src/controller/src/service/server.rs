@@ -1,9 +1,8 @@
-//! The gRPC server of all controllers. Their connections are boxed, so the binary contains one copy of the HTTP/2 server.
+//! The gRPC server of all controllers. Their connections are boxed, so that any stream of bytes can be one.
 
 use std::io;
 
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Error;
@@ -24,13 +23,7 @@ pub fn serve<C: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     router: Router,
     connections: impl Stream<Item = io::Result<C>> + Send + 'static,
 ) -> BoxFuture<'static, Result<(), Error>> {
-    serve_boxed(router, connections.map_ok(|connection| Box::new(connection) as Box<dyn Io>).boxed())
-}
-
-#[inline(never)]
-fn serve_boxed(
-    router: Router,
-    connections: BoxStream<'static, io::Result<Box<dyn Io>>>,
-) -> BoxFuture<'static, Result<(), Error>> {
-    router.serve_with_incoming(connections).boxed()
+    router
+        .serve_with_incoming(connections.map_ok(|connection| Box::new(connection) as Box<dyn Io>).boxed())
+        .boxed()
 }

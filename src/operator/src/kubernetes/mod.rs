@@ -102,8 +102,6 @@ pub enum OperatorError {
 ///
 /// # Errors
 /// [`OperatorError`]. The process must then exit: after [`OperatorError::LeaseLost`], another operator might be active.
-// Boxed, so that the operator is compiled in this crate, which is optimized for size.
-#[inline(never)]
 pub fn run(
     settings: Settings,
     stop: LocalBoxFuture<'_, ()>,
