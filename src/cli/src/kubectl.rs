@@ -30,7 +30,7 @@ const LOCAL: [&str; 4] = ["dev", "node", "operator", "completion"];
 #[command(
     name = "kubectl synod",
     bin_name = "kubectl synod",
-    version,
+    version = crate::VERSION,
     override_usage = "kubectl synod [OPTIONS] <COMMAND>..."
 )]
 struct Arguments {

@@ -8,3 +8,10 @@ pub mod kubectl;
 mod output;
 mod progress;
 pub mod target;
+
+/// The version for `--version`. An unoptimized build says so, because it is many times slower.
+pub const VERSION: &str = if cfg!(unoptimized) {
+    concat!(env!("CARGO_PKG_VERSION"), " (unoptimized build)")
+} else {
+    env!("CARGO_PKG_VERSION")
+};

@@ -17,7 +17,7 @@ use synod_commands::{bench, commands, exit, kubectl};
 
 /// Coordination service for Kubernetes: replicated maps, sets, queues, counters, locks and elections.
 #[derive(Parser)]
-#[command(name = "synod", version, after_long_help = exit::HELP)]
+#[command(name = "synod", version = synod_commands::VERSION, after_long_help = exit::HELP)]
 struct Arguments {
     #[command(flatten)]
     logging: logging::Arguments,

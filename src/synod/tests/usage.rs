@@ -11,10 +11,12 @@ fn synod(arguments: &[&str]) -> io::Result<Output> {
 #[test]
 fn version_and_help_print_version_and_commands() {
     let version = synod(&["--version"]).unwrap();
-    let expected = format!("synod {}\n", env!("CARGO_PKG_VERSION"));
+    // Of the profiles that tests run with, only `dev` has debug assertions, and only it is unoptimized.
+    let note = if cfg!(debug_assertions) { " (unoptimized build)" } else { "" };
+    let expected = format!("synod {}{note}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(String::from_utf8(version.stdout).unwrap(), expected);
     let help = String::from_utf8(synod(&["--help"]).unwrap().stdout).unwrap();
-    for command in ["dev", "node"] {
+    for command in ["dev", "node", "operator"] {
         assert!(help.lines().any(|line| line.trim_start().starts_with(command)), "{command}: {help}");
     }
 }

@@ -23,6 +23,8 @@ const CURVE_STEPS: u32 = 5;
 pub(super) struct Report<'a> {
     version: u32,
     synod: &'static str,
+    /// Whether the load generator is an optimized build.
+    optimized: bool,
     settings: &'a Settings,
     seconds: f64,
     operations: Vec<Operations>,
@@ -142,6 +144,7 @@ impl<'a> Report<'a> {
         Self {
             version: VERSION,
             synod: env!("CARGO_PKG_VERSION"),
+            optimized: !cfg!(unoptimized),
             settings,
             seconds,
             operations,
@@ -200,6 +203,12 @@ impl Display for Table<'_> {
             "{} clients over {} connections, {} keys of {} bytes, values of {} bytes, {seconds:.1} s",
             settings.clients, settings.connections, settings.keys, settings.key_bytes, settings.value_bytes
         )?;
+        if !self.0.optimized {
+            writeln!(
+                f,
+                "this build is unoptimized and many times slower than a release: measure with --release"
+            )?;
+        }
         let columns = ["per second", "p50 ms", "p90 ms", "p99 ms", "p99.9 ms", "max ms", "failed"];
         write!(f, "\n{:16}", "operation")?;
         columns.iter().try_for_each(|column| write!(f, "{column:>11}"))?;
