@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use prost::Message as _;
+use prost_build::{Config, Service, ServiceGenerator};
 use tonic_prost_build::FileDescriptorSet;
 
 /// The packages of etcd's messages that others contain.
@@ -18,8 +19,8 @@ const COMMANDS: &str = "synod/primitive/v1/command.proto";
 /// The type of the field that all requests for primitives have.
 const REFERENCE: &str = ".synod.primitive.v1.PrimitiveReference";
 
-/// The start of each method in a generated server.
-const METHOD_START: &str = "#[allow(non_camel_case_types)]";
+/// The service between nodes. Its messages carry whole log entries, so the limits of requests do not apply.
+const PEER_PACKAGE: &str = "synod.peer.v1";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
@@ -44,12 +45,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     fs::write(out.join("kinds.rs"), kinds)?;
-    let services = env::var_os("CARGO_FEATURE_GRPC").is_some();
-    let generator =
-        || tonic_prost_build::configure().build_client(services).build_server(services).bytes(".");
     // The options of primitives, as users see them in JSON.
     let serialize = "#[derive(serde::Serialize)] #[serde(rename_all = \"camelCase\")]";
-    let mut synod = generator()
+    let mut synod = generator(true);
+    synod
         .type_attribute("Options", serialize)
         .type_attribute("CollectionOptions", serialize)
         .type_attribute("TtlOptions", serialize)
@@ -59,21 +58,49 @@ fn main() -> Result<(), Box<dyn Error>> {
         .type_attribute("Eviction", serialize)
         .field_attribute("Eviction.policy", "#[serde(serialize_with = \"crate::options::policy\")]");
     for package in ETCD_PACKAGES {
-        synod = synod.extern_path(format!(".{package}"), format!("crate::etcd::{package}"));
+        synod.extern_path(format!(".{package}"), format!("crate::etcd::{package}"));
     }
     fs::write(out.join("packages.rs"), packages(&own))?;
     let (fields, requests) = known_fields(&own);
     fs::write(out.join("fields.rs"), fields)?;
+    fs::write(out.join("requests.rs"), requests)?;
     synod.compile_fds(own)?;
     // Replaces the files of these packages, which have no services.
     let etcd = descriptors.file.into_iter().filter(|file| is_etcd(file.name())).collect();
     let etcd = FileDescriptorSet { file: etcd };
     fs::write(out.join("etcd.bin"), embedded(&etcd))?;
-    generator().compile_fds(etcd)?;
-    generator().compile_fds(protox::compile(files("proto/atomix_2019")?, ["proto"])?)?;
+    generator(true).compile_fds(etcd)?;
+    generator(true).compile_fds(protox::compile(files("proto/atomix_2019")?, ["proto"])?)?;
     // The service `Runtime` has a method `connect`, like the clients with a transport.
-    generator().build_transport(false).compile_fds(protox::compile(files("proto/atomix_v4")?, ["proto"])?)?;
-    share_server(&out, &requests)
+    generator(false).compile_fds(protox::compile(files("proto/atomix_v4")?, ["proto"])?)?;
+    Ok(())
+}
+
+/// The generator of messages and, with the feature `grpc`, of services.
+fn generator(has_transport: bool) -> Config {
+    let mut config = Config::new();
+    config.bytes(["."]).enable_type_names();
+    if env::var_os("CARGO_FEATURE_GRPC").is_some() {
+        config.service_generator(Box::new(Services { has_transport }));
+    }
+    config
+}
+
+/// Generates clients with the standard codec, and servers with that of `src/codec.rs`.
+struct Services {
+    has_transport: bool,
+}
+
+impl ServiceGenerator for Services {
+    fn generate(&mut self, service: Service, code: &mut String) {
+        let both = tonic_prost_build::configure().build_transport(self.has_transport);
+        let mut server = both.clone().build_client(false);
+        if service.package != PEER_PACKAGE {
+            server = server.codec_path("crate::codec::ServerCodec");
+        }
+        both.build_server(false).service_generator().generate(service.clone(), code);
+        server.service_generator().generate(service, code);
+    }
 }
 
 /// The `.proto` files in a directory and below it, in a fixed order.
@@ -99,8 +126,8 @@ fn packages(descriptors: &FileDescriptorSet) -> String {
     names.into_iter().flat_map(|name| ["package!(", name, ");\n"]).collect()
 }
 
-/// The table of `src/known_fields.rs`, and the message ID of the request for the path of each method of a primitive.
-fn known_fields(descriptors: &FileDescriptorSet) -> (String, BTreeMap<String, usize>) {
+/// The two tables of `src/known_fields.rs`.
+fn known_fields(descriptors: &FileDescriptorSet) -> (String, String) {
     let of_files = descriptors.file.iter().flat_map(|file| {
         file.message_type.iter().map(move |it| (format!(".{}.{}", file.package(), it.name()), it))
     });
@@ -119,57 +146,11 @@ fn known_fields(descriptors: &FileDescriptorSet) -> (String, BTreeMap<String, us
             with_reference.insert(name.as_str());
         }
     }
-    let mut requests = BTreeMap::new();
-    for file in &descriptors.file {
-        for service in &file.service {
-            for method in service.method.iter().filter(|it| with_reference.contains(it.input_type())) {
-                let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
-                requests.insert(path, id(method.input_type()));
-            }
-        }
-    }
-    (format!("&{:?}", Vec::from_iter(fields)), requests)
-}
-
-/// Makes the generated methods use `src/server.rs`. If tonic generates other code one day, that module is reported as unused.
-fn share_server(out: &Path, requests: &BTreeMap<String, usize>) -> Result<(), Box<dyn Error>> {
-    for file in fs::read_dir(out)? {
-        let path = file?.path();
-        if path.extension().is_none_or(|extension| extension != "rs") {
-            continue;
-        }
-        let generated = fs::read_to_string(&path)?;
-        let mut parts = generated.split(METHOD_START);
-        let mut code = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            // The last string before a method is its path.
-            let request = code.rsplit('"').nth(1).and_then(|path| requests.get(path)).copied().unwrap_or(0);
-            code.push_str(&shared_method(part, request).unwrap_or_else(|| streaming_method(part)));
-        }
-        fs::write(path, code)?;
-    }
-    Ok(())
-}
-
-/// Keeps the method at the start of `code`, which has a stream of requests. The session stream gets its own codec.
-fn streaming_method(code: &str) -> String {
-    let count = usize::from(code.contains("<T as Session>::stream("));
-    let code = code.replacen("tonic_prost::ProstCodec::default()", "crate::server::SessionCodec", count);
-    format!("{METHOD_START}{code}")
-}
-
-/// Replaces the method at the start of `code`. `None` if it has a stream of requests.
-fn shared_method(code: &str, request: usize) -> Option<String> {
-    let (method, rest) = code.split_once("Ok(res)")?;
-    let rest = rest.split_once("Box::pin(fut)")?.1;
-    let shape =
-        ["unary", "server_streaming"].into_iter().find(|shape| method.contains(&format!("grpc.{shape}(")))?;
-    let handler = method.split_once("<T as ")?.1.split_once('(')?.0;
-    Some(format!(
-        "let method = crate::server::Method::new(
-            self.inner.clone(), |service, request| <T as {handler}(service, request), crate::server::encode_{shape});
-        crate::server::{shape}(method, req, {request}, (self.max_decoding_message_size, self.max_encoding_message_size)){rest}"
-    ))
+    let methods = descriptors.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
+    let inputs = methods.map(|method| method.input_type()).filter(|input| with_reference.contains(input));
+    let requests: BTreeSet<_> =
+        inputs.filter_map(|input| Some((input.strip_prefix('.')?.rsplit_once('.')?, id(input)))).collect();
+    (format!("&{:?}", Vec::from_iter(fields)), format!("&{:?}", Vec::from_iter(requests)))
 }
 
 /// The descriptors for the binary: with comments, without the other positions in the source files.

@@ -1,18 +1,14 @@
-//! Encoding and decoding of the messages that contain the operations of all primitive types.
-//!
-//! The methods of [`Message`] are generic, so each crate would compile its own copy for hundreds of messages. These methods have
-//! the same names, take precedence, and are compiled once.
+//! Methods that releases offered on three messages. Programs call them without importing [`Message`], so they stay.
 
-use bytes::{Buf, Bytes};
+use bytes::Buf;
 use prost::{DecodeError, Message};
 
 use crate::primitive::v1::{Command, Event, Query};
 
-macro_rules! compiled_once {
+macro_rules! forward {
     ($($Envelope:ident),+) => {$(
         impl $Envelope {
             /// As [`Message::encode_to_vec`].
-            #[inline(never)]
             pub fn encode_to_vec(&self) -> Vec<u8> {
                 Message::encode_to_vec(self)
             }
@@ -21,16 +17,11 @@ macro_rules! compiled_once {
             ///
             /// # Errors
             /// If the bytes are not a valid message.
-            pub fn decode(mut encoded: impl Buf) -> Result<Self, DecodeError> {
-                Self::decode_bytes(encoded.copy_to_bytes(encoded.remaining()))
-            }
-
-            #[inline(never)]
-            fn decode_bytes(encoded: Bytes) -> Result<Self, DecodeError> {
+            pub fn decode(encoded: impl Buf) -> Result<Self, DecodeError> {
                 Message::decode(encoded)
             }
         }
     )+};
 }
 
-compiled_once!(Command, Query, Event);
+forward!(Command, Query, Event);

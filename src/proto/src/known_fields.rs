@@ -7,16 +7,22 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use synod_types::{Error, ErrorCode};
 
 /// The number of a message type in [`FIELDS`]. 0 stands for content that is not checked.
-pub(crate) type MessageId = u16;
+type MessageId = u16;
 
 /// All fields in ascending order: the message, the field number, and the type of the field.
 static FIELDS: &[(MessageId, u16, MessageId)] = include!(concat!(env!("OUT_DIR"), "/fields.rs"));
 
+/// The requests for primitives in ascending order: the package and name of the message, and its number.
+static REQUESTS: &[((&str, &str), MessageId)] = include!(concat!(env!("OUT_DIR"), "/requests.rs"));
+
 /// Decoding rejects messages that are nested more deeply.
 const DEPTH_MAX: u32 = 100;
 
-/// Checks that this version knows all fields of a request. An invalid encoding is left to the decoder.
-pub(crate) fn check(request: MessageId, encoded: &[u8]) -> Result<(), Error> {
+/// Checks that this version knows all fields of a message, if it is a request for a primitive. An invalid encoding is
+/// left to the decoder.
+pub(crate) fn check(package: &str, name: &str, encoded: &[u8]) -> Result<(), Error> {
+    let found = REQUESTS.binary_search_by_key(&(package, name), |request| request.0);
+    let request = found.ok().and_then(|at| REQUESTS.get(at)).map_or(0, |request| request.1);
     if !has_unknown_field(request, encoded, 0) {
         return Ok(());
     }

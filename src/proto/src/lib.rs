@@ -13,6 +13,8 @@ pub mod atomix_2019;
 #[cfg(feature = "grpc")]
 pub mod atomix_source;
 pub mod atomix_v4;
+#[cfg(feature = "grpc")]
+mod codec;
 mod convert;
 mod envelopes;
 mod kind;
@@ -22,8 +24,6 @@ mod limited;
 mod options;
 #[cfg(feature = "samples")]
 pub mod samples;
-#[cfg(feature = "grpc")]
-mod server;
 
 pub use convert::ERROR_METADATA;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};

@@ -1,0 +1,67 @@
+//! The codec of all gRPC servers for clients. It checks each request before a service sees it:
+//!
+//! - The number of its fields is limited ([`decode_request`]).
+//! - A request for a primitive has no field that this version does not know ([`known_fields`]).
+
+use std::marker::PhantomData;
+
+use bytes::Buf as _;
+use prost::{Message, Name};
+use tonic::Status;
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
+use tonic_prost::ProstEncoder;
+
+use crate::{decode_request, known_fields};
+
+/// Initial size of the two buffers of each call. Most messages are smaller.
+const BUFFER_BYTES: usize = 1 << 10;
+
+/// The responses of a stream that are ready are sent together, up to this size.
+const BATCH_BYTES: usize = 32 << 10;
+
+/// The codec of one method, and its decoder.
+pub(crate) struct ServerCodec<Response, Request>(PhantomData<fn(Response) -> Request>);
+
+impl<Response, Request> Default for ServerCodec<Response, Request> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<Response: Message + 'static, Request: Name + Default + 'static> Codec
+    for ServerCodec<Response, Request>
+{
+    type Encode = Response;
+    type Decode = Request;
+    type Encoder = ProstEncoder<Response>;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, BATCH_BYTES))
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self::default()
+    }
+}
+
+impl<Response, Request: Name + Default> Decoder for ServerCodec<Response, Request> {
+    type Item = Request;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Request>, Status> {
+        let encoded = buffer.copy_to_bytes(buffer.remaining());
+        known_fields::check(Request::PACKAGE, Request::NAME, &encoded).map_err(rejected)?;
+        let request = decode_request(encoded).map_err(rejected)?;
+        // gRPC specifies this code for messages that cannot be decoded.
+        request.map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+fn rejected(error: synod_types::Error) -> Status {
+    crate::types::v1::Error::from(error).into()
+}
