@@ -14,6 +14,7 @@
 //! Out of scope: how clients are authenticated.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use synod_primitives::{application_of, application_of_command, required_level, required_level_of_query};
 use synod_proto::log::v1::proposal::Body as ProposalBody;
@@ -25,9 +26,9 @@ use synod_storage::state::{Fault, StateRead};
 use synod_types::{AccessLevel, Error, ErrorCode, PrimitiveId};
 
 use crate::event::ClientId;
+use crate::machine::Machine;
 use crate::reads::Read;
 use crate::reads::usage::User;
-use crate::replica::Replica;
 
 /// An authenticated user and its permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,18 +88,35 @@ fn missing() -> Error {
     Error::new(ErrorCode::UnknownPrimitive, "no such primitive on this partition")
 }
 
-impl Replica {
+/// The users of clients. Clients that are not in it can do everything.
+#[derive(Debug, Default)]
+pub(crate) struct Callers(BTreeMap<ClientId, Arc<Caller>>);
+
+impl Callers {
+    pub(crate) fn insert(&mut self, client: ClientId, caller: Arc<Caller>) {
+        self.0.insert(client, caller);
+    }
+
+    pub(crate) fn remove(&mut self, client: ClientId) {
+        self.0.remove(&client);
+    }
+
     /// The user of a client.
     pub(crate) fn user_of(&self, client: ClientId) -> User {
-        self.callers.get(&client).map(|caller| caller.id)
+        self.0.get(&client).map(|caller| caller.id)
     }
 
     /// Adds the user of the client and its restrictions to a proposal.
     ///
     /// # Errors
     /// [`ErrorCode::Forbidden`] if the user can execute the command on no application.
-    pub(crate) fn authorize(&self, client: ClientId, proposal: Proposal) -> Result<Proposal, Error> {
-        let Some(caller) = self.callers.get(&client) else { return Ok(proposal) };
+    pub(crate) fn authorize(
+        &self,
+        client: ClientId,
+        proposal: Proposal,
+        machine: &Machine,
+    ) -> Result<Proposal, Error> {
+        let Some(caller) = self.0.get(&client) else { return Ok(proposal) };
         let restriction = match &proposal.body {
             Some(ProposalBody::Command(command)) => {
                 let command = Command::decode(command.clone()).ok();
@@ -109,8 +127,8 @@ impl Replica {
                 let level = if command.guard.is_some() { level.max(AccessLevel::Write) } else { level };
                 let restriction = caller.restriction(level);
                 if let Some(nowhere) = restriction.as_ref().filter(|it| it.applications.is_empty()) {
-                    let application = application_of_command(self.machine.store(), &command).ok().flatten();
-                    let group = &self.machine.configuration().group;
+                    let application = application_of_command(machine.store(), &command).ok().flatten();
+                    let group = &machine.configuration().group;
                     return Err(denial(nowhere, group, application.as_deref()));
                 }
                 restriction
@@ -121,17 +139,22 @@ impl Replica {
     }
 
     /// Checks that a client can execute a read. The inner error is the reply.
-    pub(crate) fn check_read(&self, client: ClientId, read: &Read) -> Result<Result<(), Error>, Fault> {
-        let Some(caller) = self.callers.get(&client) else { return Ok(Ok(())) };
+    pub(crate) fn check_read(
+        &self,
+        client: ClientId,
+        read: &Read,
+        machine: &Machine,
+    ) -> Result<Result<(), Error>, Fault> {
+        let Some(caller) = self.0.get(&client) else { return Ok(Ok(())) };
         if let Read::KeepAlive(session) = read {
-            return self.machine.check_session_user(*session, caller.id);
+            return machine.check_session_user(*session, caller.id);
         }
         let level = match read {
             Read::Query(query) => query.operation.as_ref().map_or(AccessLevel::Read, required_level_of_query),
             _ => AccessLevel::Read,
         };
         let Some(restriction) = caller.restriction(level) else { return Ok(Ok(())) };
-        let group = &self.machine.configuration().group;
+        let group = &machine.configuration().group;
         let primitive = match read {
             Read::KeepAlive(_) => return Ok(Ok(())),
             Read::Query(query)
@@ -155,7 +178,7 @@ impl Replica {
             Read::Watch(_, _, application) => (true, application.clone()),
             _ => (false, None),
         };
-        Ok(match application_of(self.machine.store(), PrimitiveId(primitive))?.or(proven) {
+        Ok(match application_of(machine.store(), PrimitiveId(primitive))?.or(proven) {
             Some(application) => check(&restriction, group, Some(&application)),
             None if is_watch => Err(missing()),
             None => Ok(()),

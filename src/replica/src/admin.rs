@@ -4,17 +4,18 @@
 use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
-use synod_protocol::{Change, Rejected, Role, Status};
+use synod_protocol::{Change, Protocol, Rejected, Role, Status};
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, LogIndex, MemberId, Monotonic, Quorums};
 
 use crate::Effect;
-use crate::event::Admin;
-use crate::machine::check_member;
-use crate::replica::Replica;
-use crate::writes::proposals::Waiter;
+use crate::event::{Admin, Options};
+use crate::leader::not_leader;
+use crate::machine::{Machine, check_member};
+use crate::snapshots::Snapshots;
+use crate::writes::proposals::{Proposals, Waiter};
 
 /// A member at most this many entries behind the commit index counts as caught up.
-const CAUGHT_UP_ENTRIES: u64 = 1_000;
+pub(crate) const CAUGHT_UP_ENTRIES: u64 = 1_000;
 
 /// Administrative requests in progress.
 #[derive(Debug, Default)]
@@ -22,7 +23,13 @@ pub(crate) struct AdminRequests {
     /// The membership change in progress: the request, the affected member and the log entry that carries the change.
     change: Option<(u64, MemberId, LogIndex)>,
     transfer: Option<Transfer>,
-    snapshots: Vec<u64>,
+}
+
+impl AdminRequests {
+    /// When a pending request must be checked again.
+    pub(crate) fn deadline(&self) -> Option<Monotonic> {
+        self.transfer.as_ref().map(|transfer| transfer.deadline)
+    }
 }
 
 #[derive(Debug)]
@@ -33,8 +40,22 @@ struct Transfer {
     deadline: Monotonic,
 }
 
-impl Replica {
-    pub(crate) fn admin(&mut self, request: u64, admin: Admin) {
+/// The parts of a replica that administrative requests use.
+pub(crate) struct Administration<'a> {
+    pub(crate) member: MemberId,
+    pub(crate) now: Monotonic,
+    pub(crate) options: &'a Options,
+    pub(crate) machine: &'a Machine,
+    pub(crate) requests: &'a mut AdminRequests,
+    pub(crate) protocol: &'a mut dyn Protocol,
+    pub(crate) proposals: &'a mut Proposals,
+    pub(crate) snapshots: &'a mut Snapshots,
+    pub(crate) effects: &'a mut Vec<Effect>,
+}
+
+impl Administration<'_> {
+    /// Starts a request, or replies why it cannot start.
+    pub(crate) fn start(&mut self, request: u64, admin: Admin) {
         let started = match admin {
             Admin::AddLearner(member) => {
                 let id = MemberId(member.id);
@@ -53,8 +74,7 @@ impl Replica {
             Admin::RaiseFeatureLevel(level) => self.raise_feature_level(request, level),
             Admin::SetLimits(limits) => self.set_limits(request, &limits),
             Admin::Snapshot => {
-                self.requests.snapshots.push(request);
-                self.snapshots.request_now();
+                self.snapshots.request_now(request);
                 Ok(())
             }
         };
@@ -66,7 +86,7 @@ impl Replica {
     fn raise_feature_level(&mut self, request: u64, level: FeatureLevel) -> Result<(), Error> {
         self.options.features.check_level(level)?;
         if self.protocol.leadership().role != Role::Leader {
-            return Err(self.not_leader());
+            return Err(not_leader(self.protocol, self.member));
         }
         let body = Some(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: level.get() }));
         self.proposals.push(Proposal { body, ..Proposal::default() }, Waiter::Admin(request));
@@ -75,10 +95,10 @@ impl Replica {
 
     fn set_limits(&mut self, request: u64, limits: &Limits) -> Result<(), Error> {
         if self.protocol.leadership().role != Role::Leader {
-            return Err(self.not_leader());
+            return Err(not_leader(self.protocol, self.member));
         }
         let proposal = Proposal { body: Some(Body::SetLimits(limits.into())), ..Proposal::default() };
-        self.check_features(&proposal)?;
+        self.options.features.check_for_log(&proposal, self.machine, self.protocol.leadership().term)?;
         self.proposals.push(proposal, Waiter::Admin(request));
         Ok(())
     }
@@ -96,17 +116,10 @@ impl Replica {
     /// Translates a rejection by the protocol into an error for the operator.
     fn rejection(&self, rejected: Rejected) -> Error {
         match rejected {
-            Rejected::NotLeader => self.not_leader(),
+            Rejected::NotLeader => not_leader(self.protocol, self.member),
             Rejected::Busy => Error::new(ErrorCode::Unavailable, "too many requests in flight: try again"),
             Rejected::Invalid(why) | Rejected::Fatal(why) => Error::new(ErrorCode::Conflict, why),
         }
-    }
-
-    /// Whether this replica has applied nearly everything that it knows to be committed, and could replace a primary. Cheap.
-    pub fn has_caught_up(&self) -> bool {
-        let applied = self.machine.applied().log_index;
-        self.protocol.known_commit().get().saturating_sub(applied.get()) <= CAUGHT_UP_ENTRIES
-            && self.protocol.is_in_configuration()
     }
 
     fn check_caught_up(&self, member: MemberId) -> Result<(), Error> {
@@ -171,7 +184,7 @@ impl Replica {
         }
         let status = self.protocol.status();
         if status.leadership.role != Role::Leader {
-            return Err(self.not_leader());
+            return Err(not_leader(self.protocol, self.member));
         }
         if to == Some(self.member) {
             self.effects.push(Effect::AdminReply(request, Ok(self.member.get())));
@@ -187,7 +200,7 @@ impl Replica {
     }
 
     /// Replies to the requests that have completed or can no longer complete.
-    pub(crate) fn complete_requests(&mut self) {
+    pub(crate) fn complete(&mut self) {
         self.complete_change();
         self.complete_transfer();
     }
@@ -224,19 +237,6 @@ impl Replica {
         let request = transfer.request;
         self.requests.transfer = None;
         self.effects.push(Effect::AdminReply(request, answer));
-    }
-
-    /// Replies to all snapshot requests after a snapshot has been saved or has failed.
-    pub(crate) fn answer_snapshot_requests(&mut self, outcome: &Result<LogIndex, Error>) {
-        for request in std::mem::take(&mut self.requests.snapshots) {
-            let answer = outcome.clone().map(LogIndex::get);
-            self.effects.push(Effect::AdminReply(request, answer));
-        }
-    }
-
-    /// When a pending request must be checked again.
-    pub(crate) fn requests_deadline(&self) -> Option<Monotonic> {
-        self.requests.transfer.as_ref().map(|transfer| transfer.deadline)
     }
 }
 

@@ -27,7 +27,6 @@
 
 mod access;
 mod admin;
-mod answers;
 mod event;
 mod leader;
 pub mod machine;

@@ -1,5 +1,6 @@
-//! The leader's own work: it advances log time, expires sessions, fires timers, evicts entries of caches, and batches queued
-//! writes into log entries.
+//! The leader's own work: it advances log time, expires sessions, fires timers and evicts entries of caches.
+//!
+//! `active` is the time of the [`ActiveClock`](expiry::ActiveClock), and `now` that of the monotonic clock.
 
 pub(crate) mod eviction;
 pub(crate) mod expiry;
@@ -10,14 +11,14 @@ use std::time::Duration;
 
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{CloseSession, Proposal};
-use synod_protocol::{Rejected, Role};
+use synod_protocol::Protocol;
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, LogIndex, LogTime, Monotonic, SessionId, Term};
+use synod_types::{Error, ErrorCode, LogIndex, LogTime, MemberId, Monotonic, SessionId, Term};
 
-use crate::leader::eviction::Eviction;
+use crate::leader::eviction::{Eviction, Uses};
 use crate::leader::expiry::Expiry;
-use crate::replica::Replica;
-use crate::writes::proposals::Waiter;
+use crate::machine::Machine;
+use crate::writes::proposals::{Proposals, Waiter};
 
 /// Delay before a leader retries its own rejected proposals. Proposals are rejected during a leadership transfer.
 const REJECTED_DELAY: Duration = Duration::from_millis(20);
@@ -39,156 +40,133 @@ pub(crate) struct Leading {
     /// The last entry that was proposed to fire a timer, until it is applied.
     tick: Option<LogIndex>,
     /// Earliest time for the next proposal of its own, after one was rejected.
-    pub(crate) not_before: Monotonic,
+    not_before: Monotonic,
 }
 
-impl Replica {
-    /// Starts to lead once all earlier committed entries are applied, then does all work that is due.
-    pub(crate) fn lead(&mut self) -> Result<(), Fault> {
-        let leadership = self.protocol.leadership();
-        if leadership.role != Role::Leader || !self.protocol.is_settled_leader() {
-            return Ok(());
-        }
-        if self.leading.as_ref().is_none_or(|leading| leading.term != leadership.term) {
-            // An entry of this term is committed, but might not be applied yet.
-            if self.machine.applied().term != leadership.term {
-                return Ok(());
-            }
-            self.start_leading(leadership.term)?;
-        }
-        self.expire_sessions();
-        self.evict()?;
-        self.propose();
-        Ok(())
-    }
+/// What the next entry of a leader carries in addition to writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NextEntry {
+    pub(crate) time: LogTime,
+    /// Whether it announces the leader change.
+    pub(crate) announces: bool,
+    /// Whether it fires a timer.
+    pub(crate) ticks: bool,
+}
 
+impl Leading {
     /// Gives every session its full timeout: the previous leader might have answered a keep-alive just before.
-    fn start_leading(&mut self, term: Term) -> Result<(), Fault> {
-        let now = self.clock.now();
+    pub(crate) fn start(
+        term: Term,
+        machine: &Machine,
+        last_timestamp: (LogTime, Duration),
+        now: Monotonic,
+        active: Duration,
+    ) -> Result<Self, Fault> {
         let mut expiry = Expiry::default();
-        for (session, timeout_ms) in self.machine.session_timeouts_ms()? {
-            expiry.grant(session, Duration::from_millis(timeout_ms), now);
+        for (session, timeout_ms) in machine.session_timeouts_ms()? {
+            expiry.grant(session, Duration::from_millis(timeout_ms), active);
         }
         // Time since the last timestamp counts. The timestamp was assigned before the entry was applied here, so
         // nothing expires early. Counting from now would restart every TTL in an idle group.
-        let base = self.last_timestamp;
-        self.leading = Some(Leading {
+        let base = last_timestamp;
+        Ok(Self {
             term,
             expiry,
             eviction: Eviction::default(),
             base,
             announced: false,
             tick: None,
-            not_before: self.now,
-        });
-        Ok(())
+            not_before: now,
+        })
     }
 
     /// Log time of this leader: the last timestamp before its term plus the time that its clock has counted since.
-    fn log_time(&self, leading: &Leading) -> LogTime {
-        let (time, began) = leading.base;
-        let passed = self.clock.now().saturating_sub(began);
+    fn log_time(&self, active: Duration) -> LogTime {
+        let (time, began) = self.base;
+        let passed = active.saturating_sub(began);
         time.plus_ms(u64::try_from(passed.as_millis()).unwrap_or(u64::MAX))
     }
 
-    fn expire_sessions(&mut self) {
-        let now = self.clock.now();
-        let Some(leading) = &mut self.leading else { return };
-        for session in leading.expiry.take_due(now, EXPIRIES_MAX) {
+    /// Queues the expiries of sessions and the evictions that are due.
+    pub(crate) fn queue_due(
+        &mut self,
+        now: Monotonic,
+        active: Duration,
+        machine: &Machine,
+        uses: &Uses,
+        proposals: &mut Proposals,
+    ) -> Result<(), Fault> {
+        for session in self.expiry.take_due(active, EXPIRIES_MAX) {
             let body = Some(Body::CloseSession(CloseSession { expired: true }));
             let proposal = Proposal { session_id: session.get(), body, ..Proposal::default() };
-            self.proposals.push(proposal, Waiter::Expiry(session));
+            proposals.push(proposal, Waiter::Expiry(session));
         }
+        if self.not_before <= now { self.eviction.evict(now, machine, uses, proposals) } else { Ok(()) }
     }
 
-    /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due or the leader change must be
-    /// announced.
-    fn propose(&mut self) {
-        loop {
-            let Some(leading) = &self.leading else { return };
-            let (announce, time) = (!leading.announced, self.log_time(leading));
-            let ticks = leading.tick.is_none() && self.machine.next_deadline().is_some_and(|due| due <= time);
-            if !self.can_propose() || (!announce && !ticks && !self.proposals.has_queued()) {
-                return;
-            }
-            let (batch, waiters) = self.proposals.next_batch(time, announce, &self.options);
-            match self.protocol.propose(batch) {
-                Ok(index) => {
-                    self.proposals.proposed(index, self.protocol.leadership().term, waiters);
-                    if let Some(leading) = &mut self.leading {
-                        leading.announced = true;
-                        leading.tick = leading.tick.or(ticks.then_some(index));
-                    }
-                }
-                Err(rejected) => {
-                    self.reject_writes(&waiters, &rejected);
-                    return;
-                }
-            }
-        }
+    pub(crate) fn next_entry(&self, active: Duration, machine: &Machine) -> NextEntry {
+        let time = self.log_time(active);
+        let ticks = self.tick.is_none() && machine.next_deadline().is_some_and(|due| due <= time);
+        NextEntry { time, announces: !self.announced, ticks }
     }
 
-    fn reject_writes(&mut self, waiters: &[Waiter], rejected: &Rejected) {
-        self.proposals.rejected(waiters);
-        if let Some(leading) = &mut self.leading {
-            leading.not_before = self.now + REJECTED_DELAY;
-            for waiter in waiters {
-                match waiter {
-                    Waiter::Expiry(session) => {
-                        leading.expiry.retry(*session, self.clock.now() + REJECTED_DELAY);
-                    }
-                    Waiter::Eviction(cache) => leading.eviction.rejected(*cache),
-                    _ => {}
-                }
-            }
-        }
-        let error = match rejected {
-            Rejected::NotLeader => self.not_leader(),
-            _ => Error::new(
-                ErrorCode::Unavailable,
-                "a leadership transfer is in progress, or too many requests are in flight",
-            ),
-        };
+    /// Records that the protocol accepted an entry.
+    pub(crate) fn proposed(&mut self, index: LogIndex, entry: NextEntry) {
+        self.announced = true;
+        self.tick = self.tick.or(entry.ticks.then_some(index));
+    }
+
+    /// Records that the protocol rejected an entry, so that the leader's own proposals in it are retried.
+    pub(crate) fn rejected(&mut self, now: Monotonic, active: Duration, waiters: &[Waiter]) {
+        self.not_before = now + REJECTED_DELAY;
         for waiter in waiters {
-            self.reply_to_waiter(*waiter, &error);
+            match waiter {
+                Waiter::Expiry(session) => self.expiry.retry(*session, active + REJECTED_DELAY),
+                Waiter::Eviction(cache) => self.eviction.rejected(*cache),
+                _ => {}
+            }
         }
     }
 
-    /// Updates the leader's timers and sessions after an entry was applied.
-    pub(crate) fn entry_applied(
+    /// Updates the timers and sessions after an entry was applied.
+    pub(crate) fn applied(
         &mut self,
+        active: Duration,
         index: LogIndex,
         opened: &[(SessionId, u64)],
         closed: &[SessionId],
     ) {
-        let now = self.clock.now();
-        let Some(leading) = &mut self.leading else { return };
-        leading.tick = leading.tick.filter(|tick| *tick > index);
+        self.tick = self.tick.filter(|tick| *tick > index);
         for (session, timeout_ms) in opened {
-            leading.expiry.grant(*session, Duration::from_millis(*timeout_ms), now);
+            self.expiry.grant(*session, Duration::from_millis(*timeout_ms), active);
         }
         for session in closed {
-            leading.expiry.remove(*session);
+            self.expiry.remove(*session);
         }
     }
 
-    /// When the leader must next expire a session, fire a timer or evict entries.
-    pub(crate) fn leader_deadline(&self) -> Option<Monotonic> {
-        let leading = self.leading.as_ref()?;
-        let active = self.clock.now();
-        let expiry = leading.expiry.next().map(|due| due.saturating_sub(active));
-        let timers = match leading.tick {
-            None if self.can_propose() => self.machine.next_deadline(),
-            _ => None,
-        };
-        let eviction = leading.eviction.deadline(self.now).map(|due| due.since(self.now));
-        let time = self.log_time(leading);
-        let timers = timers.map(|due| Duration::from_millis(due.get().saturating_sub(time.get())));
-        expiry
-            .into_iter()
-            .chain(timers)
-            .chain(eviction)
-            .min()
-            .map(|wait| (self.now + wait).max(leading.not_before))
+    /// When the leader must next expire a session, evict entries or fire `timer`.
+    pub(crate) fn deadline(
+        &self,
+        now: Monotonic,
+        active: Duration,
+        timer: Option<LogTime>,
+    ) -> Option<Monotonic> {
+        let expiry = self.expiry.next().map(|due| due.saturating_sub(active));
+        let eviction = self.eviction.deadline(now).map(|due| due.since(now));
+        let time = self.log_time(active);
+        let timer = timer.filter(|_| self.tick.is_none());
+        let timer = timer.map(|due| Duration::from_millis(due.get().saturating_sub(time.get())));
+        expiry.into_iter().chain(timer).chain(eviction).min().map(|wait| (now + wait).max(self.not_before))
+    }
+}
+
+/// The error for a request that only the leader serves.
+pub(crate) fn not_leader(protocol: &dyn Protocol, member: MemberId) -> Error {
+    match protocol.leadership().leader.filter(|leader| *leader != member) {
+        Some(leader) => {
+            Error::new(ErrorCode::NotLeader, format!("not the leader of this partition: member {leader} is"))
+        }
+        None => Error::new(ErrorCode::NotLeader, "no leader is known: an election might be in progress"),
     }
 }

@@ -25,7 +25,9 @@ use synod_proto::primitive::v1::eviction::Policy;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Command, Eviction};
 use synod_proto::stream::v1::{Acknowledgment, ConsumerOptions, Retention, Start, consumer_options};
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind};
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term};
+
+use super::Machine;
 
 /// The level of a new partition.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
@@ -90,6 +92,22 @@ impl Features {
             self.supported
         );
         Err(Error::new(ErrorCode::NotSupported, message))
+    }
+
+    /// Checks that all members know everything in a proposal, before the leader of this term logs it.
+    pub(crate) fn check_for_log(
+        &self,
+        proposal: &Proposal,
+        machine: &Machine,
+        term: Term,
+    ) -> Result<(), Error> {
+        let checked = self.check_proposal(proposal, machine.configuration().feature_level);
+        // Otherwise, the level might be higher, and an earlier attempt of the request might have been executed.
+        let is_level_known = machine.applied().term == term;
+        if checked.is_err() && !is_level_known {
+            return Err(Error::new(ErrorCode::Unavailable, "the new leader is not ready yet: try again"));
+        }
+        checked
     }
 
     /// Checks that all members of a partition with this level know everything in a proposal.

@@ -6,12 +6,13 @@
 //! right: the leader reports the difference, and all continue.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
-use synod_protocol::{Message, MessageKind, Role, StateCheck};
+use synod_protocol::{Leadership, Message, MessageKind, Role, StateCheck};
 use synod_storage::state::StateHash;
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic, Term};
 
-use crate::replica::Replica;
+use super::Machine;
 
 /// Number of log entries whose state hash is kept. A member that lags further behind is compared in a later round.
 const ENTRIES_KEPT: usize = 1_024;
@@ -97,32 +98,37 @@ impl StateChecks {
     pub(crate) fn difference(&self) -> Option<Error> {
         self.round.difference().or_else(|| self.difference.clone())
     }
-}
 
-impl Replica {
-    /// Starts a round if this replica leads and one is due.
-    pub(crate) fn start_state_check_if_due(&mut self) {
-        if self.leading.is_none() {
-            (self.checks.round, self.checks.difference) = (Round::default(), None);
+    /// Forgets the rounds of a replica that does not lead.
+    pub(crate) fn stop_rounds(&mut self) {
+        (self.round, self.difference) = (Round::default(), None);
+    }
+
+    /// Starts a round of a leader, if one is due.
+    pub(crate) fn start_round_if_due(
+        &mut self,
+        now: Monotonic,
+        interval: Duration,
+        member: MemberId,
+        machine: &Machine,
+    ) {
+        if now < self.next_round {
             return;
         }
-        if self.now < self.checks.next_round {
-            return;
-        }
-        self.checks.next_round = self.now + self.options.state_check_interval;
-        let entry = self.machine.applied().log_index;
-        let hashes = BTreeMap::from([(self.member, self.machine.state_hash())]);
-        let previous = std::mem::replace(&mut self.checks.round, Round { entry, hashes });
-        self.checks.difference = previous.difference();
+        self.next_round = now + interval;
+        let entry = machine.applied().log_index;
+        let hashes = BTreeMap::from([(member, machine.state_hash())]);
+        let previous = std::mem::replace(&mut self.round, Round { entry, hashes });
+        self.difference = previous.difference();
     }
 
     /// Adds the question of a leader, or the answer of another member, to a message.
-    pub(crate) fn add_state_check(&self, message: &mut Message) {
-        let (entry, hash) = if message.has_kind(MessageKind::Heartbeat) && self.leading.is_some() {
-            let round = &self.checks.round;
-            (round.entry, round.majority(&self.machine.members().membership().voters))
+    pub(crate) fn add_to(&self, message: &mut Message, leads: bool, machine: &Machine) {
+        let (entry, hash) = if message.has_kind(MessageKind::Heartbeat) && leads {
+            let round = &self.round;
+            (round.entry, round.majority(&machine.members().membership().voters))
         } else if message.has_kind(MessageKind::HeartbeatResponse) {
-            (self.checks.asked, self.checks.own(self.checks.asked))
+            (self.asked, self.own(self.asked))
         } else {
             return;
         };
@@ -133,32 +139,36 @@ impl Replica {
     ///
     /// # Errors
     /// If a majority has another state than this replica, which must then stop.
-    pub(crate) fn compare_states(&mut self, report: &StateReport) -> Result<(), Error> {
+    pub(crate) fn compare(
+        &mut self,
+        report: &StateReport,
+        leadership: Leadership,
+        machine: &Machine,
+    ) -> Result<(), Error> {
         let StateReport { from, term, asks, check: StateCheck { entry, hash } } = *report;
-        let leadership = self.protocol.leadership();
         let hash = hash.map(StateHash::from_u128);
         if term != leadership.term {
             return Ok(());
         }
         let leads = leadership.role == Role::Leader;
         if asks && !leads && leadership.leader == Some(from) {
-            self.checks.asked = entry;
+            self.asked = entry;
             return self.check_own_state(entry, hash);
         }
         if let Some(hash) = hash
             && !asks
             && leads
-            && entry == self.checks.round.entry
+            && entry == self.round.entry
         {
-            self.checks.round.hashes.insert(from, hash);
-            let majority = self.checks.round.majority(&self.machine.members().membership().voters);
+            self.round.hashes.insert(from, hash);
+            let majority = self.round.majority(&machine.members().membership().voters);
             return self.check_own_state(entry, majority);
         }
         Ok(())
     }
 
     fn check_own_state(&self, entry: LogIndex, majority: Option<StateHash>) -> Result<(), Error> {
-        match (self.checks.own(entry), majority) {
+        match (self.own(entry), majority) {
             (Some(own), Some(majority)) if own != majority => {
                 let message = format!(
                     "the state of this replica after log entry {entry} differs from that of a majority of the replicas"

@@ -12,10 +12,10 @@ use crate::replica::Replica;
 use crate::writes::proposals::Waiter;
 
 /// A snapshot that was received from another member, before the protocol has processed the message that offers it.
-pub(crate) struct ReceivedSnapshot {
-    pub(crate) store: Box<dyn StateStore>,
-    pub(crate) history: History,
-    pub(crate) bytes: u64,
+pub(super) struct ReceivedSnapshot {
+    pub(super) store: Box<dyn StateStore>,
+    pub(super) history: History,
+    pub(super) bytes: u64,
 }
 
 impl Replica {
@@ -37,12 +37,12 @@ impl Replica {
         std::mem::take(&mut self.effects)
     }
 
-    pub(crate) fn apply_deferred(&mut self) -> Result<(), Error> {
+    pub(super) fn apply_deferred(&mut self) -> Result<(), Error> {
         std::mem::take(&mut self.deferred).iter().try_for_each(|entry| self.apply(entry))
     }
 
     /// Replaces the state with the snapshot that the protocol accepted.
-    pub(crate) fn restore(&mut self, metadata: SnapshotMetadata) -> Result<(), Error> {
+    pub(super) fn restore(&mut self, metadata: SnapshotMetadata) -> Result<(), Error> {
         let received = self
             .received
             .take()
@@ -59,12 +59,12 @@ impl Replica {
         self.checks.applied(metadata.index, self.machine.state_hash());
         self.last_timestamp = (self.machine.applied().time, self.clock.now());
         self.watches.rebase();
-        self.snapshot_restored(metadata, received.bytes);
+        self.snapshots.restored(metadata, received.bytes, &mut self.effects);
         self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
         Ok(())
     }
 
-    pub(crate) fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<(), Error> {
+    pub(super) fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<(), Error> {
         self.snapshots.applied(entry.index, entry.data.len());
         match entry.kind {
             EntryKind::Membership => {
@@ -80,8 +80,8 @@ impl Replica {
                 if !entry.data.is_empty() {
                     self.last_timestamp = (self.machine.applied().time, self.clock.now());
                 }
-                self.entry_applied(entry.index, &effects.opened, &effects.closed);
-                if self.leading.is_some() {
+                if let Some(leading) = &mut self.leading {
+                    leading.applied(self.clock.now(), entry.index, &effects.opened, &effects.closed);
                     self.effects.extend(effects.unfinished.into_iter().map(Effect::Unfinished));
                 }
                 let waiters = self.proposals.applied(entry.index, entry.term);

@@ -1,20 +1,18 @@
 //! The replica: processes inputs, drives the protocol and the state machine, and returns effects.
 
-pub(crate) mod committed;
-pub(crate) mod requests;
+mod committed;
+mod requests;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, Leadership, Message, Output, Protocol, Rejected, Role, SnapshotMetadata};
-use synod_storage::state::StateHash;
+use synod_storage::state::{Fault, StateHash};
 use synod_types::{Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic};
 
-use crate::access::Caller;
-use crate::admin::AdminRequests;
-use crate::event::{ClientId, Effect, Input, Options};
+use crate::access::Callers;
+use crate::admin::{AdminRequests, Administration, CAUGHT_UP_ENTRIES};
+use crate::event::{Effect, Input, Options};
 use crate::leader::Leading;
 use crate::leader::eviction::Uses;
 use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
@@ -25,7 +23,7 @@ use crate::reads::reply_budget::Replies;
 use crate::reads::watches::{Delivery, Watches};
 use crate::replica::committed::ReceivedSnapshot;
 use crate::snapshots::Snapshots;
-use crate::writes::proposals::Proposals;
+use crate::writes::proposals::{Proposals, Waiter};
 use crate::writes::slow_disk::DiskWork;
 
 /// Deadline of a replica that has stopped permanently: it has no more work, but must return some deadline.
@@ -33,35 +31,34 @@ const NO_DEADLINE: Duration = Duration::from_secs(3_600);
 
 /// One replica of a partition.
 pub struct Replica {
-    pub(crate) member: MemberId,
-    pub(crate) options: Options,
-    pub(crate) protocol: Box<dyn Protocol>,
-    pub(crate) machine: Machine,
-    pub(crate) proposals: Proposals,
-    pub(crate) reads: Reads,
-    /// The users of clients. Clients that are not in it can do everything.
-    pub(crate) callers: BTreeMap<ClientId, Arc<Caller>>,
-    pub(crate) replies: Replies,
-    pub(crate) watches: Watches,
-    pub(crate) leading: Option<Leading>,
+    member: MemberId,
+    options: Options,
+    protocol: Box<dyn Protocol>,
+    machine: Machine,
+    proposals: Proposals,
+    reads: Reads,
+    callers: Callers,
+    replies: Replies,
+    watches: Watches,
+    leading: Option<Leading>,
     /// The reads of caches.
-    pub(crate) uses: Uses,
-    pub(crate) snapshots: Snapshots,
-    pub(crate) requests: AdminRequests,
-    pub(crate) effects: Vec<Effect>,
-    pub(crate) now: Monotonic,
-    pub(crate) clock: ActiveClock,
+    uses: Uses,
+    snapshots: Snapshots,
+    requests: AdminRequests,
+    effects: Vec<Effect>,
+    now: Monotonic,
+    clock: ActiveClock,
     /// Log time of the last entry with a timestamp, and the active clock when the entry was applied.
-    pub(crate) last_timestamp: (LogTime, Duration),
-    pub(crate) leadership: Leadership,
+    last_timestamp: (LogTime, Duration),
+    leadership: Leadership,
     /// Committed entries that the next flush applies.
-    pub(crate) deferred: Vec<Entry>,
-    pub(crate) disk: DiskWork,
+    deferred: Vec<Entry>,
+    disk: DiskWork,
     next_progress: Monotonic,
     next_overdue_reads: Monotonic,
-    pub(crate) received: Option<ReceivedSnapshot>,
-    pub(crate) checks: StateChecks,
-    pub(crate) failed: bool,
+    received: Option<ReceivedSnapshot>,
+    checks: StateChecks,
+    failed: bool,
 }
 
 /// The status of a replica, for people and operators.
@@ -123,7 +120,7 @@ impl Replica {
             protocol,
             proposals: Proposals::default(),
             reads: Reads::default(),
-            callers: BTreeMap::new(),
+            callers: Callers::default(),
             replies: Replies::new(options.client_reply_bytes_max, options.reply_bytes_max),
             watches: Watches::new(machine.history().last(), options.events_in_flight_bytes_max),
             leading: None,
@@ -162,18 +159,21 @@ impl Replica {
                 self.disk.done(token, self.now);
                 self.protocol.persisted(self.now, token);
             }
-            Input::Caller(client, caller) => drop(self.callers.insert(client, caller)),
+            Input::Caller(client, caller) => self.callers.insert(client, caller),
             Input::Request(client, request) => self.request(client, request),
             Input::Disconnected(client) => {
-                self.callers.remove(&client);
+                self.callers.remove(client);
                 self.reads.remove_client(client);
                 self.replies.disconnect(client);
                 self.watches.remove_client(client);
             }
             Input::EventsSent(client, bytes) => self.watches.sent(client, bytes),
             Input::RepliesSent(client, bytes) => self.replies.sent(client, bytes),
-            Input::Admin(request, admin) => self.admin(request, admin),
-            Input::SnapshotSaved(metadata, outcome) => self.snapshot_saved(metadata, outcome),
+            Input::Admin(request, admin) => self.administration().start(request, admin),
+            Input::SnapshotSaved(metadata, outcome) => {
+                let (protocol, effects) = (&mut *self.protocol, &mut self.effects);
+                self.snapshots.saved(self.now, metadata, outcome, &self.options, protocol, effects);
+            }
             Input::SnapshotSent(member, success) => self.protocol.snapshot_sent(member, success),
             Input::SnapshotReceived { message, store, history, bytes } => {
                 self.received = Some(ReceivedSnapshot { store, history, bytes });
@@ -213,7 +213,10 @@ impl Replica {
         if self.watches.has_work() {
             return self.now;
         }
-        let own = [self.leader_deadline(), self.requests_deadline()].into_iter().flatten();
+        let timer = self.machine.next_deadline().filter(|_| self.can_propose());
+        let leader =
+            self.leading.as_ref().and_then(|leading| leading.deadline(self.now, self.clock.now(), timer));
+        let own = [leader, self.requests.deadline()].into_iter().flatten();
         own.chain([self.next_progress, self.next_overdue_reads, self.now + CALL_INTERVAL_MAX])
             .fold(self.protocol.deadline(), Monotonic::min)
     }
@@ -268,9 +271,42 @@ impl Replica {
         self.proposals.in_flight()
     }
 
+    /// Whether this replica has applied nearly everything that it knows to be committed, and could replace a primary. Cheap.
+    pub fn has_caught_up(&self) -> bool {
+        let applied = self.machine.applied().log_index;
+        self.protocol.known_commit().get().saturating_sub(applied.get()) <= CAUGHT_UP_ENTRIES
+            && self.protocol.is_in_configuration()
+    }
+
     /// The state machine, for inspection.
     pub const fn machine(&self) -> &Machine {
         &self.machine
+    }
+
+    /// The latest time that a call has reported.
+    #[cfg(test)]
+    pub(crate) const fn now(&self) -> Monotonic {
+        self.now
+    }
+
+    /// Whether this replica leads, and has applied all entries of earlier terms.
+    #[cfg(test)]
+    pub(crate) const fn is_leading(&self) -> bool {
+        self.leading.is_some()
+    }
+
+    fn administration(&mut self) -> Administration<'_> {
+        Administration {
+            member: self.member,
+            now: self.now,
+            options: &self.options,
+            machine: &self.machine,
+            requests: &mut self.requests,
+            protocol: &mut *self.protocol,
+            proposals: &mut self.proposals,
+            snapshots: &mut self.snapshots,
+            effects: &mut self.effects,
+        }
     }
 
     /// Whether queued writes can be proposed now.
@@ -278,11 +314,11 @@ impl Replica {
     /// An entry is applied here only when it is durable here. While earlier entries wait for the disk, a separate entry
     /// for new writes would not make their replies any faster. They wait instead, and share one entry, one disk write
     /// and one message to each member.
-    pub(crate) fn can_propose(&self) -> bool {
+    fn can_propose(&self) -> bool {
         !self.disk.is_busy() || !self.proposals.has_proposed()
     }
 
-    pub(crate) fn advance_time(&mut self, now: Monotonic) {
+    fn advance_time(&mut self, now: Monotonic) {
         self.now = self.now.max(now);
         self.clock.advance(self.now);
     }
@@ -291,7 +327,10 @@ impl Replica {
         let report = StateReport::of(&message);
         match self.protocol.step(self.now, message) {
             Ok(()) => {
-                if let Some(Err(error)) = report.map(|report| self.compare_states(&report)) {
+                if let Some(report) = report
+                    && let Err(error) =
+                        self.checks.compare(&report, self.protocol.leadership(), &self.machine)
+                {
                     self.fail(error);
                 }
             }
@@ -305,8 +344,17 @@ impl Replica {
         if self.protocol.deadline() <= self.now {
             self.protocol.tick(self.now);
         }
-        self.transfer_if_disk_is_slow();
-        self.start_state_check_if_due();
+        let applied = self.machine.applied().log_index;
+        self.disk.transfer_if_slow(self.now, &self.options, self.member, applied, &mut *self.protocol);
+        match self.leading {
+            Some(_) => self.checks.start_round_if_due(
+                self.now,
+                self.options.state_check_interval,
+                self.member,
+                &self.machine,
+            ),
+            None => self.checks.stop_rounds(),
+        }
         loop {
             self.update_leadership();
             self.lead()?;
@@ -325,9 +373,9 @@ impl Replica {
             self.end_overdue_reads();
         }
         self.deliver_events();
-        self.take_snapshot_if_due();
-        self.trim_log();
-        self.complete_requests();
+        self.snapshots.start_if_due(self.now, &self.options, &self.machine, &mut self.effects);
+        self.snapshots.trim_log(&self.options, &self.machine, &mut *self.protocol);
+        self.administration().complete();
         Ok(())
     }
 
@@ -348,6 +396,62 @@ impl Replica {
         self.leadership = leadership;
         let Leadership { role, term, leader } = leadership;
         self.effects.push(Effect::Role { role, term, leader });
+    }
+
+    /// Starts to lead once all earlier committed entries are applied, then does all work that is due.
+    fn lead(&mut self) -> Result<(), Fault> {
+        let Leadership { role, term, .. } = self.protocol.leadership();
+        if role != Role::Leader || !self.protocol.is_settled_leader() {
+            return Ok(());
+        }
+        let (now, active) = (self.now, self.clock.now());
+        let leading = match &mut self.leading {
+            Some(leading) if leading.term == term => leading,
+            // An entry of this term is committed, but might not be applied yet.
+            _ if self.machine.applied().term != term => return Ok(()),
+            other => other.insert(Leading::start(term, &self.machine, self.last_timestamp, now, active)?),
+        };
+        leading.queue_due(now, active, &self.machine, &self.uses, &mut self.proposals)?;
+        self.propose();
+        Ok(())
+    }
+
+    /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due or the leader change must be
+    /// announced.
+    fn propose(&mut self) {
+        while self.can_propose()
+            && let Some(leading) = &mut self.leading
+        {
+            let entry = leading.next_entry(self.clock.now(), &self.machine);
+            if !entry.announces && !entry.ticks && !self.proposals.has_queued() {
+                return;
+            }
+            let (batch, waiters) = self.proposals.next_batch(entry.time, entry.announces, &self.options);
+            match self.protocol.propose(batch) {
+                Ok(index) => {
+                    self.proposals.proposed(index, self.protocol.leadership().term, waiters);
+                    leading.proposed(index, entry);
+                }
+                Err(rejected) => {
+                    leading.rejected(self.now, self.clock.now(), &waiters);
+                    return self.reject_writes(&waiters, &rejected);
+                }
+            }
+        }
+    }
+
+    fn reject_writes(&mut self, waiters: &[Waiter], rejected: &Rejected) {
+        self.proposals.rejected(waiters);
+        let error = match rejected {
+            Rejected::NotLeader => self.not_leader(),
+            _ => Error::new(
+                ErrorCode::Unavailable,
+                "a leadership transfer is in progress, or too many requests are in flight",
+            ),
+        };
+        for waiter in waiters {
+            self.reply_to_waiter(*waiter, &error);
+        }
     }
 
     fn fail_pending(&mut self) {
@@ -377,10 +481,10 @@ impl Replica {
         }
     }
 
-    pub(crate) fn carry_out(&mut self, output: Output) -> Result<(), Error> {
+    fn carry_out(&mut self, output: Output) -> Result<(), Error> {
         let Output { send, send_snapshot, snapshot_needed, persist, restored, committed, reads } = output;
         for (to, mut message) in send {
-            self.add_state_check(&mut message);
+            self.checks.add_to(&mut message, self.leading.is_some(), &self.machine);
             self.effects.push(Effect::Send(to, message));
         }
         self.effects.extend(send_snapshot.into_iter().map(|(to, message)| Effect::SendSnapshot(to, message)));
@@ -417,7 +521,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn fail(&mut self, error: Error) {
+    fn fail(&mut self, error: Error) {
         if self.failed {
             return;
         }
@@ -428,7 +532,7 @@ impl Replica {
     }
 }
 
-pub(crate) fn compacted() -> Error {
+fn compacted() -> Error {
     let message =
         "the change history no longer contains this position: read the state again and watch from there";
     Error::new(ErrorCode::Compacted, message)

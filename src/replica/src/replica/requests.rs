@@ -1,4 +1,4 @@
-//! Client requests: validated, queued, and served when they are ready.
+//! Client requests: validated, queued, served when they are ready, and answered.
 
 use bytes::Bytes;
 use synod_primitives as primitives;
@@ -6,14 +6,17 @@ use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::session::v1::{self as session, Consistency, Request, Watching, reply, request};
+use synod_proto::types::v1::{Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
-use synod_protocol::Role;
+use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId};
+use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId, Term};
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
+use crate::leader::not_leader;
 use crate::machine::check_open;
+use crate::reads::reply_budget::payload_bytes;
 use crate::reads::usage::user_share;
 use crate::reads::watches::{Filter, Keys};
 use crate::reads::{LARGE_BYTES_MAX, Read, Waiting};
@@ -27,8 +30,8 @@ const READ_OVERHEAD_BYTES: u64 = 1_024;
 const NAME_BYTES_MAX: u64 = 255;
 
 impl Replica {
-    pub(crate) fn request(&mut self, client: ClientId, request: Request) {
-        let (user, tag) = (self.user_of(client), request.tag);
+    pub(super) fn request(&mut self, client: ClientId, request: Request) {
+        let (user, tag) = (self.callers.user_of(client), request.tag);
         self.replies.connect(client, user);
         let admitted = match request.body {
             Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose),
@@ -118,21 +121,9 @@ impl Replica {
             let message = "this client has too many unread replies: read them, then try again";
             return Err(Error::new(ErrorCode::ResourceExhausted, message));
         }
-        self.check_features(&proposal)?;
-        self.proposals.push(self.authorize(client, proposal)?, waiter);
+        self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
+        self.proposals.push(self.callers.authorize(client, proposal, &self.machine)?, waiter);
         Ok(())
-    }
-
-    /// Checks that all members know everything in a proposal.
-    pub(crate) fn check_features(&self, proposal: &Proposal) -> Result<(), Error> {
-        let level = self.machine.configuration().feature_level;
-        let checked = self.options.features.check_proposal(proposal, level);
-        // Otherwise, the level might be higher, and an earlier attempt of the request might have been executed.
-        let is_level_known = self.machine.applied().term == self.protocol.leadership().term;
-        if checked.is_err() && !is_level_known {
-            return Err(Error::new(ErrorCode::Unavailable, "the new leader is not ready yet: try again"));
-        }
-        checked
     }
 
     fn queue_read(&mut self, consistency: i32, seen_index: u64, waiting: Waiting) -> Result<(), Error> {
@@ -188,7 +179,7 @@ impl Replica {
                 format!("tag {tag} is already used by another watch"),
             ));
         }
-        let user = self.user_of(client);
+        let user = self.callers.user_of(client);
         if self.watches.weight().total() >= self.options.watches_max {
             return Err(exhausted("watches", self.options.watches_max));
         }
@@ -217,7 +208,7 @@ impl Replica {
         )
     }
 
-    pub(crate) fn serve_reads(&mut self) -> Result<(), Fault> {
+    pub(super) fn serve_reads(&mut self) -> Result<(), Fault> {
         for client in self.reads.postponed_clients() {
             while self.replies.has_capacity(client)
                 && let Some(waiting) = self.reads.take_postponed(client)
@@ -241,7 +232,7 @@ impl Replica {
 
     /// Ends the reads that have waited too long for an index: this replica is cut off, or the index does not exist. Also
     /// ends the postponed reads of clients that take no replies, because they use the capacity of other clients.
-    pub(crate) fn end_overdue_reads(&mut self) {
+    pub(super) fn end_overdue_reads(&mut self) {
         for Waiting { client, tag, .. } in self.reads.take_stalled() {
             let message = "too many replies are unread: read those of this client, then try again";
             self.reject_request(client, tag, &Error::new(ErrorCode::ResourceExhausted, message));
@@ -257,7 +248,7 @@ impl Replica {
     }
 
     fn serve(&mut self, Waiting { client, tag, read, .. }: Waiting) -> Result<(), Fault> {
-        if let Err(error) = self.check_read(client, &read)? {
+        if let Err(error) = self.callers.check_read(client, &read, &self.machine)? {
             self.reply_error(client, tag, &error);
             return Ok(());
         }
@@ -265,7 +256,7 @@ impl Replica {
         match read {
             Read::Query(query) => {
                 let result = primitives::query(self.machine.store(), environment, &query)?;
-                match self.count_read(&query, result) {
+                match self.uses.count_read(&self.machine, &query, result) {
                     Ok(result) => self.reply(client, tag, reply::Body::Result(result)),
                     Err(error) => self.reply_error(client, tag, &error),
                 }
@@ -310,7 +301,56 @@ impl Replica {
             return self.reply_error(client, tag, &compacted());
         }
         self.reply(client, tag, reply::Body::Watching(Watching { position: position.get() }));
-        self.watches.add((client, tag), self.user_of(client), filter, position);
+        self.watches.add((client, tag), self.callers.user_of(client), filter, position);
+    }
+
+    pub(super) fn reply(&mut self, client: ClientId, tag: Tag, body: reply::Body) {
+        let index = self.machine.applied().index;
+        self.replies.add(client, payload_bytes(&body));
+        self.effects.push(Effect::Reply { client, tag, index, body });
+    }
+
+    pub(super) fn reply_error(&mut self, client: ClientId, tag: Tag, error: &Error) {
+        let body = self.error_body(error);
+        self.reply(client, tag, body);
+    }
+
+    /// Rejects a request without a look at the state. So the reply includes no command: its client might have seen a later
+    /// state than this replica.
+    pub(super) fn reject_request(&mut self, client: ClientId, tag: Tag, error: &Error) {
+        let body = self.error_body(error);
+        self.effects.push(Effect::Reply { client, tag, index: Index(0), body });
+    }
+
+    fn error_body(&self, error: &Error) -> reply::Body {
+        let mut wire = WireError::from(error.clone());
+        if error.is_retryable() {
+            wire.leader = self.leader_hint();
+        }
+        reply::Body::Error(wire)
+    }
+
+    pub(super) fn reply_to_waiter(&mut self, waiter: Waiter, error: &Error) {
+        match waiter {
+            Waiter::Client(client, tag) | Waiter::Opener(client, tag) => self.reply_error(client, tag, error),
+            Waiter::Admin(request) => self.effects.push(Effect::AdminReply(request, Err(error.clone()))),
+            Waiter::Expiry(_) | Waiter::Eviction(_) => {}
+        }
+    }
+
+    pub(super) fn not_leader(&self) -> Error {
+        not_leader(&*self.protocol, self.member)
+    }
+
+    fn leader_hint(&self) -> Option<LeaderHint> {
+        // A stopped replica would return the leader that it knew when it stopped, possibly itself.
+        if self.failed {
+            return None;
+        }
+        let Leadership { term, leader, .. } = self.protocol.leadership();
+        let leader = self.machine.members().get(leader?)?;
+        let client_address = leader.client_address.clone();
+        Some(LeaderHint { member_id: leader.id, term: Term::get(term), client_address })
     }
 }
 

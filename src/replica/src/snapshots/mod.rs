@@ -5,12 +5,12 @@ pub(crate) mod recovery;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use synod_protocol::SnapshotMetadata;
+use synod_protocol::{Protocol, SnapshotMetadata};
 use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use crate::Effect;
 use crate::event::{Options, SnapshotJob};
-use crate::replica::Replica;
+use crate::machine::Machine;
 
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.
 const RETRY: Duration = Duration::from_secs(5);
@@ -30,6 +30,8 @@ pub(crate) struct Snapshots {
     newest: SnapshotMetadata,
     in_progress: bool,
     requested: bool,
+    /// The requests of administrators that wait for a snapshot.
+    waiting: Vec<u64>,
     /// Earliest time for the next snapshot.
     not_before: Monotonic,
     /// Why the last snapshot could not be saved.
@@ -46,8 +48,9 @@ impl Snapshots {
         self.requested = true;
     }
 
-    /// Requests a snapshot for the operator, without a delay after an earlier failure.
-    pub(crate) fn request_now(&mut self) {
+    /// Requests a snapshot for an administrator, without a delay after an earlier failure.
+    pub(crate) fn request_now(&mut self, request: u64) {
+        self.waiting.push(request);
         self.requested = true;
         self.not_before = Monotonic::default();
     }
@@ -84,7 +87,7 @@ impl Snapshots {
 
     /// Records that a snapshot is durable. Returns the first entry to keep, so that `tail_bytes` stay before the
     /// snapshot.
-    fn saved(&mut self, metadata: SnapshotMetadata, bytes: u64, tail_bytes: u64) -> LogIndex {
+    fn keep_tail(&mut self, metadata: SnapshotMetadata, bytes: u64, tail_bytes: u64) -> LogIndex {
         let mut keep_from = metadata.index.next();
         let mut tail = 0;
         for (index, size) in self.sizes.iter().rev().filter(|(index, _)| *index <= metadata.index) {
@@ -101,88 +104,105 @@ impl Snapshots {
         self.newest_bytes = bytes;
         keep_from
     }
-}
 
-impl Replica {
     /// Drops the oldest entries from memory, long before the next snapshot. The protocol keeps those that a member
     /// still needs, up to a limit.
-    pub(crate) fn trim_log(&mut self) {
-        let Options { snapshot_log_bytes, log_tail_bytes, .. } = self.options;
-        if let Some(keep_from) = self.snapshots.trim_memory((snapshot_log_bytes / 8).max(log_tail_bytes)) {
+    pub(crate) fn trim_log(&mut self, options: &Options, machine: &Machine, protocol: &mut dyn Protocol) {
+        let Options { snapshot_log_bytes, log_tail_bytes, .. } = *options;
+        if let Some(keep_from) = self.trim_memory((snapshot_log_bytes / 8).max(log_tail_bytes)) {
             // A lagging member can need more of the log than fits into memory: then it receives a snapshot. The log must last
             // until it has loaded that, which takes longer with objects. They are on disk, so the log gets only a bounded part
             // of their size.
-            let store = self.machine.store();
+            let store = machine.store();
             let for_objects = (store.disk_bytes() / 2).min(snapshot_log_bytes);
             let bytes_max = snapshot_log_bytes.max(store.bytes() / 2) + for_objects;
-            self.protocol.compact(keep_from, bytes_max);
+            protocol.compact(keep_from, bytes_max);
         }
     }
 
     /// Starts a snapshot if one is due and none is in progress.
-    pub(crate) fn take_snapshot_if_due(&mut self) {
-        let threshold = self.options.snapshot_log_bytes.max(self.snapshots.newest_bytes / 2);
-        let due = self.snapshots.requested || self.snapshots.bytes_since >= threshold;
-        if !due || self.snapshots.in_progress || self.now < self.snapshots.not_before {
+    pub(crate) fn start_if_due(
+        &mut self,
+        now: Monotonic,
+        options: &Options,
+        machine: &Machine,
+        effects: &mut Vec<Effect>,
+    ) {
+        let threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
+        let due = self.requested || self.bytes_since >= threshold;
+        if !due || self.in_progress || now < self.not_before {
             return;
         }
-        self.snapshots.requested = false;
-        self.snapshots.in_progress = true;
-        self.snapshots.bytes_included = self.snapshots.bytes_since;
-        let applied = self.machine.applied();
+        self.requested = false;
+        self.in_progress = true;
+        self.bytes_included = self.bytes_since;
+        let applied = machine.applied();
         let metadata = SnapshotMetadata {
             index: applied.log_index,
             term: applied.term,
-            membership: self.machine.members().membership().clone(),
+            membership: machine.members().membership().clone(),
         };
-        self.effects.push(Effect::SaveSnapshot(SnapshotJob {
+        effects.push(Effect::SaveSnapshot(SnapshotJob {
             metadata,
-            state: self.machine.store().snapshot(),
-            history: self.machine.history().clone(),
+            state: machine.store().snapshot(),
+            history: machine.history().clone(),
         }));
     }
 
     /// Records the result of a snapshot. After a success, the log up to the previous snapshot can be removed: if the
     /// newest snapshot turns out to be corrupt, the replica starts from the previous one and the log after it. A tail
     /// of the log stays in memory for members that lag slightly.
-    pub(crate) fn snapshot_saved(&mut self, metadata: SnapshotMetadata, outcome: Result<u64, Error>) {
-        self.snapshots.in_progress = false;
-        self.snapshots.problem = None;
+    pub(crate) fn saved(
+        &mut self,
+        now: Monotonic,
+        metadata: SnapshotMetadata,
+        outcome: Result<u64, Error>,
+        options: &Options,
+        protocol: &mut dyn Protocol,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.in_progress = false;
+        self.problem = None;
         let index = metadata.index;
         let outcome = match outcome {
-            Ok(_) if index < self.snapshots.newest.index => Ok(index),
+            Ok(_) if index < self.newest.index => Ok(index),
             Ok(bytes) => {
-                let tail = self.options.log_tail_bytes;
-                let previous = self.snapshots.newest.clone();
-                let keep_from = self.snapshots.saved(metadata.clone(), bytes, tail);
-                self.effects.push(Effect::TruncateLog(previous.index, previous.term));
-                self.protocol.snapshot_saved(metadata, keep_from);
+                let tail = options.log_tail_bytes;
+                let previous = self.newest.clone();
+                let keep_from = self.keep_tail(metadata.clone(), bytes, tail);
+                effects.push(Effect::TruncateLog(previous.index, previous.term));
+                protocol.snapshot_saved(metadata, keep_from);
                 Ok(index)
             }
             Err(error) => {
                 let error = error.context("cannot save the snapshot");
-                self.snapshots.not_before = self.now + RETRY;
-                self.snapshots.problem = Some(error.clone());
+                self.not_before = now + RETRY;
+                self.problem = Some(error.clone());
                 // Retry even a snapshot that only a request made due. Otherwise the reported problem would remain.
-                self.snapshots.requested = true;
+                self.requested = true;
                 Err(error)
             }
         };
-        self.answer_snapshot_requests(&outcome);
+        self.answer_waiting(&outcome, effects);
     }
 
     /// Resets the snapshot state after a snapshot from another member has replaced the state.
-    pub(crate) fn snapshot_restored(&mut self, metadata: SnapshotMetadata, bytes: u64) {
-        self.snapshots.sizes.clear();
-        self.snapshots.bytes_in_memory = 0;
-        self.snapshots.bytes_since = 0;
-        self.snapshots.newest = metadata;
-        self.snapshots.newest_bytes = bytes;
-        self.snapshots.problem = None;
+    pub(crate) fn restored(&mut self, metadata: SnapshotMetadata, bytes: u64, effects: &mut Vec<Effect>) {
+        self.sizes.clear();
+        self.bytes_in_memory = 0;
+        self.bytes_since = 0;
+        self.newest = metadata;
+        self.newest_bytes = bytes;
+        self.problem = None;
         let outcome = Err(Error::new(
             ErrorCode::Unavailable,
             "a snapshot from another member replaced the state: try again",
         ));
-        self.answer_snapshot_requests(&outcome);
+        self.answer_waiting(&outcome, effects);
+    }
+
+    fn answer_waiting(&mut self, outcome: &Result<LogIndex, Error>, effects: &mut Vec<Effect>) {
+        let answer = |request| Effect::AdminReply(request, outcome.clone().map(LogIndex::get));
+        effects.extend(self.waiting.drain(..).map(answer));
     }
 }

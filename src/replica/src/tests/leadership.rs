@@ -72,9 +72,9 @@ fn run_until_sent(replica: &mut Replica, kind: u32) -> u64 {
 fn write_is_rejected_if_leadership_is_won_and_lost_in_one_turn() {
     let mut replica = one_of_three();
     let term = run_until_sent(&mut replica, PRE_VOTE);
-    replica.handle(replica.now, message(2, reply_to(PRE_VOTE), term));
+    replica.handle(replica.now(), message(2, reply_to(PRE_VOTE), term));
     let term = run_until_sent(&mut replica, VOTE);
-    let now = replica.now;
+    let now = replica.now();
     replica.handle(now, message(2, reply_to(VOTE), term));
     assert_eq!(replica.leadership().role, Role::Leader);
     let open = Some(request::Body::Open(Open { timeout_ms: 5_000, client: String::new() }));
@@ -99,15 +99,15 @@ fn write_is_rejected_if_leadership_is_won_and_lost_in_one_turn() {
 fn transfer_with_slow_disk(faster: &[u64]) -> Option<(MemberId, Duration)> {
     let mut replica = one_of_three();
     let term = run_until_sent(&mut replica, PRE_VOTE);
-    replica.handle(replica.now, message(2, reply_to(PRE_VOTE), term));
+    replica.handle(replica.now(), message(2, reply_to(PRE_VOTE), term));
     let term = run_until_sent(&mut replica, VOTE);
-    replica.handle(replica.now, message(2, reply_to(VOTE), term));
-    let began = replica.now;
-    while replica.now.since(began) < ms(900) {
+    replica.handle(replica.now(), message(2, reply_to(VOTE), term));
+    let began = replica.now();
+    while replica.now().since(began) < ms(900) {
         for effect in replica.flush(replica.deadline()) {
             let Effect::Send(to, message) = effect else { continue };
             if term_of(message.clone(), TAKE_OVER).is_some() {
-                return Some((to, replica.now.since(began)));
+                return Some((to, replica.now().since(began)));
             }
             let Some(peer::message::Body::Raft(sent)) = message_to_wire(message).body else { continue };
             if [APPEND, HEARTBEAT].contains(&sent.kind) {
@@ -120,7 +120,7 @@ fn transfer_with_slow_disk(faster: &[u64]) -> Option<(MemberId, Duration)> {
                     context: sent.context,
                     ..peer::Replication::default()
                 };
-                replica.handle(replica.now, raft_message(to.get(), answer));
+                replica.handle(replica.now(), raft_message(to.get(), answer));
             }
         }
     }
@@ -146,7 +146,7 @@ fn first_stamp(replica: &mut Replica) -> u64 {
             let (to, sent) = match effect {
                 Effect::Send(to, message) => (to.get(), message_to_wire(message).body),
                 Effect::Persist(persist) => {
-                    replica.handle(replica.now, Input::Persisted(persist.token));
+                    replica.handle(replica.now(), Input::Persisted(persist.token));
                     continue;
                 }
                 _ => continue,
@@ -165,7 +165,7 @@ fn first_stamp(replica: &mut Replica) -> u64 {
                 context: sent.context,
                 ..peer::Replication::default()
             };
-            replica.handle(replica.now, raft_message(to, answer));
+            replica.handle(replica.now(), raft_message(to, answer));
         }
     }
     panic!("the replica never became leader");
@@ -176,7 +176,7 @@ fn first_stamp(replica: &mut Replica) -> u64 {
 /// passed.
 fn log_time_after_election(entries_at: &[Duration]) -> (u64, Duration) {
     let mut replica = one_of_three();
-    let (began, stamp) = (replica.now, 5_000_000);
+    let (began, stamp) = (replica.now(), 5_000_000);
     let data: Bytes = Batch { time_ms: stamp, ..Batch::default() }.encode_to_vec().into();
     let mut leader =
         peer::Replication { term: 2, log_term: 1, index: 1, commit: 1, ..peer::Replication::default() };
@@ -197,11 +197,11 @@ fn log_time_after_election(entries_at: &[Duration]) -> (u64, Duration) {
         replica.handle(began + elapsed, raft_message(2, append));
         for effect in replica.flush(began + elapsed) {
             if let Effect::Persist(persist) = effect {
-                replica.handle(replica.now, Input::Persisted(persist.token));
+                replica.handle(replica.now(), Input::Persisted(persist.token));
             }
         }
     }
-    (first_stamp(&mut replica) - stamp, replica.now.since(began))
+    (first_stamp(&mut replica) - stamp, replica.now().since(began))
 }
 
 /// Time that passes under the previous leader after its last write counts. An idle group has no entry that records that
@@ -241,7 +241,7 @@ fn follower_starts_its_disk_write_before_it_applies_earlier_entries() {
         })
     };
     let mut replica = one_of_three();
-    let now = replica.now;
+    let now = replica.now();
     replica.handle(now, append(2, 1));
     for effect in replica.flush(now) {
         if let Effect::Persist(persist) = effect {

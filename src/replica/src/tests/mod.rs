@@ -138,7 +138,7 @@ impl Partition {
             failed: None,
             last_tag: 0,
         };
-        while partition.replica.leading.is_none() {
+        while !partition.replica.is_leading() {
             assert!(partition.now.since(now) < ms(5_000), "a single member elects itself");
             partition.run(ms(1));
         }

@@ -85,7 +85,7 @@ fn member_with_another_state_than_the_majority_stops() {
         assert_eq!(error.code(), ErrorCode::Corrupt);
         assert!(error.message().contains("differs from that of a majority"), "{error}");
         let leads = |replica: &Replica| replica.leadership().role == synod_protocol::Role::Leader;
-        let healthy = group.replicas.iter().filter(|replica| replica.member != MemberId(damaged));
+        let healthy = group.replicas.iter().filter(|replica| replica.status().member != MemberId(damaged));
         assert_eq!(healthy.filter(|replica| leads(replica)).count(), 1, "the others continue");
     }
 }

@@ -7,11 +7,11 @@
 //! The leader does not guess that the other disks are faster: the others have committed entries that are not yet
 //! durable here. If all disks are slow, no transfer takes place.
 
-use synod_protocol::{Role, Token};
-use synod_types::Monotonic;
+use synod_protocol::{Protocol, Role, Token};
+use synod_types::{LogIndex, MemberId, Monotonic};
 
 use crate::admin::transfer_target;
-use crate::replica::Replica;
+use crate::event::Options;
 
 /// Pending disk writes.
 #[derive(Clone, Copy, Debug)]
@@ -46,23 +46,27 @@ impl DiskWork {
         self.last = self.last.filter(|last| *last > token);
         self.since = now;
     }
-}
 
-impl Replica {
     /// Transfers leadership if the disk here delays entries that the others have committed.
     ///
     /// A transfer fails if the other member has become unreachable. It is retried after the transfer timeout.
-    pub(crate) fn transfer_if_disk_is_slow(&mut self) {
-        let is_delayed = self.disk.is_busy() && self.protocol.commit() > self.machine.applied().log_index;
-        let is_due =
-            self.now >= self.disk.no_transfer_before.max(self.disk.since + self.options.slow_disk_timeout);
-        if !is_delayed || !is_due || self.protocol.leadership().role != Role::Leader {
+    pub(crate) fn transfer_if_slow(
+        &mut self,
+        now: Monotonic,
+        options: &Options,
+        member: MemberId,
+        applied: LogIndex,
+        protocol: &mut dyn Protocol,
+    ) {
+        let is_delayed = self.is_busy() && protocol.commit() > applied;
+        let is_due = now >= self.no_transfer_before.max(self.since + options.slow_disk_timeout);
+        if !is_delayed || !is_due || protocol.leadership().role != Role::Leader {
             return;
         }
-        self.disk.no_transfer_before = self.now + self.options.transfer_timeout;
-        if let Some(target) = transfer_target(&self.protocol.status(), self.member) {
+        self.no_transfer_before = now + options.transfer_timeout;
+        if let Some(target) = transfer_target(&protocol.status(), member) {
             // Rejected only if this member no longer leads.
-            let _ = self.protocol.transfer(target);
+            let _ = protocol.transfer(target);
         }
     }
 }

@@ -32,8 +32,8 @@ use synod_types::{Error, Monotonic, PrimitiveId};
 
 use self::hand::Hand;
 pub(crate) use self::uses::Uses;
-use crate::replica::Replica;
-use crate::writes::proposals::Waiter;
+use crate::machine::Machine;
+use crate::writes::proposals::{Proposals, Waiter};
 
 /// Maximum number of caches for which one call chooses entries.
 const CACHES_AT_ONCE: usize = 64;
@@ -89,60 +89,66 @@ impl Eviction {
         }
         self.hands.entry(cache).or_default()
     }
-}
 
-impl Replica {
     /// Proposes to evict entries of the caches that exceed a limit.
-    pub(crate) fn evict(&mut self) -> Result<(), Fault> {
-        let Some(leading) = self.leading.as_mut().filter(|leading| leading.not_before <= self.now) else {
-            return Ok(());
-        };
-        let eviction = &mut leading.eviction;
-        eviction.is_due = false;
-        eviction.paused.retain(|_, until| *until > self.now);
-        if self.machine.caches().is_empty() {
+    pub(crate) fn evict(
+        &mut self,
+        now: Monotonic,
+        machine: &Machine,
+        uses: &Uses,
+        proposals: &mut Proposals,
+    ) -> Result<(), Fault> {
+        self.is_due = false;
+        self.paused.retain(|_, until| *until > now);
+        if machine.caches().is_empty() {
             return Ok(());
         }
-        let store = self.machine.store();
+        let store = machine.store();
         let mut pages = PAGES_AT_ONCE;
-        let skipped = eviction.in_flight.len() + eviction.paused.len();
+        let skipped = self.in_flight.len() + self.paused.len();
         for cache in primitives::crowded_caches(store, CACHES_AT_ONCE + skipped)? {
-            if eviction.in_flight.contains(&cache) || eviction.paused.contains_key(&cache) {
+            if self.in_flight.contains(&cache) || self.paused.contains_key(&cache) {
                 continue;
             }
             let Some(excess) = primitives::cache_excess(store, cache)? else { continue };
-            let environment = self.machine.query_environment();
+            let environment = machine.query_environment();
             let bytes_max = usize::try_from(environment.limits.request_bytes / 2).unwrap_or(usize::MAX);
             let mut victims = Victims { wanted: excess, bytes_max, chosen: Vec::new() };
             let read = |from: &[u8], max| primitives::cache_entries(store, environment, cache, from, max);
-            let hand = eviction.hand(cache);
-            hand.choose(cache, &mut victims, &self.uses, &mut pages, read)?;
+            let hand = self.hand(cache);
+            hand.choose(cache, &mut victims, uses, &mut pages, read)?;
             if victims.chosen.is_empty() {
                 if hand.is_idle {
-                    eviction.paused.insert(cache, self.now + PAUSE);
+                    self.paused.insert(cache, now + PAUSE);
                 } else {
-                    eviction.is_due = true;
+                    self.is_due = true;
                 }
                 continue;
             }
-            eviction.in_flight.insert(cache);
+            self.in_flight.insert(cache);
             let operation = Some(Operation::Evict(Evict { victims: victims.chosen }));
             let command = Command { primitive: cache.get(), operation, ..Command::default() };
             let body = Some(Body::Command(command.encode_to_vec().into()));
-            self.proposals.push(Proposal { body, ..Proposal::default() }, Waiter::Eviction(cache));
+            proposals.push(Proposal { body, ..Proposal::default() }, Waiter::Eviction(cache));
         }
         Ok(())
     }
+}
 
+impl Uses {
     /// Records the read of a key of a cache, and adds the reads to its statistics.
-    pub(crate) fn count_read(&mut self, query: &Query, result: Result<Bytes, Error>) -> Result<Bytes, Error> {
+    pub(crate) fn count_read(
+        &mut self,
+        machine: &Machine,
+        query: &Query,
+        result: Result<Bytes, Error>,
+    ) -> Result<Bytes, Error> {
         let cache = PrimitiveId(query.primitive);
-        let Some(operation) = query.operation.as_ref().filter(|_| self.machine.caches().contains(&cache))
-        else {
+        let Some(operation) = query.operation.as_ref().filter(|_| machine.caches().contains(&cache)) else {
             return result;
         };
         if let Read::MapStats(_) | Read::HashStats(_) = operation {
-            let (hits, misses) = self.uses.reads_of(cache);
+            let (hits, misses) = self.reads_of(cache);
             let with_reads = |stats| StatsResponse { hits, misses, ..stats };
             return result.map(|stats| {
                 StatsResponse::decode(stats.clone())
@@ -153,13 +159,7 @@ impl Replica {
         if !key.is_empty() {
             // A missing key is an error or an empty list of fields.
             let is_hit = result.as_ref().is_ok_and(|found| !found.is_empty());
-            self.uses.read(
-                self.machine.caches(),
-                cache,
-                key.as_bytes(),
-                is_hit,
-                self.machine.applied().index,
-            );
+            self.read(machine.caches(), cache, key.as_bytes(), is_hit, machine.applied().index);
         }
         result
     }
