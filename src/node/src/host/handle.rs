@@ -11,8 +11,8 @@ use synod_types::{Error, ErrorCode, LogIndex, MemberId, SlotTable};
 use tokio::sync::watch;
 
 use crate::disk::replica_dir::ReplicaDir;
+use crate::host::driver::Summary;
 use crate::host::driver::{Driver, Mail};
-use crate::host::summary::Summary;
 use crate::net::peers::Address;
 
 /// Maximum length and size of a replica's queue. Client requests beyond it are rejected immediately.
@@ -211,12 +211,12 @@ impl Running {
 
     /// Adds an item to the replica's queue. Returns false if the replica has stopped.
     pub(crate) fn send(&self, mail: Mail) -> bool {
-        self.driver.mailbox.push(mail)
+        self.driver.inbox.push(mail)
     }
 
     /// Whether the replica has stopped permanently.
     pub(crate) fn is_gone(&self) -> bool {
-        self.driver.mailbox.is_closed()
+        self.driver.inbox.is_closed()
     }
 
     /// Adds requests of a client to the replica's queue.
@@ -232,7 +232,7 @@ impl Running {
             return Err(Error::new(ErrorCode::ResourceExhausted, message));
         }
         let bytes = requests.iter().map(Request::encoded_len).sum();
-        if self.driver.mailbox.push_sized(Mail::Requests(client, requests, bytes), bytes) {
+        if self.driver.inbox.push_sized(Mail::Requests(client, requests, bytes), bytes) {
             return Ok(());
         }
         Err(Error::new(ErrorCode::Unavailable, "the replica on this node has stopped: try another node"))
@@ -241,7 +241,7 @@ impl Running {
     /// Adds a message from another member to the replica's queue. Returns false if the message is lost.
     pub(crate) fn send_message(&self, message: Message, reply_to: Option<Address>, bytes: usize) -> bool {
         let mail = Mail::Message(message, reply_to);
-        !self.is_overloaded(PEER_FACTOR) && self.driver.mailbox.push_sized(mail, bytes)
+        !self.is_overloaded(PEER_FACTOR) && self.driver.inbox.push_sized(mail, bytes)
     }
 
     /// Whether only keep-alives are accepted at the moment.
@@ -250,7 +250,7 @@ impl Running {
     }
 
     fn is_overloaded(&self, factor: usize) -> bool {
-        let (items, bytes) = self.driver.mailbox.load();
+        let (items, bytes) = self.driver.inbox.load();
         items >= MAIL_MAX * factor || bytes >= MAIL_BYTES_MAX * factor
     }
 

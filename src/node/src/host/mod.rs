@@ -11,11 +11,8 @@ pub(crate) mod driver;
 pub(crate) mod handle;
 mod identity;
 pub(crate) mod inbox;
-mod load;
-mod protocol;
 mod recovery;
-mod restart;
-pub(crate) mod summary;
+mod start;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -192,7 +189,7 @@ impl Host {
         );
         let metrics = Arc::new(self.metrics.replica(handle.group(), handle.partition()));
         metrics.started();
-        let mailbox = Arc::new(Inbox::default());
+        let inbox = Arc::new(Inbox::default());
         let context = DriverContext {
             name: handle.name(),
             group: group_hash(handle.group()),
@@ -207,9 +204,8 @@ impl Host {
         let no_thread = |error: std::io::Error| {
             Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
         };
-        let writer =
-            Writer::start(&handle.name(), opened.wal, mailbox.clone(), metrics).map_err(no_thread)?;
-        let driver = Driver::start(mailbox, replica, writer, context);
+        let writer = Writer::start(&handle.name(), opened.wal, inbox.clone(), metrics).map_err(no_thread)?;
+        let driver = Driver::start(inbox, replica, writer, context);
         handle.set(State::Running(Arc::new(Running::new(identity.member, slots, driver))));
         tracing::info!(replica = handle.name(), member = %identity.member, "replica started");
         Ok(())

@@ -15,8 +15,8 @@ use tonic::metadata::MetadataMap;
 
 use crate::host::Host;
 use crate::host::driver::Mail;
+use crate::host::driver::Summary;
 use crate::host::handle::Running;
-use crate::host::summary::Summary;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::PeerIdentity;
 use crate::service::access::Caller;

@@ -7,7 +7,6 @@
 mod acquire;
 mod acquire_all;
 mod guard;
-mod immediate;
 mod operations;
 mod protected;
 mod renewal;

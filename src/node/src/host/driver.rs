@@ -1,7 +1,5 @@
 //! The task that owns one replica's core: processes its queue, runs the core and carries out the effects.
 
-mod measurements;
-
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,10 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_primitives::UnfinishedTransaction;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
-use synod_protocol::Message;
+use synod_proto::types::v1::Member;
+use synod_protocol::{Leadership, Message, Persist};
 use synod_replica::{ClientId, Effect, Input, Replica, Status, Tag, wire};
 use synod_storage::state::Fault;
-use synod_types::{Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, StatePressure};
+use synod_types::{
+    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::clock::SystemClock;
@@ -23,12 +24,14 @@ use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::inbox::Inbox;
-use crate::host::summary::Summary;
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::net::peers::{Address, Peers};
 use crate::service::scans;
 use crate::telemetry::audit::{Audit, AuditLevel, Source};
 use crate::telemetry::metrics::ReplicaMetrics;
+
+/// Interval for updating counts that are expensive to compute.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of reply addresses to keep for senders that are not known as members yet.
 const UNKNOWN_SENDERS_MAX: usize = 16;
@@ -72,7 +75,7 @@ pub(crate) struct DriverContext {
 
 /// The task and its queue.
 pub(crate) struct Driver {
-    pub(crate) mailbox: Arc<Inbox<Mail>>,
+    pub(crate) inbox: Arc<Inbox<Mail>>,
     pub(crate) summary: watch::Receiver<Summary>,
     due: Arc<AtomicU64>,
     worker: Arc<Mutex<Option<Box<Worker>>>>,
@@ -81,7 +84,7 @@ pub(crate) struct Driver {
 impl Driver {
     /// Starts the task. `writer` writes the log of the replica.
     pub(crate) fn start(
-        mailbox: Arc<Inbox<Mail>>,
+        inbox: Arc<Inbox<Mail>>,
         replica: Replica,
         writer: Writer,
         context: DriverContext,
@@ -93,7 +96,7 @@ impl Driver {
             replica,
             writer,
             has_failed: false,
-            mailbox: mailbox.clone(),
+            inbox: inbox.clone(),
             audit: Audit::new(context.audit),
             context: Arc::new(context),
             clients: BTreeMap::new(),
@@ -107,15 +110,10 @@ impl Driver {
             state_pressure: StatePressure::default(),
         };
         let worker = Arc::new(Mutex::new(Some(Box::new(worker))));
-        let event_loop = EventLoop {
-            mailbox: mailbox.clone(),
-            worker: worker.clone(),
-            due: due.clone(),
-            metrics,
-            summary,
-        };
+        let event_loop =
+            EventLoop { inbox: inbox.clone(), worker: worker.clone(), due: due.clone(), metrics, summary };
         runtime.spawn(event_loop.run());
-        Self { mailbox, summary: receiver, due, worker }
+        Self { inbox, summary: receiver, due, worker }
     }
 
     /// How long the task has been late with its next step.
@@ -125,7 +123,7 @@ impl Driver {
 
     /// Stops the task after its current step, and the writer after its queued writes. Blocks until both have ended.
     pub(crate) fn stop(&self) {
-        self.mailbox.abandon();
+        self.inbox.abandon();
         let worker = self.worker.lock().unwrap_or_else(PoisonError::into_inner).take();
         // Outside the lock: the runtime must not wait for the disk.
         drop(worker);
@@ -141,7 +139,7 @@ impl Drop for Driver {
 
 /// The loop of the task: runs the steps of a replica.
 struct EventLoop {
-    mailbox: Arc<Inbox<Mail>>,
+    inbox: Arc<Inbox<Mail>>,
     /// `None` if the replica was stopped or has panicked.
     worker: Arc<Mutex<Option<Box<Worker>>>>,
     /// The time of the next step, in nanoseconds.
@@ -155,14 +153,14 @@ impl EventLoop {
         let mut mail = Vec::new();
         let mut deadline = SystemClock.now();
         loop {
-            self.mailbox.take(&mut mail, deadline.since(SystemClock.now())).await;
-            if self.mailbox.is_closed() {
+            self.inbox.take(&mut mail, deadline.since(SystemClock.now())).await;
+            if self.inbox.is_closed() {
                 return;
             }
             match self.step(&mut mail) {
                 Some(next) => deadline = next,
                 // Dropping the remaining items closes their reply channels, which notifies the callers.
-                None => return self.mailbox.abandon(),
+                None => return self.inbox.abandon(),
             }
         }
     }
@@ -195,7 +193,7 @@ struct Worker {
     writer: Writer,
     /// The replica has failed and sends nothing anymore.
     has_failed: bool,
-    mailbox: Arc<Inbox<Mail>>,
+    inbox: Arc<Inbox<Mail>>,
     context: Arc<DriverContext>,
     clients: BTreeMap<ClientId, Outbox>,
     audit: Audit,
@@ -348,7 +346,7 @@ impl Worker {
             Effect::Send(to, message) => self.send(to, message),
             Effect::SendSnapshot(to, message) => self.send_snapshot(to, message),
             Effect::SaveSnapshot(job) => {
-                snapshots::save(self.context.clone(), self.mailbox.clone(), job);
+                snapshots::save(self.context.clone(), self.inbox.clone(), job);
             }
             Effect::Scan { client, tag, index, chunks } => {
                 self.log_access((client, tag), index, None);
@@ -406,12 +404,67 @@ impl Worker {
 
     fn send_snapshot(&self, to: MemberId, message: Message) {
         let Some(address) = self.addresses.get(&to).cloned() else {
-            self.mailbox.push(Mail::Input(Input::SnapshotSent(to, false)));
+            self.inbox.push(Mail::Input(Input::SnapshotSent(to, false)));
             return;
         };
         let mut message = wire::message_to_wire(message);
         message.group = self.context.group;
         message.partition = self.context.partition;
-        snapshots::send(self.context.clone(), self.mailbox.clone(), to, address, message);
+        snapshots::send(self.context.clone(), self.inbox.clone(), to, address, message);
+    }
+
+    /// Updates the metrics after a step.
+    fn measure(&mut self, begin: Monotonic) {
+        let (metrics, now) = (&self.context.metrics, SystemClock.now());
+        metrics.step_finished(now.since(begin));
+        metrics.observe(&self.replica, self.clients.len());
+        let applied = self.replica.machine().applied().log_index;
+        while let Some((_, arrived)) = self.unapplied.pop_front_if(|(index, _)| *index <= applied) {
+            metrics.committed(now.since(arrived));
+        }
+        if now >= self.next_count {
+            self.next_count = now + COUNT_INTERVAL;
+            let status = self.replica.status();
+            metrics.observe_counts(&status);
+            self.warn_of_pressure(&status);
+        }
+    }
+
+    /// Logs a warning each time the state comes closer to its limit.
+    fn warn_of_pressure(&mut self, Status { limits, state_bytes, .. }: &Status) {
+        let pressure = StatePressure::of(*state_bytes, limits);
+        let before = std::mem::replace(&mut self.state_pressure, pressure);
+        if let Some(warning) = pressure.warning(limits).filter(|_| pressure > before) {
+            tracing::warn!(replica = self.context.name, state_bytes, "{warning}: {REDUCE_STATE}");
+        }
+    }
+
+    /// Records when entries arrived. They replace earlier entries with the same indexes.
+    fn note_entries(&mut self, persist: &Persist) {
+        if let (Some(first), Some(last)) = (persist.entries.first(), persist.entries.last()) {
+            while self.unapplied.pop_back_if(|(index, _)| *index >= first.index).is_some() {}
+            self.unapplied.push_back((last.index, SystemClock.now()));
+        }
+    }
+}
+
+/// The latest state that the driver has published.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Summary {
+    pub(crate) leadership: Leadership,
+    /// How many leaders the replica has had since it started.
+    pub(crate) leader_changes: u64,
+    pub(crate) members: Vec<Member>,
+    pub(crate) has_caught_up: bool,
+    /// The reason why the replica has stopped, if it has.
+    pub(crate) failed: Option<Error>,
+}
+
+impl Summary {
+    /// Sets the role, the term and the leader.
+    pub(crate) fn set_leadership(&mut self, leadership: Leadership) {
+        let is_new = leadership.leader.is_some() && leadership.leader != self.leadership.leader;
+        self.leader_changes += u64::from(is_new);
+        self.leadership = leadership;
     }
 }
