@@ -133,10 +133,12 @@ async fn every_rpc_has_a_rule() {
 
 #[tokio::test]
 async fn every_http_route_has_a_rule_and_serves_its_callers() {
-    let source = include_str!("../../src/node/src/http.rs");
-    let routes = source.split(".route(\"").skip(1).filter_map(|rest| rest.split('"').next());
     let ruled: BTreeSet<_> = HTTP_ROUTES.into_iter().map(|(path, _)| path).collect();
-    assert_eq!(routes.collect::<BTreeSet<_>>(), ruled, "add new routes to tests/access/rules.rs");
+    assert_eq!(
+        synod_node::http_paths().collect::<BTreeSet<_>>(),
+        ruled,
+        "add new routes to tests/access/rules.rs"
+    );
 
     let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
     let node = start_node(dir.path(), &ca).await;

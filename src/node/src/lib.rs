@@ -50,6 +50,7 @@ pub use service::{
     client_common_name, is_encrypted, running_replica,
 };
 pub use telemetry::audit::AuditLevel;
+pub use telemetry::http::http_paths;
 
 #[cfg(test)]
 mod tests;

@@ -6,20 +6,26 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 
 use super::VERSION;
 use super::session::Gateway;
 
-/// The routes. Everyone can use them.
+/// The paths and their handlers. Everyone can use them.
+pub(super) fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 5] {
+    [
+        ("/health", get(health)),
+        ("/readyz", get(ready)),
+        ("/livez", get(|| async { "ok\n" })),
+        ("/version", get(version)),
+        ("/metrics", get(metrics)),
+    ]
+}
+
 pub(super) fn routes(gateway: Arc<Gateway>) -> Router {
-    Router::new()
-        .route("/health", get(health))
-        .route("/readyz", get(ready))
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/version", get(version))
-        .route("/metrics", get(metrics))
-        .with_state(gateway)
+    let router =
+        open_routes().into_iter().fold(Router::new(), |router, (path, method)| router.route(path, method));
+    router.with_state(gateway)
 }
 
 /// Whether the node can serve requests: it has a replica with a leader.

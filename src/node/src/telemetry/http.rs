@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use tokio::sync::watch;
 
 use crate::host::Host;
@@ -17,13 +17,20 @@ use crate::net::accept::Acceptor;
 /// A replica hangs if its next step is late by more than this.
 const HANG_TIMEOUT: Duration = Duration::from_secs(10);
 
+fn routes() -> [(&'static str, MethodRouter<Arc<Host>>); 3] {
+    [("/metrics", get(metrics)), ("/livez", get(live)), ("/readyz", get(ready))]
+}
+
+/// The paths that a node serves on its port for metrics. Everyone can use them.
+pub fn http_paths() -> impl Iterator<Item = &'static str> {
+    routes().into_iter().map(|(path, _)| path)
+}
+
 /// Serves until the node shuts down.
 pub(crate) async fn serve(host: Arc<Host>, acceptor: Acceptor, mut stopping: watch::Receiver<bool>) {
-    let router = Router::new()
-        .route("/metrics", get(metrics))
-        .route("/livez", get(live))
-        .route("/readyz", get(ready))
-        .with_state(host);
+    let router =
+        routes().into_iter().fold(Router::new(), |router, (path, method)| router.route(path, method));
+    let router = router.with_state(host);
     let end = async move {
         let _ = stopping.wait_for(|stopping| *stopping).await;
     };

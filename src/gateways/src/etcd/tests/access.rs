@@ -86,8 +86,7 @@ fn every_rpc_and_open_route_of_etcd_has_a_rule() {
         existing.extend(service.methods().map(|it| format!("/{}/{}", service.full_name(), it.name())));
     }
     assert_eq!(existing, rules().map(|(path, _)| path).collect::<BTreeSet<_>>());
-    let open = include_str!("../http.rs").split(".route(\"").skip(1);
-    let open: Vec<_> = open.filter_map(|rest| rest.split('"').next()).collect();
+    let open = crate::etcd::http::open_routes().map(|(path, _)| path);
     assert_eq!(open, ["/health", "/readyz", "/livez", "/version", "/metrics"]);
 }
 
