@@ -5,16 +5,18 @@ use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// Delay after the first failure, before jitter.
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
+
+/// Maximum delay after the first failure.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 
 /// Maximum delay.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Counts the failures of each object since its last success.
+/// The delays of each object that has failed since its last success.
 #[derive(Debug)]
 pub(super) struct Backoff<K> {
-    failures: Mutex<HashMap<K, u32>>,
+    failures: Mutex<HashMap<K, ExponentialBackoff>>,
 }
 
 impl<K: Eq + Hash> Backoff<K> {
@@ -25,10 +27,10 @@ impl<K: Eq + Hash> Backoff<K> {
     /// Records a failure and returns the delay before the next attempt. It doubles with each failure, up to 1 minute.
     pub(super) fn failed(&self, key: K) -> Duration {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = failures.entry(key).or_insert(0);
-        let pause = PAUSE_MIN.saturating_mul(1 << (*count).min(10)).min(PAUSE_MAX);
-        *count = count.saturating_add(1);
-        jittered(pause)
+        // The jitter adds up to the same again.
+        let delays = ExponentialBuilder::new().with_min_delay(PAUSE_MIN / 2).with_max_delay(PAUSE_MAX / 2);
+        let delays = failures.entry(key).or_insert_with(|| delays.with_jitter().without_max_times().build());
+        delays.next().unwrap_or(PAUSE_MAX)
     }
 
     /// Resets the backoff of an object, after a success or because the object was deleted.

@@ -16,6 +16,9 @@
 //! - It panics on messages that no correct member sends. See `message`.
 //! - If a member is removed and added again under the same ID, late responses can corrupt its progress (raft-rs issue
 //!   571). Every incarnation of a replica has a new ID.
+//! - A late rejection can make a leader send entries again that a member already has, or a snapshot (raft-rs 557).
+//!   The matched index does not fall, so this costs only time.
+//! - Before a campaign, it copies all unapplied entries (raft-rs 530). They are in memory, and copies share their data.
 
 mod admission;
 pub(crate) mod change;
