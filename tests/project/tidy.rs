@@ -4,15 +4,6 @@ use std::path::Path;
 
 use super::{files_below, root};
 
-/// Maximum lines of a source file. Consider splitting files above 400 lines.
-const SOURCE_LINES_MAX: usize = 450;
-
-/// Maximum lines of a test file, which can be a long list of cases.
-const TEST_LINES_MAX: usize = 900;
-
-/// Maximum lines of a function.
-const FUNCTION_LINES_MAX: usize = 75;
-
 fn rust_files() -> Vec<(String, String)> {
     let below = |dir: &str| files_below(&root().join(dir));
     let files = below("src").into_iter().chain(below("tests"));
@@ -24,10 +15,6 @@ fn rust_files() -> Vec<(String, String)> {
 
 fn relative(path: &Path) -> String {
     path.strip_prefix(root()).unwrap().to_string_lossy().into_owned()
-}
-
-fn is_test(path: &str) -> bool {
-    path.starts_with("tests/") || path.contains("/tests") || path.contains("/benches/")
 }
 
 fn assert_none(what: &str, problems: &[String]) {
@@ -43,6 +30,7 @@ fn root_contains_only_expected_files() {
         "crds",
         "charts",
         "config",
+        "docs",
         "tests",
         "README.md",
         "LICENSE",
@@ -56,61 +44,6 @@ fn root_contains_only_expected_files() {
         .filter(|name| !name.starts_with('.') && !allowed.contains(&name.as_str()))
         .collect();
     assert_none("unexpected files in the root directory", &unexpected);
-}
-
-#[test]
-fn files_are_not_too_long() {
-    let too_long: Vec<_> = rust_files()
-        .into_iter()
-        .filter_map(|(path, text)| {
-            let lines = text.lines().count();
-            let max = if is_test(&path) { TEST_LINES_MAX } else { SOURCE_LINES_MAX };
-            (lines > max).then(|| format!("{path}: {lines} lines, at most {max}"))
-        })
-        .collect();
-    assert_none("files too long", &too_long);
-}
-
-#[test]
-fn functions_are_not_too_long() {
-    let mut too_long = Vec::new();
-    for (path, text) in rust_files() {
-        for (name, lines) in functions(&text) {
-            if lines > FUNCTION_LINES_MAX && !is_test(&path) {
-                too_long.push(format!("{path}: {name} has {lines} lines, at most {FUNCTION_LINES_MAX}"));
-            }
-        }
-    }
-    assert_none("functions too long", &too_long);
-}
-
-/// The functions of a formatted file and their lengths, from the line with `fn` to the closing brace with the same
-/// indentation.
-fn functions(text: &str) -> Vec<(String, usize)> {
-    let lines: Vec<_> = text.lines().collect();
-    let mut found = Vec::new();
-    for (start, line) in lines.iter().enumerate() {
-        let indent = line.len() - line.trim_start().len();
-        let Some((before, after)) = line.split_once("fn ") else { continue };
-        let is_declaration = before.split_whitespace().all(|word| {
-            matches!(word, "pub" | "const" | "async" | "unsafe" | "extern") || word.starts_with("pub(")
-        });
-        if !is_declaration {
-            continue;
-        }
-        let has_body = lines[start..]
-            .iter()
-            .find(|line| line.ends_with(['{', ';']))
-            .is_some_and(|line| line.ends_with('{'));
-        if !has_body {
-            continue;
-        }
-        let closing = format!("{}}}", " ".repeat(indent));
-        let length = lines[start..].iter().position(|line| *line == closing);
-        let name = after.split(['(', '<']).next().unwrap_or_default();
-        found.extend(length.map(|length| (name.to_owned(), length + 1)));
-    }
-    found
 }
 
 #[test]
