@@ -1,7 +1,6 @@
 //! The files of a replica, and the threads that write them.
 
 pub(crate) mod log;
-pub(crate) mod mailbox;
 pub(crate) mod replica_dir;
 pub(crate) mod snapshot_receiver;
 pub(crate) mod snapshots;

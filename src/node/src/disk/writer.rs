@@ -1,6 +1,7 @@
 //! The thread that owns a write-ahead log. It takes all queued writes and makes them durable with one sync.
 
 use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,6 @@ use synod_replica::Input;
 use synod_storage::wal::{Wal, WalError};
 
 use crate::disk::log::{LogWriter, Write};
-use crate::disk::mailbox::Mailbox;
 use crate::disk::replica_dir::ReplicaDirError;
 use crate::host::driver::Mail;
 use crate::host::inbox::Inbox;
@@ -23,7 +23,7 @@ const SPARE_STEP_IDLE_BYTES: u64 = 1 << 20;
 
 /// The thread and its queue.
 pub(crate) struct Writer {
-    queue: Arc<Mailbox<Write>>,
+    queue: Option<Sender<Write>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -35,20 +35,23 @@ impl Writer {
         driver: Arc<Inbox<Mail>>,
         metrics: Arc<ReplicaMetrics>,
     ) -> std::io::Result<Self> {
-        let queue = Arc::new(Mailbox::default());
-        let worker = Worker { log: LogWriter::new(wal), queue: queue.clone(), driver, metrics };
+        let (sender, queue) = mpsc::channel();
+        let worker = Worker { log: LogWriter::new(wal), queue, driver, metrics };
         let thread = thread::Builder::new().name(format!("wal {name}")).spawn(move || worker.run())?;
-        Ok(Self { queue, thread: Some(thread) })
+        Ok(Self { queue: Some(sender), thread: Some(thread) })
     }
 
     /// Queues a write. Drops the write if the writer is closed.
     pub(crate) fn push(&self, write: Write) {
-        self.queue.push(write);
+        if let Some(queue) = &self.queue {
+            // The thread ends early only after it has reported a failure.
+            let _ = queue.send(write);
+        }
     }
 
     /// Rejects further writes. The thread finishes the queued writes and ends.
-    pub(crate) fn close(&self) {
-        self.queue.close();
+    pub(crate) fn close(&mut self) {
+        self.queue = None;
     }
 }
 
@@ -64,7 +67,7 @@ impl Drop for Writer {
 
 struct Worker {
     log: LogWriter,
-    queue: Arc<Mailbox<Write>>,
+    queue: Receiver<Write>,
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
 }
@@ -81,16 +84,21 @@ impl Worker {
         let mut writes = Vec::new();
         let mut idle_work = true;
         loop {
-            self.queue.take(&mut writes, idle_work.then_some(IDLE));
-            if !writes.is_empty() {
-                self.write(&mut writes)?;
-                self.log.tidy(SPARE_STEP_BUSY_BYTES)?;
-                idle_work = true;
-            } else if self.queue.is_closed() {
-                return self.log.seal();
-            } else {
-                self.log.seal()?;
-                idle_work = self.log.tidy(SPARE_STEP_IDLE_BYTES)?;
+            let next =
+                if idle_work { self.queue.recv_timeout(IDLE) } else { self.queue.recv().map_err(Into::into) };
+            match next {
+                Ok(first) => {
+                    writes.push(first);
+                    writes.extend(self.queue.try_iter());
+                    self.write(&mut writes)?;
+                    self.log.tidy(SPARE_STEP_BUSY_BYTES)?;
+                    idle_work = true;
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    self.log.seal()?;
+                    idle_work = self.log.tidy(SPARE_STEP_IDLE_BYTES)?;
+                }
+                Err(RecvTimeoutError::Disconnected) => return self.log.seal(),
             }
         }
     }
