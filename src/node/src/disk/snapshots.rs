@@ -23,9 +23,9 @@ use crate::telemetry::metrics::SnapshotOperation;
 const CHUNK_BYTES: u32 = 512 << 10;
 
 /// Saves a snapshot on its own thread and reports the result to the replica.
-pub(crate) fn save(context: Arc<DriverContext>, mailbox: Arc<Inbox<Mail>>, job: SnapshotJob) {
+pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: SnapshotJob) {
     let metadata = job.metadata.clone();
-    let (failed, report) = (metadata.clone(), mailbox.clone());
+    let (failed, report) = (metadata.clone(), inbox.clone());
     let name = format!("snapshot {}", context.name);
     let work = move || {
         lower_priority();
@@ -35,7 +35,7 @@ pub(crate) fn save(context: Arc<DriverContext>, mailbox: Arc<Inbox<Mail>>, job: 
             Error::new(ErrorCode::ResourceExhausted, error.to_string())
         });
         context.metrics.snapshot(SnapshotOperation::Save, begin.elapsed(), saved.is_ok());
-        mailbox.push(Mail::Input(Input::SnapshotSaved(metadata, saved)));
+        inbox.push(Mail::Input(Input::SnapshotSaved(metadata, saved)));
     };
     if let Err(error) = thread::Builder::new().name(name).spawn(work) {
         let error =
@@ -62,7 +62,7 @@ const fn lower_priority() {}
 /// Sends a snapshot to the member that a message offers it to, and reports the result to the replica.
 pub(crate) fn send(
     context: Arc<DriverContext>,
-    mailbox: Arc<Inbox<Mail>>,
+    inbox: Arc<Inbox<Mail>>,
     to: MemberId,
     address: Address,
     message: Message,
@@ -78,7 +78,7 @@ pub(crate) fn send(
                 tracing::warn!(replica = context.name, member = %to, %error, "cannot send snapshot");
             }
         }
-        mailbox.push(Mail::Input(Input::SnapshotSent(to, sent.is_ok())));
+        inbox.push(Mail::Input(Input::SnapshotSent(to, sent.is_ok())));
     });
 }
 
