@@ -4,7 +4,7 @@
 macro_rules! packages {
     ($($(#[$doc:meta])* $name:ident,)+) => {$(
         $(#[$doc])*
-        #[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
+        #[allow(missing_docs, unreachable_pub, clippy::all, clippy::too_many_lines, clippy::disallowed_types, rustdoc::all)]
         pub mod $name {
             include!(concat!(env!("OUT_DIR"), "/atomix.", stringify!($name), ".rs"));
         }

@@ -6,7 +6,7 @@ macro_rules! package {
         $(#[$doc])*
         pub mod $name {
             /// Version 1.
-            #[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
+            #[allow(missing_docs, unreachable_pub, clippy::all, clippy::too_many_lines, clippy::disallowed_types, rustdoc::all)]
             pub mod v1 {
                 include!(concat!(env!("OUT_DIR"), "/atomix.runtime.", stringify!($name), ".v1.rs"));
             }
@@ -15,7 +15,14 @@ macro_rules! package {
 }
 
 /// Names of primitives, and the control service.
-#[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
+#[allow(
+    missing_docs,
+    unreachable_pub,
+    clippy::all,
+    clippy::too_many_lines,
+    clippy::disallowed_types,
+    rustdoc::all
+)]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/atomix.runtime.v1.rs"));
 }

@@ -43,7 +43,14 @@ macro_rules! package {
         #[doc = concat!("The messages and services of `synod.", stringify!($name), "`.")]
         pub mod $name {
             /// Version 1.
-            #[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
+            #[allow(
+                missing_docs,
+                unreachable_pub,
+                clippy::all,
+                clippy::too_many_lines,
+                clippy::disallowed_types,
+                rustdoc::all
+            )]
             pub mod v1 {
                 include!(concat!(env!("OUT_DIR"), "/synod.", stringify!($name), ".v1.rs"));
             }
@@ -55,7 +62,14 @@ macro_rules! package {
 include!(concat!(env!("OUT_DIR"), "/packages.rs"));
 
 /// The messages and services of etcd v3, with its package names.
-#[allow(missing_docs, unreachable_pub, clippy::all, clippy::disallowed_types, rustdoc::all)]
+#[allow(
+    missing_docs,
+    unreachable_pub,
+    clippy::all,
+    clippy::too_many_lines,
+    clippy::disallowed_types,
+    rustdoc::all
+)]
 pub mod etcd {
     /// Users and permissions.
     pub mod authpb {
