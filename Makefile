@@ -1,43 +1,44 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build test lint doc generate dev image release e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench etcdclients ci
+.PHONY: help build check test lint doc generate dev image release e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench etcdclients ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
 
 build: ## Build the optimized binary with the operator, as in the image.
-	cargo build --profile dist --package synod --features operator
+	cargo build --profile dist --package synod
+
+check: ## Check formatting and lints, and run the unit tests: the quick check after an edit.
+	.ci/run format clippy unit
 
 test: ## Run all tests.
 	cargo test --workspace
 
-lint: ## Check formatting, lints and dependencies.
-	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --all-features -- -D warnings
-	cargo deny --config .deny.toml check bans licenses sources
+lint: ## Check formatting, scripts, dependencies and lints (needs micromamba).
+	.ci/run format scripts dependencies clippy minimal
 
 doc: ## Build the documentation and check its links.
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --all-features
+	.ci/run rustdoc
 
 generate: ## Generate the custom resource definitions and the reference of the primitive types.
 	cargo xtask crds
 	cargo xtask reference
 
 dev: ## Run the sample group on this host.
-	cargo run --release -- dev config/samples/partitiongroup.yaml
+	cargo run --profile quick --no-default-features -- dev config/samples/partitiongroup.yaml
 
 image: ## Build the container image. Needs no container engine.
 	.ci/image
 
-release: ## Build the archives, images, chart and checksums: make release ARCHITECTURES=amd64
+release: ## Build the archives, images, chart and checksums, and verify the crates: make release ARCHITECTURES=amd64
 	.ci/release
+	.ci/package
 
-e2e: ## Test on Kubernetes: on the cluster of KUBECONFIG, or on a new local one (needs root and Go).
+e2e: ## Test on Kubernetes: on the cluster of KUBECONFIG, or on a new local one (needs root and micromamba).
 	tests/e2e/run
 
-scale: ## Measure the operator with many groups (needs Go): make scale COUNT=1000
-	CLUSTER=$${CLUSTER:-$(CURDIR)/target/cluster} tests/e2e/cluster/install
-	CLUSTER_BIN=$${CLUSTER_BIN:-$${CLUSTER:-$(CURDIR)/target/cluster}/bin} SYNOD_SCALE_GROUPS=$(or $(COUNT),1000) \
+scale: ## Measure the operator with many groups (needs micromamba): make scale COUNT=1000
+	tools=$$(.ci/tools kubernetes etcd) && CLUSTER_BIN=$$tools SYNOD_SCALE_GROUPS=$(or $(COUNT),1000) \
 		cargo test --profile dist --package synod-tests --features cluster --test apiserver many_groups -- --nocapture
 
 nemesis: ## Test real processes under pauses and network partitions: make nemesis SECONDS=600
@@ -64,9 +65,9 @@ sim: ## Replay one simulation with its event log: make sim SEED=42
 soak: ## Run many simulations: make soak SEEDS=100000
 	SYNOD_SIM_SEEDS=$(or $(SEEDS),100000) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
 
-fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest
+fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest ARGUMENTS=-max_total_time=60
 	SYNOD_FUZZ_CORPUS=write cargo test --workspace --test fuzz samples_of_every_type
-	cd tests/fuzz && cargo +nightly fuzz run --fuzz-dir . $(DECODER) corpus/$(DECODER)
+	cd tests/fuzz && cargo +nightly fuzz run --fuzz-dir . $(DECODER) corpus/$(DECODER) -- $(ARGUMENTS)
 
 mutants: ## Insert known bugs into a copy and check that the tests find them.
 	cargo xtask mutants
@@ -79,5 +80,5 @@ etcdclients: ## Test with etcdctl and with etcd clients for Go, Python and Rust 
 	cargo build --profile dist --package synod
 	SYNOD="$(CURDIR)/target/dist/synod" tests/bench/etcd/clients/run
 
-ci: ## Run all checks of CI.
-	.ci/run
+ci: ## Run all checks of CI, or some: make ci STAGES="package compat"
+	.ci/run $(STAGES)

@@ -4,7 +4,7 @@
 //! So every change in these tests comes from the operator, or from the simulation of the rest of a cluster in
 //! `simulation`.
 //!
-//! Requirements: `etcd`, `kube-apiserver` and `kubectl` in `CLUSTER_BIN`, for example from `tests/e2e/cluster/install`.
+//! Requirements: `etcd`, `kube-apiserver` and `kubectl` in `CLUSTER_BIN`, as `.ci/run apiserver` provides them.
 //! No root.
 
 mod access;

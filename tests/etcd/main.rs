@@ -1,5 +1,5 @@
 //! The gateway for etcd clients. Its responses are compared with those of a real etcd: live if the variable `ETCD` is the path
-//! of the program, and otherwise with recorded ones. `.ci/run` builds etcd and sets the variable, unless Go is missing.
+//! of the program, and otherwise with recorded ones. `.ci/run` builds etcd and sets the variable.
 
 mod differential;
 mod election;

@@ -1,0 +1,14 @@
+name: Set up
+description: Installs what the scripts in .ci require. They install the other tools.
+runs:
+  using: composite
+  steps:
+  - uses: mamba-org/setup-micromamba@v2
+    with:
+      init-shell: none
+  - name: Install the Rust version of Cargo.toml
+    shell: bash
+    run: |
+      version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+      rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
+      rustup default "$version"
