@@ -94,8 +94,9 @@ pub(crate) struct ControlPlane {
 }
 
 fn program(name: &str) -> PathBuf {
-    let bin = std::env::var_os("CLUSTER_BIN")
-        .expect("CLUSTER_BIN must be the directory with kube-apiserver, etcd and kubectl: run `.ci/run apiserver`");
+    let bin = std::env::var_os("CLUSTER_BIN").expect(
+        "CLUSTER_BIN must be the directory with kube-apiserver, etcd and kubectl: run `.ci/run apiserver`",
+    );
     Path::new(&bin).join(name)
 }
 
