@@ -105,7 +105,8 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     }
     assert_eq!(names.into_iter().collect::<Vec<_>>(), NAMES);
 
-    let dashboard = include_str!("../../../../charts/synod/files/dashboard.json");
+    // A link to the file of the chart, which `cargo package` copies into the crate.
+    let dashboard = include_str!("dashboard.json");
     let words = dashboard.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     for asked in words.filter(|word| word.starts_with("synod_") && !word.starts_with("synod_operator_")) {
         let is_shown = |line: &str| line.strip_prefix(asked).is_some_and(|rest| rest.starts_with(['{', ' ']));
