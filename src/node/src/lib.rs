@@ -51,6 +51,7 @@ pub use service::{
 };
 pub use telemetry::audit::AuditLevel;
 pub use telemetry::http::http_paths;
+pub use telemetry::metrics::sample_metrics;
 
 #[cfg(test)]
 mod tests;

@@ -53,6 +53,7 @@ use synod_proto::etcd::v3lockpb::lock_server::LockServer;
 use tonic::service::RoutesBuilder;
 
 use self::election::Elections;
+pub use self::metrics::sample_metrics;
 use self::session::Gateway;
 
 /// The version of etcd whose API this is. Clients enable features by it.

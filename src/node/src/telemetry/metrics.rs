@@ -274,6 +274,17 @@ impl Metrics {
     }
 }
 
+/// A page of `/metrics` with at least one series of every metric of a node. Only the names, types and labels have a meaning.
+pub fn sample_metrics() -> String {
+    let metrics = Metrics::new("node", "version");
+    let replica = metrics.replica("group", 0);
+    replica.error(ErrorCode::Invalid.number());
+    replica.snapshot(SnapshotOperation::Save, Duration::ZERO, true);
+    metrics.connections("clients");
+    metrics.handshake_failures("clients");
+    metrics.page()
+}
+
 fn number(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }

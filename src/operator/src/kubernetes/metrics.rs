@@ -136,6 +136,15 @@ impl Metrics {
     }
 }
 
+/// A page of `/metrics` with at least one series of every metric of an operator. Only the names, types and labels have a
+/// meaning.
+pub fn sample_metrics() -> String {
+    let metrics = Metrics::new();
+    metrics.request(&Method::POST, "/api/v1/namespaces/default/pods");
+    metrics.controller("PartitionGroup");
+    metrics.page(&kube::runtime::reflector::store().0)
+}
+
 fn state_of(group: &PartitionGroup) -> &'static str {
     let known = group.status.as_ref().map_or(&[][..], |status| &status.conditions);
     let is_true =

@@ -66,6 +66,7 @@ use self::health::Readiness;
 use self::installations::Installations;
 use self::lease::Candidate;
 use self::metrics::Metrics;
+pub use self::metrics::sample_metrics;
 use self::reviews::ClusterReviews;
 pub use self::settings::{AccessMode, ControllerTls, Settings};
 use self::unreadable::Unreadable;
