@@ -33,7 +33,7 @@ struct SavedResults {
 /// Writes `index.html` into the directory of the results.
 pub(crate) fn write(dir: &Path) -> anyhow::Result<()> {
     let mut saved = BTreeMap::new();
-    for file in fs::read_dir(dir)? {
+    for file in fs::read_dir(dir).context("no saved results: run `make bench` first")? {
         let path = file?.path();
         if path.extension().is_some_and(|extension| extension == "json") {
             let text = fs::read_to_string(&path)?;
