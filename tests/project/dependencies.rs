@@ -54,7 +54,7 @@ const ALLOWED: [(&str, &[&str]); 23] = [
         ],
     ),
     ("cli", &[]),
-    ("xtask", &["types", "api", "proto"]),
+    ("xtask", &["types", "api", "proto", "node", "gateways", "operator"]),
     (
         "tests",
         &[

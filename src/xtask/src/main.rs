@@ -22,7 +22,7 @@ struct Arguments {
 enum Task {
     /// Generate the custom resource definitions in crds/.
     Crds(crds::Arguments),
-    /// Generate the reference of the primitive types in docs/reference/operations.md.
+    /// Generate the pages in docs/reference.
     Reference(reference::Arguments),
     /// Insert known bugs into a copy of the repository and check that the tests find them.
     Mutants(mutants::Arguments),

@@ -1,8 +1,10 @@
-//! `cargo xtask reference`: generates the reference of the primitive types from the `.proto` files, their comments, and the
-//! limits and error codes in `src/types`. A new type needs no code here.
+//! `cargo xtask reference`: generates the pages in `docs/reference`. A new type, field or metric needs no code here.
 
-mod page;
+mod markdown;
+mod metrics;
+mod operations;
 mod protos;
+mod resources;
 mod source;
 
 use std::fs;
@@ -12,27 +14,30 @@ use anyhow::{Context as _, bail};
 
 use crate::difference::first_difference;
 
-const PATH: &str = "docs/reference/operations.md";
-
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Do not write the file; fail if it is outdated.
+    /// Do not write the pages; fail if one is outdated.
     #[arg(long)]
     check: bool,
 }
 
-/// Writes or checks the page.
+/// Writes or checks the pages.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let path = root().join(PATH);
-    let expected = page::render(&protos::Protos::decode()?)?;
+    update(arguments, "docs/reference/operations.md", &operations::render(&protos::Protos::decode()?)?)?;
+    update(arguments, "docs/reference/resources.md", &resources::render()?)?;
+    update(arguments, "docs/reference/metrics.md", &metrics::render()?)
+}
+
+fn update(arguments: &Arguments, name: &str, expected: &str) -> anyhow::Result<()> {
+    let path = root().join(name);
     if !arguments.check {
-        return fs::write(&path, expected).with_context(|| format!("writing {PATH}"));
+        return fs::write(&path, expected).with_context(|| format!("writing {name}"));
     }
-    let found = fs::read_to_string(&path).with_context(|| format!("reading {PATH}"))?;
-    match first_difference(&found, &expected) {
+    let found = fs::read_to_string(&path).with_context(|| format!("reading {name}"))?;
+    match first_difference(&found, expected) {
         None => Ok(()),
         Some(what) => {
-            bail!("{PATH} is outdated: run `cargo xtask reference` and commit the result\n{what}")
+            bail!("{name} is outdated: run `cargo xtask reference` and commit the result\n{what}")
         }
     }
 }

@@ -15,6 +15,8 @@ pub(super) struct Protos {
     messages: BTreeMap<String, Message>,
     /// The values of each enum except the unspecified one, by full name.
     enums: BTreeMap<String, Vec<(String, String)>>,
+    /// The comment of each enum, by full name.
+    enum_comments: BTreeMap<String, String>,
     /// By package.
     services: BTreeMap<String, Service>,
 }
@@ -32,12 +34,13 @@ pub(super) struct Method {
     pub(super) response: String,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Message {
     pub(super) comment: String,
     pub(super) fields: Vec<Field>,
 }
 
+#[derive(Clone)]
 pub(super) struct Field {
     pub(super) name: String,
     pub(super) comment: String,
@@ -125,11 +128,13 @@ impl Protos {
     }
 
     fn add_enum(&mut self, scope: &str, found: &EnumDescriptorProto, comments: &Comments<'_>, path: &[i32]) {
-        let values = (0..).zip(&found.value).filter(|(_, value)| value.number() != 0);
+        let values = (0..).zip(&found.value).filter(|(_, value)| !value.name().ends_with("UNSPECIFIED"));
         let values = values.map(|(number, value)| {
             (value.name().to_owned(), comment(comments, &[path, &[ENUM_VALUES, number]].concat()))
         });
-        self.enums.insert(format!("{scope}.{}", found.name()), values.collect());
+        let name = format!("{scope}.{}", found.name());
+        self.enum_comments.insert(name.clone(), comment(comments, path));
+        self.enums.insert(name, values.collect());
     }
 
     pub(super) fn service(&self, package: &str) -> Option<&Service> {
@@ -138,6 +143,11 @@ impl Protos {
 
     pub(super) fn message(&self, name: &str) -> Option<&Message> {
         self.messages.get(name)
+    }
+
+    /// The comment of an enum. Empty for other types.
+    pub(super) fn enum_comment(&self, name: &str) -> &str {
+        self.enum_comments.get(name).map_or("", String::as_str)
     }
 
     /// The values of an enum and their comments.
