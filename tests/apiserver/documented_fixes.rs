@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::page::PAGE;
 use crate::test_cluster::TestCluster;
+
+const PAGE: &str = include_str!("../../docs/troubleshooting.md");
 
 /// The text between two markers.
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {

@@ -1,4 +1,4 @@
-//! Checks that `docs/troubleshooting.md` shows what kubectl prints.
+//! Checks that `docs/monitoring.md` and `docs/troubleshooting.md` show what kubectl prints.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::control_plane::ControlPlane;
 
-pub(crate) const PAGE: &str = include_str!("../../docs/troubleshooting.md");
+const PAGE: &str =
+    concat!(include_str!("../../docs/monitoring.md"), include_str!("../../docs/troubleshooting.md"));
 const SAMPLE: &str = include_str!("../../config/samples/partitiongroup.yaml");
 const PRIMITIVES: &str = include_str!("../../config/samples/primitive.yaml");
 
@@ -66,15 +67,11 @@ fn page_shows_the_output_of_kubectl() {
                     "{command}: {documented:?} {printed:?}"
                 );
             }
-            "explain" => {
-                let printed: Vec<_> = printed.trim_end().lines().map(str::trim_end).collect();
-                assert_eq!(documented, printed, "{command}");
-            }
             other => panic!("this test cannot check the output of `kubectl {other}`"),
         }
         verbs.insert(arguments[0]);
     }
-    assert_eq!(verbs, BTreeSet::from(["describe", "explain", "get"]));
+    assert_eq!(verbs, BTreeSet::from(["describe", "get"]));
     let wide = plane.kubectl(&["get", "partitiongroups", "--output=wide"]);
     assert_eq!(table("column"), columns(wide.lines())[0][1..]);
 }

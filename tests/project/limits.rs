@@ -8,20 +8,31 @@ use synod_types::Limits;
 
 use super::root;
 
+fn page() -> String {
+    std::fs::read_to_string(root().join("docs/limits.md")).unwrap()
+}
+
 /// The cells of all table rows of the page, by the first cell.
 fn rows(page: &str) -> BTreeMap<&str, Vec<&str>> {
     page.lines()
-        .filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"))
+        .filter_map(|line| line.strip_prefix("| "))
         .map(|line| {
-            let mut cells = line.split(" | ").map(|cell| cell.trim_matches('`'));
+            let mut cells = line.split('|').map(|cell| cell.trim().trim_matches('`'));
             (cells.next().unwrap_or_default(), cells.collect())
         })
         .collect()
 }
 
+/// The value of a number with separators, or of a size with its unit.
+fn amount(cell: &str) -> u64 {
+    let (number, unit) = cell.split_once(' ').unwrap_or((cell, "B"));
+    let power = ["B", "KiB", "MiB", "GiB", "TiB"].iter().position(|known| *known == unit).unwrap();
+    number.replace(',', "").parse::<u64>().unwrap() << (10 * power)
+}
+
 #[test]
-fn page_lists_every_limit_with_default_range_and_metric() {
-    let page = std::fs::read_to_string(root().join("docs/limits.md")).unwrap();
+fn page_lists_every_limit_of_the_spec_with_default_and_range() {
+    let page = page();
     let rows = rows(&page);
     let crd = std::fs::read_to_string(root().join("crds/partitiongroups.yaml")).unwrap();
     let crd: Value = serde_yaml::from_str(&crd).unwrap();
@@ -31,33 +42,45 @@ fn page_lists_every_limit_with_default_range_and_metric() {
         synod_controller::membership::BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 0);
     let defaults = serde_json::to_value(defaults.unwrap().limits).unwrap();
     for (name, field) in fields {
-        let row = rows.get(name.as_str()).unwrap_or_else(|| panic!("{name} is missing in limits.md"));
-        let range = format!("{} to {}", field["minimum"], field["maximum"]);
-        assert_eq!(row[..2], [defaults[name].to_string(), range], "{name}");
         let description = field["description"].as_str().unwrap();
+        if description.contains("Deprecated") {
+            continue;
+        }
+        let row = rows.get(name.as_str()).unwrap_or_else(|| panic!("{name} is missing in limits.md"));
+        let expected = [&defaults[name], &field["minimum"], &field["maximum"]].map(|it| it.as_u64().unwrap());
+        assert_eq!([row[0], row[1], row[2]].map(amount), expected, "{name}");
         assert!(description.contains(&format!(" {}", defaults[name])), "{name}: {description}");
     }
+}
 
-    let options = Options::default();
+#[test]
+fn page_has_the_fixed_limits_of_a_replica() {
+    let (page, options) = (page(), Options::default());
+    let rows = rows(&page);
     for (name, value) in [
         ("writes that wait for their commit", options.writes_in_flight_max),
-        ("bytes of writes that wait for the log", options.writes_queued_bytes_max),
+        ("size of the writes that wait for the log", options.writes_queued_bytes_max),
         ("reads that wait", options.reads_in_flight_max),
         ("reads that wait, per client", options.client_reads_in_flight_max),
-        ("bytes of replies that wait for a client", options.client_reply_bytes_max),
-        ("bytes of replies that wait for all clients", options.reply_bytes_max),
+        ("size of the replies that wait for a client", options.client_reply_bytes_max),
+        ("size of the replies that wait for all clients", options.reply_bytes_max),
         ("watches", options.watches_max),
-        ("bytes of events that wait for a client", options.events_in_flight_bytes_max),
-        ("bytes of commands in a log entry", options.batch_bytes_max),
+        ("size of the events that wait for a client", options.events_in_flight_bytes_max),
+        ("size of the commands in a log entry", options.batch_bytes_max),
         ("timers per log entry", usize::try_from(options.timers_per_entry_max).unwrap()),
     ] {
-        assert_eq!(rows[name][0], value.to_string(), "{name}");
+        assert_eq!(amount(rows[name][0]), value as u64, "{name}");
     }
+}
 
-    let metrics = std::fs::read_to_string(root().join("src/node/src/metrics.rs")).unwrap();
-    for metric in page.split('`').filter_map(|text| text.strip_prefix("synod_")) {
-        let name =
-            ["_total", "_bytes", "_seconds"].iter().fold(metric, |name, unit| name.trim_end_matches(unit));
-        assert!(metrics.contains(&format!("\"{name}\"")), "there is no metric synod_{metric}");
+#[test]
+fn metrics_of_the_page_exist() {
+    let (page, metrics) = (page(), synod_node::sample_metrics());
+    let series: Vec<_> = metrics.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
+    let named: Vec<_> = page.split('`').filter(|text| text.starts_with("synod_")).collect();
+    assert!(!named.is_empty());
+    for metric in named {
+        let exists = series.contains(&metric) || series.contains(&format!("{metric}_count").as_str());
+        assert!(exists, "there is no metric {metric}");
     }
 }
