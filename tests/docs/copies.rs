@@ -1,0 +1,39 @@
+//! What the pages repeat from elsewhere agrees with its source.
+
+use crate::pages::{self, Page, root};
+
+#[test]
+fn readme_has_the_command_for_the_tests() {
+    let readme = Page::read("README.md");
+    assert!(readme.blocks("sh").flat_map(str::lines).any(|line| line == "cargo test --workspace"));
+}
+
+#[test]
+fn readme_has_one_block_for_kubernetes() {
+    assert_eq!(Page::read("README.md").blocks("bash").count(), 1, "tests/e2e/run runs all of them");
+}
+
+#[test]
+fn rust_blocks_are_parts_of_the_examples() {
+    let files = std::fs::read_dir(root().join("src/client/examples")).unwrap();
+    let examples: String = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    let examples: Vec<_> = examples.lines().map(str::trim).collect();
+    assert_eq!(Page::read("README.md").blocks("rust").count(), 1);
+    for page in pages::all() {
+        for part in page.blocks("rust").flat_map(|block| block.split("\n\n")) {
+            let part: Vec<_> = part.lines().map(str::trim).collect();
+            assert!(examples.windows(part.len()).any(|window| window == part), "{}: {part:#?}", page.name);
+        }
+    }
+}
+
+#[test]
+fn figures_of_the_readme_are_those_of_the_performance_page() {
+    let (readme, page) = (Page::read("README.md"), Page::read("docs/performance.md"));
+    let table = readme.text.lines().skip_while(|line| !line.starts_with("| measure |"));
+    let rows: Vec<_> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
+    assert_eq!(rows.len(), 3);
+    for row in rows {
+        assert!(page.text.lines().any(|line| line.starts_with(row)), "{row}");
+    }
+}
