@@ -67,6 +67,11 @@ spec:
               atomix2019:
                 description: 'The protocol of Atomix clients of 2019, for existing programs. These clients use neither encryption nor authentication: every pod that can connect has access to all data. Replicas restart when this changes. Disabled by default.'
                 type: object
+              durability:
+                description: 'Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be `Quorum` if it is set.'
+                enum:
+                - Quorum
+                type: string
               etcd:
                 description: The API of etcd v3, for existing programs. Disabled by default.
                 properties:
@@ -115,6 +120,11 @@ spec:
                     description: Maximum size of the results that each session keeps until its client acknowledges them, in bytes. 4194304 (4 MiB) to 268435456 (256 MiB). Defaults to 16777216 (16 MiB).
                     maximum: 268435456
                     minimum: 4194304
+                    type: integer
+                  sessionResults:
+                    description: 'Deprecated, and has no effect: use `sessionResultBytes`. 16 to 1000000.'
+                    maximum: 1000000
+                    minimum: 16
                     type: integer
                   sessions:
                     description: Maximum number of open sessions per partition. 2 to 1000000. A client has one for data, and one for locks, semaphores and elections. Defaults to 100000.

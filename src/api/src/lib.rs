@@ -24,11 +24,11 @@ mod validation;
 
 pub use crd::crds;
 pub use partition_group::{
-    AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, EtcdSpec, LimitsSpec, MEMBERS_MAX,
-    MemberRole, MemberStatus, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroup, PartitionGroupSpec,
-    PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec, ProtocolOptions, ProtocolSpec,
-    ProtocolType, REPLICAS_MAX, RecoverySpec, SecuritySpec, StatusSummary, StorageSpec, TlsSpec, TlsType,
-    UpdatePolicy, UpdateType, VolumePolicy,
+    AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, Durability, EtcdSpec, LimitsSpec,
+    MEMBERS_MAX, MemberRole, MemberStatus, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroup,
+    PartitionGroupSpec, PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec, ProtocolOptions,
+    ProtocolSpec, ProtocolType, REPLICAS_MAX, RecoverySpec, SecuritySpec, StatusSummary, StorageSpec,
+    TlsSpec, TlsType, UpdatePolicy, UpdateType, VolumePolicy,
 };
 pub use primitive::*;
 pub use problem::{Location, Problem};

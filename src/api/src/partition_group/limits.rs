@@ -44,6 +44,11 @@ pub struct LimitsSpec {
     #[schemars(range(min = 4_194_304, max = 268_435_456))]
     pub session_result_bytes: Option<u64>,
 
+    /// Deprecated, and has no effect: use `sessionResultBytes`. 16 to 1000000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 16, max = 1_000_000))]
+    pub session_results: Option<u64>,
+
     /// Maximum number of waiters of a lock, and of candidates of an election. 1 to 1000000. Defaults to 10000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]

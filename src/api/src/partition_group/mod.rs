@@ -26,7 +26,9 @@ pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType};
 pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
 pub use spec::PartitionGroup;
-pub use spec::{MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType};
+pub use spec::{
+    Durability, MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType,
+};
 pub use status::{
     MemberRole, MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, StatusSummary,
 };

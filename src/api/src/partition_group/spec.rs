@@ -128,6 +128,11 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub protocol: ProtocolSpec,
 
+    /// Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be
+    /// `Quorum` if it is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub durability: Option<Durability>,
+
     /// Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted`.
     #[serde(default)]
     pub storage: StorageSpec,
@@ -177,6 +182,15 @@ impl PartitionGroupSpec {
     pub fn limits(&self) -> synod_types::Limits {
         self.limits.clone().unwrap_or_default().resolve()
     }
+}
+
+/// Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be
+/// `Quorum` if it is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum Durability {
+    /// On the disks of as many replicas as the protocol requires.
+    Quorum,
 }
 
 /// How the operator applies changes to running pods.

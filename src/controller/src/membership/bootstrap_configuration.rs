@@ -119,6 +119,7 @@ fn in_full(limits: &Limits) -> LimitsSpec {
         transaction_operations: Some(transaction_operations),
         sessions: Some(sessions),
         session_result_bytes: Some(session_result_bytes),
+        session_results: None,
         waiters: Some(waiters),
         history_changes: Some(history_changes),
         history_bytes: Some(history_bytes),
