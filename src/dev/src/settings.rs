@@ -61,6 +61,8 @@ pub struct Arguments {
 enum PortChoice {
     /// The ports in the table below
     Standard,
+    /// Deprecated name of `standard`
+    Usual,
     /// Free ports, which the group then keeps
     Auto,
 }
@@ -121,7 +123,7 @@ impl Settings {
             synod_node::check_gateway_certificates(dir).map_err(|error| anyhow::anyhow!("{error}"))?;
         }
         let chosen = ports.map(|choice| match choice {
-            PortChoice::Standard => Scheme::Standard,
+            PortChoice::Standard | PortChoice::Usual => Scheme::Standard,
             PortChoice::Auto => Scheme::Auto,
         });
         let data_dir = std::path::absolute(&data_dir)

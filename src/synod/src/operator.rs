@@ -59,6 +59,8 @@ pub(crate) struct Arguments {
 enum Access {
     /// Authenticate clients by ServiceAccount token, and authorize each request with RBAC
     Rbac,
+    /// Deprecated name of `rbac`
+    Reviewed,
     /// Accept all requests
     None,
 }
@@ -67,6 +69,8 @@ enum Access {
 enum Tls {
     /// TLS with a certificate that the operator creates. Every pod can read the CA certificate from a ConfigMap
     Auto,
+    /// Deprecated name of `auto`
+    Made,
     /// Plain text, for development only
     None,
 }
@@ -92,11 +96,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         image,
         controller_listen,
         controller_tls: match controller_tls {
-            Tls::Auto => ControllerTls::Auto,
+            Tls::Auto | Tls::Made => ControllerTls::Auto,
             Tls::None => ControllerTls::None,
         },
         access: match access {
-            Access::Rbac => AccessMode::Rbac,
+            Access::Rbac | Access::Reviewed => AccessMode::Rbac,
             Access::None => AccessMode::None,
         },
         atomix_2019_controller_listen,
