@@ -19,6 +19,10 @@ pub use synod_proto::admin::v1::{
 };
 pub use synod_proto::types::v1::{Limits, Member, MemberRole};
 
+/// The former name of [`BootstrapRequest`].
+#[deprecated(note = "use `BootstrapRequest`")]
+pub type Birth = BootstrapRequest;
+
 /// Client for the admin service of one node.
 #[derive(Clone, Debug)]
 pub struct Admin {

@@ -129,6 +129,7 @@ mod catalog;
 mod client;
 mod clock;
 mod connection;
+mod deprecated;
 #[cfg(any(test, feature = "embedded"))]
 mod embedded;
 mod error;
@@ -154,6 +155,7 @@ pub use client::Client;
 pub use connection::credentials::Credentials;
 pub use connection::resolver;
 pub use connection::trust::Trust;
+pub use deprecated::*;
 #[cfg(any(test, feature = "embedded"))]
 pub use embedded::EmbeddedBuilder;
 pub use error::{Error, Result};

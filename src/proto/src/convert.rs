@@ -18,6 +18,13 @@ pub(crate) fn retention<S: serde::Serializer>(retention: &i32, serializer: S) ->
     })
 }
 
+impl crate::admin::v1::Phase {
+    /// The former name of [`Self::Uninitialized`]. It also works as a pattern.
+    #[deprecated(note = "use `Phase::Uninitialized`")]
+    #[expect(non_upper_case_globals, reason = "it was a variant")]
+    pub const Blank: Self = Self::Uninitialized;
+}
+
 impl From<Error> for wire::Error {
     fn from(error: Error) -> Self {
         Self {
