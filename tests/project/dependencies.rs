@@ -23,7 +23,7 @@ const ALLOWED: [(&str, &[&str]); 23] = [
     ("paxos", &["types"]),
     ("storage", &["types"]),
     ("primitives", &["types", "proto", "storage"]),
-    ("replica", &["types", "proto", "protocol", "storage", "primitives"]),
+    ("replica", &["types", "proto", "transactions", "protocol", "storage", "primitives"]),
     ("node", &["types", "proto", "grants", "transactions", "protocol", "storage", "primitives", "replica"]),
     ("gateways", &["types", "proto", "node", "client"]),
     ("client", &["types", "proto", "transactions", "node?"]),

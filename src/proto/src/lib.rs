@@ -37,6 +37,18 @@ pub const ETCD_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/et
 /// The metadata key of the grant in calls to replicas: an encoded [`SignedGrant`](access::v1::SignedGrant).
 pub const GRANT_METADATA: &str = "synod-grant-bin";
 
+/// The metadata key with which a session stream declares that it has no primitive IDs of release `cd5f0c6`. The value is
+/// ignored. Without the key, a node without access control infers this from the requests.
+pub const CURRENT_IDS_METADATA: &str = "synod-current-ids";
+
+/// The call that opens a session stream with these frames. It has [`CURRENT_IDS_METADATA`].
+#[cfg(feature = "grpc")]
+pub fn session_stream<S>(frames: S) -> tonic::Request<S> {
+    let mut request = tonic::Request::new(frames);
+    request.metadata_mut().insert(CURRENT_IDS_METADATA, tonic::metadata::MetadataValue::from_static("1"));
+    request
+}
+
 /// Declares `pub mod $name { pub mod v1 { … } }` around a generated file.
 macro_rules! package {
     ($name:ident) => {

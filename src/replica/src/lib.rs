@@ -29,6 +29,7 @@ mod access;
 mod admin;
 mod event;
 mod leader;
+mod legacy;
 pub mod machine;
 mod reads;
 mod replica;

@@ -108,7 +108,9 @@ async fn connect(connection: &Connection) -> anyhow::Result<(mpsc::Sender<Client
         frames
             .send(ClientFrame { hello: Some(hello.clone()), requests: vec![probe], ..Default::default() })
             .await?;
-        let stream = SessionClient::new(channel).stream(ReceiverStream::new(outbound)).await;
+        let stream = SessionClient::new(channel)
+            .stream(synod_proto::session_stream(ReceiverStream::new(outbound)))
+            .await;
         let mut replies = match stream {
             Ok(response) => response.into_inner(),
             Err(status) => {

@@ -9,8 +9,8 @@ use synod_types::{ErrorCode, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Streaming};
 
 use crate::connection::grants::Grants;
 use crate::connection::pool::{CONNECT_TIMEOUT, Connections};
@@ -59,7 +59,7 @@ impl ReplicaStream {
         // The size of a frame is limited by the requests of this client.
         let mut client =
             SessionClient::new(connections.to(&address, trust)?).max_decoding_message_size(usize::MAX);
-        let mut request = Request::new(ReceiverStream::new(frames));
+        let mut request = synod_proto::session_stream(ReceiverStream::new(frames));
         if let Some(grant) = grants.signed() {
             request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&grant));
         }

@@ -311,7 +311,7 @@ async fn ask(
     let no_more = futures::stream::once(done).filter_map(|_| futures::future::ready(None));
     let frames = futures::stream::once(async { frame }).chain(no_more);
     let mut client = SessionClient::new(endpoint.connect_lazy());
-    let responses = client.stream(frames).await.map_err(|status| {
+    let responses = client.stream(synod_proto::session_stream(frames)).await.map_err(|status| {
         // Only errors of the connection have a source.
         std::error::Error::source(&status)
             .map_or_else(|| wire::Error::from_status(&status), |error| unavailable(&error))

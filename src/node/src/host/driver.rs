@@ -44,6 +44,8 @@ pub(crate) enum Mail {
     Message(Message, Option<Address>),
     /// A new client, the outbox for its replies, and where it is, for the audit log.
     Connect(ClientId, Outbox, Option<Source>),
+    /// A new client can use the primitive IDs of release `cd5f0c6`.
+    AdmitLegacy(ClientId),
     /// Requests of a client, and their size in bytes.
     Requests(ClientId, Vec<Request>, usize),
     /// A client has disconnected.
@@ -233,6 +235,7 @@ impl Worker {
                 self.clients.insert(client, outbox);
                 self.audit.connected(client, source);
             }
+            Mail::AdmitLegacy(client) => self.replica.admit_legacy_client(client),
             Mail::Message(message, address) => {
                 self.note_unknown_sender(message.from, address);
                 self.replica.handle(now, Input::Message(message));
@@ -241,8 +244,9 @@ impl Worker {
             Mail::Requests(client, ..) if !self.clients.contains_key(&client) => {}
             Mail::Requests(client, mut requests, bytes) => {
                 self.context.metrics.requests(requests.len(), bytes);
-                let store = self.replica.machine().store();
-                if let Some(rejected) = self.audit.received(&self.context.name, client, &mut requests, store)
+                let name_of = |id| self.replica.name_of(client, id);
+                if let Some(rejected) =
+                    self.audit.received(&self.context.name, client, &mut requests, name_of)
                 {
                     self.send_to_client(client, rejected);
                 }
@@ -319,7 +323,8 @@ impl Worker {
     }
 
     fn log_access(&mut self, request: (ClientId, Tag), index: Index, body: Option<&reply::Body>) {
-        self.audit.answered(&self.context.name, request, index, body, self.replica.machine().store());
+        self.audit
+            .answered(&self.context.name, request, index, body, |id| self.replica.name_of(request.0, id));
     }
 
     /// Sends a full frame, so that the frames of a client stay small.

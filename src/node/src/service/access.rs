@@ -259,6 +259,11 @@ impl Caller {
         Err(AccessLevel::Read.denial(&grant.user.name, &grant.group, Some(application)))
     }
 
+    /// Whether the node accepts every sender.
+    pub(crate) const fn is_unchecked(&self) -> bool {
+        matches!(self, Self::Connection(PeerIdentity::Unchecked))
+    }
+
     /// Whether the sender is a replica of this group, but not of this partition.
     pub(crate) fn is_other_partition(&self, group: &str, partition: u32) -> bool {
         let Self::Connection(identity @ PeerIdentity::Certified(memberships)) = self else { return false };

@@ -130,7 +130,7 @@ async fn open(
     // This cannot fail: `outbound` is still open.
     let _ = frames.send(ClientFrame { hello: Some(hello), ..ClientFrame::default() });
     let mut client = SessionClient::new(channel).max_decoding_message_size(ANSWERS_BYTES_MAX);
-    let mut request = tonic::Request::new(UnboundedReceiverStream::new(outbound));
+    let mut request = synod_proto::session_stream(UnboundedReceiverStream::new(outbound));
     if let Some(grant) = grant {
         request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(grant));
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use futures::{Stream, StreamExt as _};
+use synod_proto::CURRENT_IDS_METADATA;
 use synod_proto::session::v1 as wire;
 use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{
@@ -49,6 +50,8 @@ impl Session for SessionService {
         self.host.drain.admit_stream().map_err(status)?;
         let caller = Caller::of(request.extensions());
         let source = caller.source(request.extensions(), self.host.config().audit);
+        // A client of release `cd5f0c6` cannot authenticate.
+        let can_be_legacy = caller.is_unchecked() && !request.metadata().contains_key(CURRENT_IDS_METADATA);
         let mut frames = request.into_inner();
         let first = frames.next().await.transpose()?.unwrap_or_default();
         let Some(Hello { group, partition, client }) = first.hello else {
@@ -67,6 +70,9 @@ impl Session for SessionService {
         let connection = Connection::new(self.host.clone(), replica, sender, source);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
+        if can_be_legacy {
+            connection.replica.send(Mail::AdmitLegacy(connection.client));
+        }
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {
             if let Err(reason) =

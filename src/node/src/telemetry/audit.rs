@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
 
-use synod_primitives::{key_of_query, keys_of, name_of};
+use synod_primitives::{key_of_query, keys_of};
 use synod_proto::decode_request;
 use synod_proto::keyspace::v1::Identity;
 use synod_proto::primitive::v1::command::Operation as Write;
@@ -19,7 +19,6 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Query, Scan};
 use synod_proto::session::v1::{Propose, Reply, Request, reply, request, watch};
 use synod_replica::{ClientId, Tag};
-use synod_storage::state::StateRead;
 use synod_types::{Error, ErrorCode, Index, PrimitiveId};
 
 use crate::memory::outbox::Outgoing;
@@ -190,7 +189,7 @@ impl Audit {
         replica: &str,
         client: ClientId,
         requests: &mut Vec<Request>,
-        store: &dyn StateRead,
+        name_of: impl Fn(PrimitiveId) -> Option<(String, String)>,
     ) -> Option<Outgoing> {
         if self.level == AuditLevel::None {
             return None;
@@ -199,7 +198,7 @@ impl Audit {
         requests.retain(|request| {
             let tag = request.tag;
             let access = Access::of(self.level, request);
-            let access = access.map(|access| Access { name: name_of(store, access.primitive), ..access });
+            let access = access.map(|access| Access { name: name_of(access.primitive), ..access });
             if self.in_flight.contains_key(&(client, tag)) {
                 if let Some(access) = access {
                     self.log(replica, client, access, None, ErrorCode::Invalid.as_str());
@@ -225,7 +224,7 @@ impl Audit {
         (client, tag): (ClientId, Tag),
         index: Index,
         body: Option<&reply::Body>,
-        store: &dyn StateRead,
+        name_of: impl Fn(PrimitiveId) -> Option<(String, String)>,
     ) {
         let Some(request) = self.in_flight.remove(&(client, tag)) else { return };
         if matches!(body, Some(reply::Body::Watching(_))) {
@@ -242,7 +241,7 @@ impl Audit {
             Some(reply::Body::Error(error)) => ErrorCode::from_number(error.code).as_str(),
             _ => "ok",
         };
-        let name = access.name.clone().or_else(|| name_of(store, access.primitive));
+        let name = access.name.clone().or_else(|| name_of(access.primitive));
         // Without a look at the state, there is no index.
         let index = Some(index).filter(|index| *index != Index(0));
         self.log(replica, client, Access { name, ..access }, index, result);
@@ -284,7 +283,6 @@ mod tests {
     use synod_proto::map::v1::{PutRequest, TransactRequest};
     use synod_proto::primitive::v1::command::Operation;
     use synod_proto::session::v1::{CancelWatch, Query as SessionQuery, Watch, Watching};
-    use synod_storage::state::MemoryStore;
 
     use super::*;
 
@@ -298,13 +296,13 @@ mod tests {
     /// Whether the request reaches the replica. If not, it gets a reply.
     fn admits(audit: &mut Audit, request: Request) -> bool {
         let mut requests = vec![request];
-        let rejected = audit.received("replica", 1, &mut requests, &MemoryStore::default());
+        let rejected = audit.received("replica", 1, &mut requests, |_| None);
         assert_eq!(rejected.is_some(), requests.is_empty());
         rejected.is_none()
     }
 
     fn answer(audit: &mut Audit, tag: Tag, body: Option<&reply::Body>) {
-        audit.answered("replica", (1, tag), Index(1), body, &MemoryStore::default());
+        audit.answered("replica", (1, tag), Index(1), body, |_| None);
     }
 
     #[test]

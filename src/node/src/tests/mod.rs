@@ -5,6 +5,7 @@ mod copies;
 mod discard;
 mod drain;
 mod http;
+mod legacy;
 mod lock;
 mod peers;
 mod ports;

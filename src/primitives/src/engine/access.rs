@@ -1,10 +1,10 @@
-//! What access control and the audit log must know about commands and primitives.
+//! What access control, the audit log and the lookup of legacy IDs must know about commands and primitives.
 
 use std::borrow::Cow;
 
-use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Query;
+use synod_proto::primitive::v1::{Command, Description};
 use synod_storage::state::{Fault, StateRead};
 use synod_types::{AccessLevel, PrimitiveId};
 
@@ -48,10 +48,34 @@ pub fn name_of(store: &dyn StateRead, primitive: PrimitiveId) -> Option<(String,
 /// # Errors
 /// [`Fault`] if the store cannot be read.
 pub fn application_of(store: &dyn StateRead, primitive: PrimitiveId) -> Result<Option<String>, Fault> {
-    match registry::description_of(store, primitive) {
-        Ok(description) => Ok(description.map(|description| description.application)),
-        Err(Failure::Fault(fault)) => Err(fault),
-        Err(Failure::Rejected(error)) => Err(Fault(error.to_string())),
+    Ok(description_of(store, primitive)?.map(|description| description.application))
+}
+
+/// Whether a primitive exists.
+///
+/// # Errors
+/// [`Fault`] if the store cannot be read.
+pub fn is_registered(store: &dyn StateRead, primitive: PrimitiveId) -> Result<bool, Fault> {
+    Ok(registry::find(store, primitive).map_err(fault)?.is_some())
+}
+
+/// The description of a primitive, or `None` if the primitive does not exist.
+///
+/// # Errors
+/// [`Fault`] if the store cannot be read.
+pub fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> Result<Option<Description>, Fault> {
+    registry::description_of(store, primitive).map_err(fault)
+}
+
+/// The descriptions of all primitives, in the order of their IDs.
+pub fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Result<Description, Fault>> {
+    registry::descriptions(store).map(|description| description.map_err(fault))
+}
+
+fn fault(failure: Failure) -> Fault {
+    match failure {
+        Failure::Fault(fault) => fault,
+        Failure::Rejected(error) => Fault(error.to_string()),
     }
 }
 

@@ -186,7 +186,11 @@ impl Machine {
         };
         let primitive = PrimitiveId(command.primitive);
         let is_configured = matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
+        let (can_create, records) = (is_configured || command.first_use.is_some(), self.store.len());
         let result = primitives::apply(&mut *self.store, environment, command, &mut self.changes)?;
+        if can_create && self.store.len() > records {
+            self.legacy_ids.add(&*self.store, primitive, self.context.applied.position)?;
+        }
         if is_configured {
             if primitives::cache_excess(&*self.store, primitive)?.is_some() {
                 self.caches.insert(primitive);

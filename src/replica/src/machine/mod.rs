@@ -43,6 +43,7 @@ use synod_types::{
 use self::results::Results;
 use self::sessions::OpenSessions;
 use crate::Features;
+use crate::legacy::LegacyIds;
 
 /// Gap in all counters after a recovery from lost data. It is larger than anything a partition can have lost, and small
 /// enough for a million gaps before a number no longer fits into JSON.
@@ -107,6 +108,7 @@ pub struct Machine {
     next_deadline: Option<LogTime>,
     /// The primitives with an eviction policy. Cached because every read needs them.
     caches: BTreeSet<PrimitiveId>,
+    legacy_ids: LegacyIds,
     changes: Vec<Change>,
     features: Features,
 }
@@ -135,6 +137,7 @@ impl Machine {
         let results = Results::load(&*store)?;
         let next_deadline = synod_primitives::next_deadline(&*store)?;
         let caches = synod_primitives::caches(&*store)?;
+        let legacy_ids = LegacyIds::load(&*store, position)?;
         Ok(Self {
             store,
             context,
@@ -144,6 +147,7 @@ impl Machine {
             results,
             next_deadline,
             caches,
+            legacy_ids,
             changes: Vec::new(),
             features,
         })
@@ -211,6 +215,20 @@ impl Machine {
         &self.caches
     }
 
+    /// The primitives by their IDs in release `cd5f0c6`.
+    pub(crate) const fn legacy_ids(&self) -> &LegacyIds {
+        &self.legacy_ids
+    }
+
+    /// The outcome of a request that was executed and is not acknowledged yet.
+    pub(crate) fn stored_outcome(
+        &self,
+        session: SessionId,
+        sequence: Sequence,
+    ) -> Result<Option<Outcome>, Fault> {
+        Results::get(&*self.store, session, sequence)?.as_ref().map(sessions::outcome_of).transpose()
+    }
+
     /// The state.
     pub fn store(&self) -> &dyn StateStore {
         &*self.store
@@ -232,6 +250,7 @@ impl Machine {
     /// If the store fails or this version does not know everything in the entry. The replica must then stop.
     pub fn apply(&mut self, entry: &Entry) -> Result<Effects, Error> {
         let mut effects = Effects::default();
+        self.legacy_ids.begin_entry();
         if !entry.data.is_empty() {
             let batch = self.features.decode_entry(entry.index, &entry.data)?;
             self.apply_batch(batch, &mut effects)?;

@@ -201,6 +201,11 @@ fn replay(kept: &ResultRecord, sequence: Sequence, command_hash: u64) -> Result<
         let message = format!("sequence number {sequence} was already used for another command");
         return Ok(Admission::Reject(Error::new(ErrorCode::Invalid, message)));
     }
+    outcome_of(kept).map(Admission::Replay)
+}
+
+/// The outcome for a retry of the request with this result.
+pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
     let result = match &kept.outcome {
         Some(StoredOutcome::Result(result)) => Ok(result.clone()),
         Some(StoredOutcome::Error(error)) => {
@@ -210,7 +215,7 @@ fn replay(kept: &ResultRecord, sequence: Sequence, command_hash: u64) -> Result<
         }
         None => return Err(Fault("cannot read a stored result: unknown format or corrupt data".to_owned())),
     };
-    Ok(Admission::Replay(Outcome { index: Index(kept.index), result, is_final: true }))
+    Ok(Outcome { index: Index(kept.index), result, is_final: true })
 }
 
 /// Loads the record of an open session.

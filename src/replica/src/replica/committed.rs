@@ -58,6 +58,10 @@ impl Replica {
         self.machine = machine;
         self.checks.applied(metadata.index, self.machine.state_hash());
         self.last_timestamp = (self.machine.applied().time, self.clock.now());
+        let (ended, error) = self.legacy.end_watches(&mut self.watches);
+        for (client, tag) in ended {
+            self.reply_error(client, tag, &error);
+        }
         self.watches.rebase();
         self.snapshots.restored(metadata, received.bytes, &mut self.effects);
         self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
@@ -75,6 +79,7 @@ impl Replica {
             }
             EntryKind::Normal => {
                 let effects = self.machine.apply(entry)?;
+                self.legacy.redirect_watches(&self.machine, &mut self.watches);
                 // Set this even if log time did not advance: a TTL that starts with this entry counts from now. The
                 // first entry of a leader is empty and has no timestamp.
                 if !entry.data.is_empty() {
@@ -86,6 +91,10 @@ impl Replica {
                 }
                 let waiters = self.proposals.applied(entry.index, entry.term);
                 for (waiter, outcome) in waiters.into_iter().zip(effects.outcomes) {
+                    let outcome = match waiter {
+                        Waiter::Legacy(.., write) => write.translate_outcome(&self.machine, outcome)?,
+                        _ => outcome,
+                    };
                     self.answer(waiter, outcome);
                 }
             }
@@ -103,7 +112,7 @@ impl Replica {
                     leading.eviction.done(cache, result, self.now);
                 }
             }
-            (Waiter::Client(client, tag), Err(error)) if is_final => {
+            (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Err(error)) if is_final => {
                 let error = WireError { is_final, ..error.into() };
                 self.reply(client, tag, reply::Body::Error(error));
             }
@@ -111,7 +120,9 @@ impl Replica {
             (Waiter::Admin(request), Ok(_)) => {
                 self.effects.push(Effect::AdminReply(request, Ok(index.get())));
             }
-            (Waiter::Client(client, tag), Ok(result)) => self.reply(client, tag, reply::Body::Result(result)),
+            (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Ok(result)) => {
+                self.reply(client, tag, reply::Body::Result(result))
+            }
             (Waiter::Opener(client, tag), Ok(_)) => {
                 self.reply(client, tag, reply::Body::Opened(Opened { session_id: index.get() }));
             }

@@ -8,14 +8,17 @@ use std::time::Duration;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, Leadership, Message, Output, Protocol, Rejected, Role, SnapshotMetadata};
 use synod_storage::state::{Fault, StateHash};
-use synod_types::{Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic};
+use synod_types::{
+    Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic, PrimitiveId,
+};
 
 use crate::access::Callers;
 use crate::admin::{AdminRequests, Administration, CAUGHT_UP_ENTRIES};
-use crate::event::{Effect, Input, Options};
+use crate::event::{ClientId, Effect, Input, Options};
 use crate::leader::Leading;
 use crate::leader::eviction::Uses;
 use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
+use crate::legacy::LegacyClients;
 use crate::machine::Machine;
 use crate::machine::state_check::{StateChecks, StateReport};
 use crate::reads::Reads;
@@ -38,6 +41,7 @@ pub struct Replica {
     proposals: Proposals,
     reads: Reads,
     callers: Callers,
+    legacy: LegacyClients,
     replies: Replies,
     watches: Watches,
     leading: Option<Leading>,
@@ -121,6 +125,7 @@ impl Replica {
             proposals: Proposals::default(),
             reads: Reads::default(),
             callers: Callers::default(),
+            legacy: LegacyClients::default(),
             replies: Replies::new(options.client_reply_bytes_max, options.reply_bytes_max),
             watches: Watches::new(machine.history().last(), options.events_in_flight_bytes_max),
             leading: None,
@@ -159,10 +164,14 @@ impl Replica {
                 self.disk.done(token, self.now);
                 self.protocol.persisted(self.now, token);
             }
-            Input::Caller(client, caller) => self.callers.insert(client, caller),
+            Input::Caller(client, caller) => {
+                self.legacy.remove(client);
+                self.callers.insert(client, caller);
+            }
             Input::Request(client, request) => self.request(client, request),
             Input::Disconnected(client) => {
                 self.callers.remove(client);
+                self.legacy.remove(client);
                 self.reads.remove_client(client);
                 self.replies.disconnect(client);
                 self.watches.remove_client(client);
@@ -181,6 +190,17 @@ impl Replica {
             }
             Input::DiskFailed(error) => self.fail(error),
         }
+    }
+
+    /// Lets a client name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so
+    /// admit only a client that is not authenticated and can access everything.
+    pub fn admit_legacy_client(&mut self, client: ClientId) {
+        self.legacy.admit(client);
+    }
+
+    /// The application and the name of the primitive that a client names by this ID, if it exists.
+    pub fn name_of(&self, client: ClientId, id: PrimitiveId) -> Option<(String, String)> {
+        synod_primitives::name_of(self.machine.store(), self.legacy.current_id(&self.machine, client, id))
     }
 
     /// Rejects a request to a stopped replica. Nothing was done, so the client can retry on another replica.
@@ -532,7 +552,7 @@ impl Replica {
     }
 }
 
-fn compacted() -> Error {
+pub(crate) fn compacted() -> Error {
     let message =
         "the change history no longer contains this position: read the state again and watch from there";
     Error::new(ErrorCode::Compacted, message)

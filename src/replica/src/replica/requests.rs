@@ -80,8 +80,11 @@ impl Replica {
         &mut self,
         client: ClientId,
         tag: Tag,
-        propose: session::Propose,
+        mut propose: session::Propose,
     ) -> Result<(), Error> {
+        let legacy =
+            self.legacy.translate_write(&self.machine, self.protocol.leadership(), client, &mut propose)?;
+        let waiter = legacy.map_or(Waiter::Client(client, tag), |write| Waiter::Legacy(client, tag, write));
         let session::Propose { session_id, sequence, acknowledged, command } = propose;
         // Every replica decodes the command, also after each restart.
         if command.len() > REQUEST_PARTS_MAX {
@@ -89,7 +92,7 @@ impl Replica {
         }
         let body = Some(ProposalBody::Command(command));
         let proposal = Proposal { session_id, sequence, acknowledged, body, ..Proposal::default() };
-        self.queue(client, proposal, Waiter::Client(client, tag))
+        self.queue(client, proposal, waiter)
     }
 
     /// Checks what a client writes to the log, before it is logged: a log entry that is larger than promised would stop
@@ -197,7 +200,11 @@ impl Replica {
             Some(session::watch::Filter::Prefix(prefix)) => Keys::Prefix(Bytes::copy_from_slice(&prefix)),
         };
         let primitive = PrimitiveId(watch.primitive);
-        let application = watch.description.filter(|it| is_hash_of(primitive, it)).map(|it| it.application);
+        if watch.description.as_ref().is_some_and(|it| !is_hash_of(primitive, it)) {
+            let message = "the primitive ID is not the hash of application, type and name";
+            return Err(Error::new(ErrorCode::UnknownPrimitive, message));
+        }
+        let application = watch.description.map(|it| it.application);
         let bytes = keys.bytes() + application.as_ref().map_or(0, String::len);
         let filter = Filter { primitive, keys };
         let read = Read::Watch(filter, Position(watch.after_position), application);
@@ -247,7 +254,11 @@ impl Replica {
         }
     }
 
-    fn serve(&mut self, Waiting { client, tag, read, .. }: Waiting) -> Result<(), Fault> {
+    fn serve(&mut self, Waiting { client, tag, mut read, .. }: Waiting) -> Result<(), Fault> {
+        if let Some(known) = self.legacy.translate_read(&self.machine, client, &mut read).transpose() {
+            self.reply(client, tag, known.map_or_else(|error| self.error_body(&error), reply::Body::Result));
+            return Ok(());
+        }
         if let Err(error) = self.callers.check_read(client, &read, &self.machine)? {
             self.reply_error(client, tag, &error);
             return Ok(());
@@ -258,7 +269,7 @@ impl Replica {
                 let result = primitives::query(self.machine.store(), environment, &query)?;
                 match self.uses.count_read(&self.machine, &query, result) {
                     Ok(result) => self.reply(client, tag, reply::Body::Result(result)),
-                    Err(error) => self.reply_error(client, tag, &error),
+                    Err(error) => self.reply_error(client, tag, &self.legacy.translate_error(client, error)),
                 }
             }
             Read::Scan(scan) => {
@@ -268,7 +279,7 @@ impl Replica {
                         let index = self.machine.applied().index;
                         self.effects.push(Effect::Scan { client, tag, index, chunks });
                     }
-                    Err(error) => self.reply_error(client, tag, &error),
+                    Err(error) => self.reply_error(client, tag, &self.legacy.translate_error(client, error)),
                 }
             }
             Read::KeepAlive(session) => self.keep_alive(client, tag, session),
@@ -332,7 +343,9 @@ impl Replica {
 
     pub(super) fn reply_to_waiter(&mut self, waiter: Waiter, error: &Error) {
         match waiter {
-            Waiter::Client(client, tag) | Waiter::Opener(client, tag) => self.reply_error(client, tag, error),
+            Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _) | Waiter::Opener(client, tag) => {
+                self.reply_error(client, tag, error)
+            }
             Waiter::Admin(request) => self.effects.push(Effect::AdminReply(request, Err(error.clone()))),
             Waiter::Expiry(_) | Waiter::Eviction(_) => {}
         }

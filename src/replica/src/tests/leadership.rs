@@ -18,7 +18,7 @@ const fn reply_to(kind: u32) -> u32 {
     kind + 1
 }
 
-fn message(from: u64, kind: u32, term: u64) -> Input {
+pub(super) fn message(from: u64, kind: u32, term: u64) -> Input {
     raft_message(from, peer::Replication { kind, term, ..peer::Replication::default() })
 }
 
@@ -37,7 +37,7 @@ fn term_of(message: Message, kind: u32) -> Option<u64> {
 }
 
 /// One member of a group of three.
-fn one_of_three() -> Replica {
+pub(super) fn one_of_three() -> Replica {
     let mut bootstrap_configuration = bootstrap_configuration(Limits::default());
     bootstrap_configuration.members.extend([2, 3].map(|id| Member { id, ..Member::default() }));
     let mut store = MemoryStore::default();

@@ -6,6 +6,7 @@ mod eviction;
 mod expiry;
 mod feature_level;
 mod leadership;
+mod legacy;
 mod limits;
 mod reads;
 mod sessions;

@@ -83,7 +83,8 @@ fn large_reads_are_limited_by_their_size() {
     let hits = partition.create(PrimitiveKind::Counter, "hits");
     let operation =
         Some(query::Operation::MapGet(map::GetRequest { key: "k".repeat(4_096), ..Default::default() }));
-    let encoded = Bytes::from(Query { operation, ..Default::default() }.encode_to_vec());
+    let primitive = PrimitiveId::of("default", PrimitiveKind::Map, "m").get();
+    let encoded = Bytes::from(Query { primitive, operation, ..Default::default() }.encode_to_vec());
     let fitting = crate::reads::LARGE_BYTES_MAX / 2 / encoded.len();
     let large = request::Body::Query(synod_proto::session::v1::Query {
         consistency: Consistency::Sequential as i32,

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Copies the state and history of a snapshot, like writing and reading a snapshot file.
-fn copy(job: &SnapshotJob) -> (Box<dyn StateStore>, History) {
+pub(super) fn copy(job: &SnapshotJob) -> (Box<dyn StateStore>, History) {
     let mut store = MemoryStore::default();
     for table in Table::ALL {
         for pair in job.state.scan(table, synod_storage::state::KeyRange::all()) {
@@ -20,7 +20,7 @@ fn copy(job: &SnapshotJob) -> (Box<dyn StateStore>, History) {
 
 impl Partition {
     /// Takes a snapshot and starts another replica from it.
-    fn restart_from_snapshot(&mut self) -> Self {
+    pub(super) fn restart_from_snapshot(&mut self) -> Self {
         self.input(Input::Admin(77, Admin::Snapshot));
         let job = self.snapshots.pop().unwrap();
         let (store, history) = copy(&job);

@@ -8,12 +8,15 @@ use synod_proto::log::v1::{Batch, Proposal};
 use synod_types::{LogIndex, LogTime, PrimitiveId, SessionId, Term};
 
 use crate::event::{ClientId, Options, Tag};
+use crate::legacy::LegacyWrite;
 
 /// The requester that waits for the outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
     /// A client that sent a write or closed its session.
     Client(ClientId, Tag),
+    /// A client whose write has a legacy ID.
+    Legacy(ClientId, Tag, LegacyWrite),
     /// A client that opened a session.
     Opener(ClientId, Tag),
     /// No client: the leader closes an expired session.

@@ -95,6 +95,11 @@ pub(crate) fn description_of(store: &dyn StateRead, primitive: PrimitiveId) -> O
     record.map(|record| decode(&record)).transpose()
 }
 
+/// The descriptions of all primitives, in the order of their IDs.
+pub(crate) fn descriptions(store: &dyn StateRead) -> impl Iterator<Item = Outcome<Description>> {
+    store.scan(Table::Registry, keys::registry_ids()).map(|pair| decode(&pair?.1))
+}
+
 fn encode(description: &Description) -> Vec<u8> {
     let kind = u8::try_from(description.kind).unwrap_or(0);
     let mut record = Vec::with_capacity(3 + description.encoded_len());
