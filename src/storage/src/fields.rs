@@ -38,3 +38,14 @@ impl<'a> Fields<'a> {
         self.0.is_empty()
     }
 }
+
+/// The version in a header of magic (8), checksum (4), version (4) and more fields, if it is greater than `known`.
+///
+/// A newer version can have another checksum, so a mismatch does not prove damage. Only a checksum that matches with the
+/// known version does.
+pub(crate) fn newer_version(header: &[u8], magic: [u8; 8], known: u32) -> Option<u32> {
+    let mut fields = Fields(header);
+    let (found, checksum, version) = (fields.array()?, fields.u32()?, fields.u32()?);
+    let is_damaged = || crc32c::crc32c_append(crc32c::crc32c(&known.to_le_bytes()), fields.0) == checksum;
+    (found == magic && version > known && !is_damaged()).then_some(version)
+}

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use synod_types::{MemberId, PartitionId};
 
 use crate::disk::{Disk, DiskError, DiskErrorKind, read_all, remove_if_exists, replace_file};
-use crate::fields::Fields;
+use crate::fields::{Fields, newer_version};
 use crate::formats::{IDENTITY_MAGIC, IDENTITY_VERSION};
 
 /// The file name.
@@ -34,7 +34,7 @@ pub enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The name of the node that the replica belongs to. It detects files that were copied to another node: two
-    /// replicas with the same member ID would vote twice.
+    /// replicas with the same member ID would vote twice. Empty in a file of release `cd5f0c6`.
     pub node: String,
     /// `namespace/name` of the group.
     pub group: String,
@@ -126,6 +126,9 @@ impl Identity {
     pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Self, IdentityError> {
         let damaged = |reason| IdentityError::Damaged { path: path.to_owned(), reason };
         let newer = |found| IdentityError::NewerVersion { path: path.to_owned(), found };
+        if let Some(version) = newer_version(bytes, IDENTITY_MAGIC, IDENTITY_VERSION) {
+            return Err(newer(format!("format version {version}")));
+        }
         let mut fields = Fields(bytes);
         if fields.array() != Some(IDENTITY_MAGIC) {
             return Err(damaged("wrong magic number"));
@@ -146,14 +149,15 @@ impl Identity {
             [3, 0, 0, 0] => Stage::Recovering,
             stage => return Err(newer(format!("stage {stage:?}"))),
         };
-        let mut name = || {
+        let name = |fields: &mut Fields<'_>| {
             let length = fields.u32().ok_or_else(short)?;
             let name = fields.bytes(length).ok_or_else(short)?;
             std::str::from_utf8(name).map(str::to_owned).map_err(|_| damaged("a name is not valid UTF-8"))
         };
-        let (group, node) = (name()?, name()?);
+        let group = name(&mut fields)?;
+        let node = if fields.is_empty() { String::new() } else { name(&mut fields)? };
         if !fields.is_empty() {
-            return Err(damaged("unexpected data after the last field"));
+            return Err(newer("data after the last field".to_owned()));
         }
         Ok(Self { node, group, partition, member, stage })
     }

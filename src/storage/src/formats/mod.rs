@@ -4,6 +4,9 @@
 //! finds other values there under a valid checksum, it reports that a newer version wrote them. Every version that was
 //! ever released stays readable. The code that writes keys and values into a snapshot defines their layout.
 //!
+//! In every version, a file has its magic and its version at the offsets below. So a reader recognizes a newer version
+//! without knowing the rest of its layout.
+//!
 //! # A replica's directory
 //!
 //! | file | content |
@@ -86,6 +89,9 @@
 //! caller defines. Tables are in the order of their numbers, and keys in byte order, except in `Archive`.
 //! Records of sections can be anywhere between them.
 //!
+//! Version 1, of release `cd5f0c6`, has the same layout. Its hash of the state is the wrapping sum of the XXH3-128 of each
+//! table (1), length of the key (8), key and value. No release wrote the versions 2 and 3.
+//!
 //! # Identity, version 1
 //!
 //! | offset | bytes | field |
@@ -102,6 +108,8 @@
 //! | | 4 | length of the node's name |
 //! | | | the node's name, UTF-8 |
 //!
+//! Release `cd5f0c6` ends the file after the group's name.
+//!
 //! What must not go here: code. The module that owns a format encodes and decodes it.
 
 #[cfg(test)]
@@ -112,6 +120,7 @@ pub(crate) const SEGMENT_VERSION: u32 = 1;
 
 pub(crate) const SNAPSHOT_MAGIC: [u8; 8] = *b"SYNODSNP";
 pub(crate) const SNAPSHOT_VERSION: u32 = 4;
+pub(crate) const FIRST_SNAPSHOT_VERSION: u32 = 1;
 
 pub(crate) const IDENTITY_MAGIC: [u8; 8] = *b"SYNOD-ID";
 pub(crate) const IDENTITY_VERSION: u32 = 1;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::error::{Result, SnapshotError};
 use crate::disk::DiskFile;
 use crate::fields::Fields;
-use crate::formats::{SNAPSHOT_MAGIC, SNAPSHOT_VERSION};
+use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_MAGIC, SNAPSHOT_VERSION};
 use crate::state::StateHash;
 
 /// Length of the file's prefix, before the first block.
@@ -55,9 +55,9 @@ impl Footer {
     }
 }
 
-fn prefix() -> [u8; PREFIX_BYTES] {
+fn prefix(version: u32) -> [u8; PREFIX_BYTES] {
     let mut prefix = [0; PREFIX_BYTES];
-    let fields = SNAPSHOT_MAGIC.iter().copied().chain(SNAPSHOT_VERSION.to_le_bytes());
+    let fields = SNAPSHOT_MAGIC.iter().copied().chain(version.to_le_bytes());
     for (to, from) in prefix.iter_mut().zip(fields) {
         *to = from;
     }
@@ -79,7 +79,7 @@ pub(super) struct BlockWriter {
 impl BlockWriter {
     /// Starts a snapshot in an empty file. A block of records is written when it reaches `block_bytes`.
     pub(super) fn start(file: Box<dyn DiskFile>, block_bytes: usize) -> Result<Self> {
-        let prefix = prefix();
+        let prefix = prefix(SNAPSHOT_VERSION);
         file.write_at(0, &prefix)?;
         Ok(Self {
             file,
@@ -158,13 +158,15 @@ pub(super) struct BlockReader<'a> {
     offset: u64,
     chain: u32,
     payload: Vec<u8>,
+    pub(super) version: u32,
 }
 
 impl<'a> BlockReader<'a> {
     pub(super) fn start(file: &'a dyn DiskFile, path: &Path) -> Result<Self> {
         let mut found = [0; PREFIX_BYTES];
         let size = file.size()?;
-        let mut reader = Self { file, path: path.to_owned(), size, offset: 0, chain: 0, payload: Vec::new() };
+        let mut reader =
+            Self { file, path: path.to_owned(), size, offset: 0, chain: 0, payload: Vec::new(), version: 0 };
         if file.read_at(0, &mut found)? < PREFIX_BYTES {
             return Err(reader.damaged("unexpected end of file in the prefix"));
         }
@@ -176,12 +178,13 @@ impl<'a> BlockReader<'a> {
         if version > SNAPSHOT_VERSION {
             return Err(reader.newer(format!("format version {version}")));
         }
-        if (1..SNAPSHOT_VERSION).contains(&version) {
+        if (FIRST_SNAPSHOT_VERSION + 1..SNAPSHOT_VERSION).contains(&version) {
             return Err(SnapshotError::OlderVersion { path: reader.path, version });
         }
-        if found != prefix() {
+        if version < FIRST_SNAPSHOT_VERSION || found != prefix(version) {
             return Err(reader.damaged("wrong magic number or prefix"));
         }
+        reader.version = version;
         reader.offset = PREFIX_BYTES as u64;
         reader.chain = crc32c::crc32c(&found);
         Ok(reader)

@@ -10,6 +10,7 @@ use super::error::{Result, SnapshotError};
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta};
 use crate::disk::{Disk, DiskFile};
 use crate::fields::Fields;
+use crate::formats::FIRST_SNAPSHOT_VERSION;
 use crate::state::{StateHash, StateStore, Table};
 
 /// Maximum size of a chunk for sending, in bytes.
@@ -27,6 +28,7 @@ pub struct SnapshotReader {
     path: PathBuf,
     bytes: u64,
     meta: SnapshotMeta,
+    version: u32,
 }
 
 /// A record of a table or a section.
@@ -45,8 +47,34 @@ impl SnapshotReader {
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<Self> {
         let file = disk.open(path)?;
         let bytes = file.size()?;
-        let meta = read_meta(&mut BlockReader::start(&*file, path)?)?;
-        Ok(Self { file, path: path.to_owned(), bytes, meta })
+        let mut blocks = BlockReader::start(&*file, path)?;
+        let (meta, version) = (read_meta(&mut blocks)?, blocks.version);
+        Ok(Self { file, path: path.to_owned(), bytes, meta, version })
+    }
+
+    /// Whether the file has version 1 of the format. Its keys and values are then those of release `cd5f0c6`.
+    pub const fn is_first_version(&self) -> bool {
+        self.version == FIRST_SNAPSHOT_VERSION
+    }
+
+    /// Passes the first records to `each` as number, key and value: those of sections and of [`Table::Meta`], up to the
+    /// first pair of another table.
+    ///
+    /// # Errors
+    /// As [`SnapshotReader::open`].
+    pub fn preview(&self, mut each: impl FnMut(u8, &[u8], &[u8])) -> Result<()> {
+        let mut blocks = BlockReader::start(&*self.file, &self.path)?;
+        read_meta(&mut blocks)?;
+        while let (BlockKind::Records, payload) = blocks.next()? {
+            let mut fields = Fields(payload);
+            while let Some(Record { number, key, value }) = read_record(&mut fields) {
+                if number != Table::Meta as u8 && number < SECTION_FIRST {
+                    return Ok(());
+                }
+                each(number, key, value);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the ID and header of the snapshot.
@@ -65,9 +93,10 @@ impl SnapshotReader {
     /// As [`SnapshotReader::open`].
     pub fn verify(&self) -> Result<()> {
         let mut hash = StateHash::default();
+        let add = if self.is_first_version() { StateHash::add_as_first_version } else { StateHash::add };
         let footer = self.visit(
             &mut |table, key, value| {
-                hash.add(table, key, value);
+                add(&mut hash, table, key, value);
                 Ok(())
             },
             &mut |_, _, _| Ok(()),
@@ -91,7 +120,11 @@ impl SnapshotReader {
             Ok(())
         };
         let footer = self.visit(put, section)?;
-        self.check_hash(&footer, store.hash())?;
+        if self.is_first_version() {
+            self.verify()?;
+        } else {
+            self.check_hash(&footer, store.hash())?;
+        }
         Ok(store.commit()?)
     }
 

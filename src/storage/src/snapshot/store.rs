@@ -44,6 +44,14 @@ impl SnapshotStore {
         Ok(Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES })
     }
 
+    /// The snapshots in a directory, without the changes that [`SnapshotStore::open`] makes. `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn inspect(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<Self>> {
+        Ok(disk.exists(dir)?.then(|| Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES }))
+    }
+
     #[cfg(test)]
     pub(crate) fn with_block_bytes(mut self, block_bytes: usize) -> Self {
         self.block_bytes = block_bytes;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64_with_seed, xxh3_128_with_seed};
 
 use super::Table;
 
@@ -31,6 +31,15 @@ impl StateHash {
     /// Adds a pair.
     pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         self.add_hash(pair(table, key, value));
+    }
+
+    /// Adds a pair as version 1 of the snapshot format defines it.
+    pub(crate) fn add_as_first_version(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        let mut hasher = Xxh3Default::new();
+        for part in [&[table as u8][..], &(key.len() as u64).to_le_bytes(), key, value] {
+            hasher.update(part);
+        }
+        self.add_hash(hasher.digest128());
     }
 
     /// Adds a pair with this hash.

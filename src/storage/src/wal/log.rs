@@ -100,12 +100,37 @@ impl Wal {
     /// vote and must be replaced. [`WalError::NoLog`] if there is no log. [`WalError::NewerVersion`],
     /// [`WalError::WrongMember`], [`WalError::SegmentBytes`], and disk errors.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: WalOptions) -> Result<(Self, Recovered)> {
+        Self::open_if(disk, dir, options, |_| Ok(()))
+    }
+
+    /// As [`Wal::open`], if `accept` accepts the content. No file is changed before that.
+    ///
+    /// # Errors
+    /// The error of `accept`, and as [`Wal::open`].
+    pub fn open_if<E: From<WalError>>(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: WalOptions,
+        accept: impl FnOnce(&Recovered) -> Result<(), E>,
+    ) -> Result<(Self, Recovered), E> {
         check_options(&options)?;
-        if !disk.exists(dir)? {
-            return Err(WalError::NoLog { dir: dir.to_owned() });
+        if !disk.exists(dir).map_err(WalError::from)? {
+            return Err(WalError::NoLog { dir: dir.to_owned() }.into());
         }
-        let lock = disk.lock_dir(dir)?;
-        let mut found = recovery::read(&*disk, dir, &options)?;
+        let lock = disk.lock_dir(dir).map_err(WalError::from)?;
+        let found = recovery::read(&*disk, dir, &options)?;
+        accept(&found.recovered)?;
+        Ok(Self::resume(disk, dir, options, lock, found)?)
+    }
+
+    /// Starts a new epoch in a log that was read.
+    fn resume(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: WalOptions,
+        lock: Box<dyn DirLock>,
+        mut found: recovery::Found,
+    ) -> Result<(Self, Recovered)> {
         remove_if_exists(&*disk, &dir.join(PREPARING))?;
         let Some(mut current) = found.segments.pop_back() else {
             return Err(WalError::NoLog { dir: dir.to_owned() });

@@ -37,6 +37,7 @@ mod tests;
 
 pub use error::{Result, WalError};
 pub use log::Wal;
+pub use segment::check_versions;
 
 use std::fmt;
 

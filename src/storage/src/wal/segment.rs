@@ -6,7 +6,8 @@ use synod_types::{LogIndex, MemberId};
 
 use super::Lsn;
 use super::error::{Result, WalError};
-use crate::fields::Fields;
+use crate::disk::Disk;
+use crate::fields::{Fields, newer_version};
 use crate::formats::{SEGMENT_MAGIC, SEGMENT_VERSION};
 
 /// Length of the header. The first record follows it.
@@ -67,8 +68,8 @@ impl Header {
         out
     }
 
-    /// Decodes the header at the start of `bytes` if it is valid, and returns it with its version.
-    fn decode(bytes: &[u8]) -> Option<(u32, Self)> {
+    /// Decodes the header at the start of `bytes` if it is valid.
+    fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes.get(..HEADER_BYTES)?);
         let magic = fields.array::<8>()?;
         let checksum = fields.u32()?;
@@ -86,7 +87,7 @@ impl Header {
         };
         // Real sequence numbers and epochs never come near the limit, so a greater value is not valid.
         let plausible = header.first_lsn > Lsn(0) && header.first_lsn.get().max(header.epoch) < COUNT_MAX;
-        plausible.then_some((version, header))
+        (plausible && version == SEGMENT_VERSION).then_some(header)
     }
 
     /// The seed of this log's checksums. The salt is secret, so no payload can be crafted to look like a record.
@@ -95,24 +96,46 @@ impl Header {
     }
 }
 
+/// Checks that a newer version of Synod wrote none of the segments in a directory. Reads only their headers, and changes
+/// nothing.
+///
+/// # Errors
+/// [`WalError::NewerVersion`], and disk errors.
+pub fn check_versions(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    if !disk.exists(dir)? {
+        return Ok(());
+    }
+    for name in disk.list(dir)?.iter().filter(|name| name.ends_with(SUFFIX)) {
+        let (path, mut header) = (dir.join(name), [0; HEADER_BYTES]);
+        disk.open(&path)?.read_at(0, &mut header)?;
+        check_version(&header, &path)?;
+    }
+    Ok(())
+}
+
+fn check_version(bytes: &[u8], path: &Path) -> Result<()> {
+    let header = bytes.get(..HEADER_BYTES).unwrap_or(bytes);
+    newer_version(header, SEGMENT_MAGIC, SEGMENT_VERSION).map_or(Ok(()), |version| {
+        Err(WalError::NewerVersion {
+            segment: path.to_owned(),
+            offset: 0,
+            found: format!("format version {version}"),
+        })
+    })
+}
+
 /// Reads the header of the file that is named as segment `sequence` of the log of `member`.
 pub(super) fn read_start(bytes: &[u8], path: &Path, sequence: u64, member: MemberId) -> Result<Start> {
+    check_version(bytes, path)?;
     if bytes.len() < HEADER_BYTES {
         // This could have been the last segment in use, and sealed. Then nothing else shows what it contained.
         let evidence =
             format!("the file has {} bytes, and segment files always have their full size", bytes.len());
         return Err(WalError::Corrupt { segment: path.to_owned(), offset: 0, lsn: Lsn(0), evidence });
     }
-    let Some((version, header)) = Header::decode(bytes) else {
+    let Some(header) = Header::decode(bytes) else {
         return Ok(Start::Spare);
     };
-    if version != SEGMENT_VERSION {
-        return Err(WalError::NewerVersion {
-            segment: path.to_owned(),
-            offset: 0,
-            found: format!("format version {version}"),
-        });
-    }
     if header.member != member {
         return Err(WalError::WrongMember {
             segment: path.to_owned(),
