@@ -43,7 +43,7 @@ fn legacy_kind(number: u32) -> Option<PrimitiveKind> {
 }
 
 /// The aliases of all existing primitives, and of some that are gone.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LegacyIds {
     aliases: BTreeSet<Alias>,
     /// The entry that was examined last.

@@ -124,6 +124,14 @@ impl Features {
         })
     }
 
+    /// Checks that this version knows everything in the data of a normal log entry.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotSupported`] if not, and [`ErrorCode::Corrupt`] if the entry cannot be decoded.
+    pub fn check_entry(&self, index: LogIndex, data: &Bytes) -> Result<(), Error> {
+        self.decode_entry(index, data).map(drop)
+    }
+
     /// Decodes a log entry and its commands.
     ///
     /// # Errors

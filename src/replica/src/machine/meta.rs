@@ -55,6 +55,12 @@ fn load<M: Message + Default>(store: &dyn StateRead, key: &[u8], what: &str) -> 
     decode(&stored, what)
 }
 
+/// The feature level in a pair of the table `Meta`, if the pair is the configuration.
+pub fn stored_feature_level(key: &[u8], value: &[u8]) -> Option<FeatureLevel> {
+    let stored = (key == CONFIGURATION).then(|| decode::<wire::Configuration>(value, "configuration"));
+    Some(FeatureLevel(stored?.ok()?.feature_level))
+}
+
 /// The configuration that a partition gets at bootstrap. Later, only its limits change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configuration {

@@ -19,12 +19,16 @@ mod batch;
 pub(crate) mod feature_level;
 mod history;
 mod meta;
+pub mod migration;
 mod results;
 mod sessions;
 pub(crate) mod state_check;
 
 pub use history::{History, Recorded};
-pub use meta::{ADDRESS_BYTES_MAX, Applied, BootstrapConfiguration, Configuration, Members, check_member};
+pub use meta::{
+    ADDRESS_BYTES_MAX, Applied, BootstrapConfiguration, Configuration, Members, check_member,
+    stored_feature_level,
+};
 pub use sessions::check_client_name;
 pub(crate) use sessions::check_open;
 
@@ -37,7 +41,7 @@ use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash, StateStore};
 use synod_types::{
-    Error, Index, LogIndex, LogTime, MemberId, Position, PrimitiveId, Sequence, SessionId, Term,
+    Error, FeatureLevel, Index, LogIndex, LogTime, MemberId, Position, PrimitiveId, Sequence, SessionId, Term,
 };
 
 use self::results::Results;
@@ -111,6 +115,7 @@ pub struct Machine {
     legacy_ids: LegacyIds,
     changes: Vec<Change>,
     features: Features,
+    needs_migration: bool,
 }
 
 impl Machine {
@@ -121,7 +126,11 @@ impl Machine {
     /// version does not support, and [`ErrorCode::Corrupt`](synod_types::ErrorCode::Corrupt) if the store cannot be read
     /// or does not contain the state of a partition.
     pub fn load(store: Box<dyn StateStore>, history: History, features: Features) -> Result<Self, Error> {
-        let configuration = Configuration::load(&*store)?;
+        let mut configuration = Configuration::load(&*store)?;
+        let needs_migration = configuration.feature_level == migration::UNMIGRATED;
+        if needs_migration {
+            configuration.feature_level = FeatureLevel(0);
+        }
         features.check_level(configuration.feature_level)?;
         let context = Context { configuration, applied: Applied::load(&*store)? };
         let members = Members::load(&*store)?;
@@ -137,7 +146,8 @@ impl Machine {
         let results = Results::load(&*store)?;
         let next_deadline = synod_primitives::next_deadline(&*store)?;
         let caches = synod_primitives::caches(&*store)?;
-        let legacy_ids = LegacyIds::load(&*store, position)?;
+        let legacy_ids =
+            if needs_migration { LegacyIds::default() } else { LegacyIds::load(&*store, position)? };
         Ok(Self {
             store,
             context,
@@ -150,7 +160,13 @@ impl Machine {
             legacy_ids,
             changes: Vec::new(),
             features,
+            needs_migration,
         })
+    }
+
+    /// Whether the state is still that of release `cd5f0c6`, and cannot be queried. See [`migration`].
+    pub const fn needs_migration(&self) -> bool {
+        self.needs_migration
     }
 
     /// The configuration of the partition.
@@ -251,7 +267,9 @@ impl Machine {
     pub fn apply(&mut self, entry: &Entry) -> Result<Effects, Error> {
         let mut effects = Effects::default();
         self.legacy_ids.begin_entry();
-        if !entry.data.is_empty() {
+        if self.needs_migration {
+            self.migrate(&entry.data)?;
+        } else if !entry.data.is_empty() && entry.data != migration::ENTRY {
             let batch = self.features.decode_entry(entry.index, &entry.data)?;
             self.apply_batch(batch, &mut effects)?;
         }
@@ -310,7 +328,9 @@ impl Machine {
     /// members. So equal indexes mean equal states, and a client that waits for an index never reads an older state.
     fn finish(&mut self, log_index: LogIndex, term: Term) -> Result<(), Fault> {
         let applied = &mut self.context.applied;
-        applied.index = applied.index.next();
+        if !self.needs_migration {
+            applied.index = applied.index.next();
+        }
         applied.log_index = log_index;
         applied.term = term;
         applied.save(&mut *self.store)?;

@@ -80,6 +80,10 @@ impl Replica {
             EntryKind::Normal => {
                 let effects = self.machine.apply(entry)?;
                 self.legacy.redirect_watches(&self.machine, &mut self.watches);
+                if entry.data == crate::machine::migration::ENTRY {
+                    self.watches.rebase();
+                    self.snapshots.request();
+                }
                 // Set this even if log time did not advance: a TTL that starts with this entry counts from now. The
                 // first entry of a leader is empty and has no timestamp.
                 if !entry.data.is_empty() {

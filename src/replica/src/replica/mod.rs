@@ -429,11 +429,22 @@ impl Replica {
             Some(leading) if leading.term == term => leading,
             // An entry of this term is committed, but might not be applied yet.
             _ if self.machine.applied().term != term => return Ok(()),
+            _ if self.machine.needs_migration() => {
+                self.propose_migration();
+                return Ok(());
+            }
             other => other.insert(Leading::start(term, &self.machine, self.last_timestamp, now, active)?),
         };
         leading.queue_due(now, active, &self.machine, &self.uses, &mut self.proposals)?;
         self.propose();
         Ok(())
+    }
+
+    /// Proposes the entry of the migration, unless an entry is in flight. After a rejection, the next flush tries again.
+    fn propose_migration(&mut self) {
+        if self.protocol.status().last_index == self.machine.applied().log_index {
+            let _ = self.protocol.propose(crate::machine::migration::ENTRY.into());
+        }
     }
 
     /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due or the leader change must be

@@ -34,6 +34,10 @@ impl Replica {
         let (user, tag) = (self.callers.user_of(client), request.tag);
         self.replies.connect(client, user);
         let admitted = match request.body {
+            _ if self.machine.needs_migration() => Err(Error::new(
+                ErrorCode::Unavailable,
+                "the partition is migrating the data of an earlier release: run this version on all replicas, then try again",
+            )),
             Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose),
             Some(request::Body::Open(open)) => {
                 let open = OpenSession { timeout_ms: open.timeout_ms, client: open.client };
