@@ -28,6 +28,10 @@ const fn name(protocol: ProtocolKind) -> &'static str {
     }
 }
 
+fn is_known(recorded: &str) -> bool {
+    [ProtocolKind::Raft, ProtocolKind::Log, ProtocolKind::Paxos].map(name).contains(&recorded)
+}
+
 impl Host {
     /// The identity of a replica, or `None` if it is uninitialized.
     ///
@@ -36,6 +40,8 @@ impl Host {
     pub(super) fn identity_of(&self, handle: &ReplicaHandle) -> Result<Option<Identity>, Error> {
         let Some(identity) = handle.dir().identity().map_err(Error::from)? else { return Ok(None) };
         let Identity { node, group, partition, .. } = &identity;
+        // Release `cd5f0c6` did not record the node.
+        let node = if node.is_empty() { &self.config.name } else { node };
         let owner = (node.as_str(), group.as_str(), partition.get());
         if owner == (self.config.name.as_str(), handle.group(), handle.partition()) {
             return Ok(Some(identity));
@@ -61,7 +67,7 @@ impl Host {
     pub(super) fn check_protocol(&self, handle: &ReplicaHandle) -> Result<(), Error> {
         let Ok(Some(_)) = self.identity_of(handle) else { return Ok(()) };
         let (recorded, own) = (self.recorded_protocol(handle.dir().path())?, name(self.config.protocol));
-        if recorded == own {
+        if recorded == own || !is_known(&recorded) {
             return Ok(());
         }
         let message = format!(
@@ -69,6 +75,20 @@ impl Host {
             handle.name()
         );
         Err(Error::new(ErrorCode::Conflict, message))
+    }
+
+    /// Checks that this version knows the protocol and the file formats of a replica. Changes nothing.
+    pub(super) fn check_versions(&self, handle: &ReplicaHandle) -> Result<(), Error> {
+        if let Ok(recorded) = self.recorded_protocol(handle.dir().path())
+            && !is_known(&recorded)
+        {
+            let message = format!(
+                "\"{}\" names the protocol \"{recorded}\", which this version of Synod does not know: update Synod on this node",
+                handle.dir().path().join(PROTOCOL_FILE).display()
+            );
+            return Err(Error::new(ErrorCode::NotSupported, message));
+        }
+        Ok(handle.dir().check_versions()?)
     }
 
     fn recorded_protocol(&self, dir: &Path) -> Result<String, ReplicaDirError> {

@@ -4,6 +4,7 @@
 //! - **waiting**: prepared, until it is bootstrapped or receives a snapshot. It never forms or joins a group by itself.
 //! - **running**.
 //! - **failed**: its data is damaged. It takes no part until it is replaced.
+//! - **outdated**: a newer version wrote its data. It takes no part, and its files stay as they are.
 //! - **stalled**: its disk is full. It restarts when there is enough disk space.
 
 mod delivery;
@@ -149,19 +150,18 @@ impl Host {
     }
 
     fn open(self: &Arc<Self>, handle: &Arc<ReplicaHandle>) {
-        let opened = match self.identity_of(handle) {
-            Ok(None) => return,
-            Ok(Some(identity)) if identity.stage == Stage::Waiting => {
-                return handle.set(State::Waiting(identity));
+        let identity = self.identity_of(handle);
+        let member = identity.iter().flatten().map(|identity| identity.member).next();
+        let opened = self.check_versions(handle).and(identity).and_then(|identity| {
+            let Some(identity) = identity else { return Ok(()) };
+            let identity = handle.dir().claim(identity, &self.config.name)?;
+            if identity.stage == Stage::Waiting {
+                handle.set(State::Waiting(identity));
+                return Ok(());
             }
-            Ok(Some(identity)) => {
-                let settled = handle.dir().finish_recovery(&identity, &mut SystemRandom).map_err(Error::from);
-                let started = settled.and_then(|identity| self.start(handle, &identity));
-                started.map_err(|error| (Some(identity.member), error))
-            }
-            Err(error) => Err((None, error)),
-        };
-        if let Err((member, error)) = opened {
+            self.start(handle, &handle.dir().finish_recovery(&identity, &mut SystemRandom)?)
+        });
+        if let Err(error) = opened {
             tracing::error!(replica = handle.name(), %error, "cannot start replica");
             handle.set(State::Failed(member, error));
         }
@@ -297,6 +297,7 @@ impl Host {
         match handle.status() {
             ReplicaStatus::Running(running) => Ok((running.member, true)),
             ReplicaStatus::Waiting(member) => Ok((member, false)),
+            ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::NotSupported => Err(error),
             ReplicaStatus::Failed(_, error) => {
                 Err(error.context("the replica has failed: delete its directory first"))
             }
@@ -325,6 +326,7 @@ impl Host {
         let _lifecycle = self.lock_lifecycle(&handle)?;
         let here = match handle.status() {
             ReplicaStatus::Uninitialized => return Ok(()),
+            ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::NotSupported => return Err(error),
             ReplicaStatus::Running(running) => Some(running.member),
             ReplicaStatus::Waiting(member) | ReplicaStatus::Failed(Some(member), _) => Some(member),
             ReplicaStatus::Failed(None, _) => None,

@@ -14,17 +14,18 @@
 
 mod long_log;
 mod recovery;
+mod versions;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use synod_protocol::{HardState, SnapshotMetadata, Start};
-use synod_replica::machine::Machine;
+use synod_replica::machine::{Machine, migration};
 use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
-    Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
+    Newest, Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
 };
 use synod_storage::state::{ChunkDir, Fault, MemoryStore, StateStore as _};
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
@@ -79,14 +80,19 @@ impl From<ReplicaDirError> for Error {
             {
                 Self::new(ErrorCode::ResourceExhausted, format!("the disk is full: {disk}"))
             }
-            ReplicaDirError::Log(WalError::NewerVersion { .. })
-            | ReplicaDirError::Identity(IdentityError::NewerVersion { .. })
-            | ReplicaDirError::Snapshot(SnapshotError::NewerVersion { .. }) => {
-                Self::new(ErrorCode::NotSupported, format!("{error}: update Synod on this node"))
+            ReplicaDirError::Log(WalError::NewerVersion { segment: path, found, .. })
+            | ReplicaDirError::Identity(IdentityError::NewerVersion { path, found })
+            | ReplicaDirError::Snapshot(SnapshotError::NewerVersion { path, found }) => {
+                // The path is last, because status messages are truncated.
+                let file = path.display();
+                let message = format!(
+                    "data of a newer version ({found}): update Synod on this node to read \"{file}\""
+                );
+                Self::new(ErrorCode::NotSupported, message)
             }
             ReplicaDirError::Snapshot(SnapshotError::OlderVersion { .. }) => Self::new(
                 ErrorCode::NotSupported,
-                format!("{error}: run that version, or create a new group"),
+                format!("{error}: no release wrote this format, so run the build that did"),
             ),
             ReplicaDirError::Log(WalError::Disk(disk)) => {
                 Self::new(ErrorCode::Corrupt, format!("the disk failed: {disk}"))
@@ -280,11 +286,20 @@ impl ReplicaDir {
     /// Reads everything that a replica with data needs to start.
     ///
     /// # Errors
-    /// If durable data is damaged or missing. The replica must not take part then, and must be replaced.
+    /// If durable data is damaged or missing. The replica must not take part then, and must be replaced. If the
+    /// data has an unknown version, no file is changed.
     pub fn open(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
-        let newest = self.snapshots()?.newest()?;
+        self.check_versions()?;
+        let snapshots = SnapshotStore::inspect(self.disk.clone(), &self.snapshot_dir())?;
+        let newest = snapshots.map_or(Ok(Newest { reader: None, damaged: Vec::new() }), |it| it.newest())?;
+        let is_unmigrated = newest.reader.as_ref().map(|reader| self.check_snapshot(reader)).transpose()?;
         let after = newest.reader.as_ref().map_or(LogIndex(0), |reader| reader.meta().id.index);
-        let (mut wal, recovered) = self.open_log(identity, after, self.log_bytes_max)?;
+        let options = self.replay_options(identity, after, self.log_bytes_max);
+        let (mut wal, recovered) = Wal::open_if(self.disk.clone(), &self.log_dir(), options, |log| {
+            if is_unmigrated == Some(false) { self.check_entries(log, after) } else { Ok(()) }
+        })?;
+        // This version knows the files, so it can remove the unfinished ones.
+        self.snapshots()?;
         let Some(reader) = newest.reader else {
             let why = newest
                 .damaged
@@ -370,13 +385,23 @@ impl ReplicaDir {
     fn load_state(&self, reader: &SnapshotReader) -> Result<(MemoryStore, History), ReplicaDirError> {
         let (mut store, mut history) = (self.new_store()?, History::default());
         let loaded = reader.load(&mut store, &mut |section, _, value| match section {
+            HISTORY_SECTION if reader.is_first_version() => Ok(()),
             HISTORY_SECTION => history.restore(value).map_err(|fault| fault.to_string()),
-            _ => Err("unknown section: the snapshot was written by a newer version of Synod".to_owned()),
+            _ => Err(String::new()),
         });
-        match self.chunk_dir()?.and_then(|dir| dir.take_load_error()) {
-            Some(error) => Err(error.into()),
-            None => Ok(loaded.map(|()| (store, history))?),
+        if let Some(error) = self.chunk_dir()?.and_then(|dir| dir.take_load_error()) {
+            return Err(error.into());
         }
+        match loaded {
+            Err(SnapshotError::Section { number, .. }) if number != HISTORY_SECTION => {
+                return Err(versions::newer_section(reader, number));
+            }
+            loaded => loaded?,
+        }
+        if reader.is_first_version() {
+            migration::adopt(&mut store)?;
+        }
+        Ok((store, history))
     }
 
     fn wal_options(&self, member: MemberId) -> WalOptions {

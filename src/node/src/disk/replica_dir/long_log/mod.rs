@@ -7,7 +7,7 @@ use synod_protocol::{Entry, EntryKind, raft};
 use synod_replica::SnapshotJob;
 use synod_replica::machine::Machine;
 use synod_storage::identity::Identity;
-use synod_storage::wal::{self, Wal, WalOptions};
+use synod_storage::wal::{Wal, WalOptions};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::{Opened, ReplicaDir, ReplicaDirError, metadata_of};
@@ -17,16 +17,13 @@ use crate::disk::log::from_record;
 pub(super) const BYTES_MAX: u64 = 64 << 20;
 
 impl ReplicaDir {
-    /// Opens the log. Returns the payloads of the entries after `after`, at most `bytes_max`.
-    pub(super) fn open_log(
-        &self,
-        identity: &Identity,
-        after: LogIndex,
-        bytes_max: u64,
-    ) -> Result<(Wal, wal::Recovered), ReplicaDirError> {
-        let options = self.wal_options(identity.member);
-        let options = WalOptions { payloads_after: after, payload_bytes_max: bytes_max, ..options };
-        Ok(Wal::open(self.disk.clone(), &self.log_dir(), options)?)
+    /// The options with which the log returns the payloads of the entries after `after`, at most `bytes_max`.
+    pub(super) fn replay_options(&self, identity: &Identity, after: LogIndex, bytes_max: u64) -> WalOptions {
+        WalOptions {
+            payloads_after: after,
+            payload_bytes_max: bytes_max,
+            ..self.wal_options(identity.member)
+        }
     }
 
     /// Applies committed entries until the payloads of all others fit into memory, and saves a snapshot of the result. In
@@ -51,7 +48,8 @@ impl ReplicaDir {
             let memory_max = self.log_bytes_max.max(machine.store().bytes() / 2);
             let bytes_max = if after > before { memory_max } else { u64::MAX };
             drop((wal, entries));
-            let (reopened, recovered) = self.open_log(identity, after, bytes_max)?;
+            let options = self.replay_options(identity, after, bytes_max);
+            let (reopened, recovered) = Wal::open(self.disk.clone(), &self.log_dir(), options)?;
             (wal, incomplete_from) = (reopened, recovered.incomplete_from);
             let rest = recovered.entries.into_iter().filter(|entry| entry.index > after);
             start.entries = rest.map(from_record).collect();
