@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use synod_controller::service::GroupKey;
 use synod_node::SystemClock;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::Clock as _;
 
 use super::settings::Settings;
-use super::state::{GroupState, Origin, State};
+use super::state::{GroupState, Origin, State, newer_content};
 
 /// Name of the file with the group's part of `state.yaml`, in the directory of a deleted group.
 const FILE: &str = "deleted.yaml";
@@ -44,8 +44,10 @@ pub(crate) fn restore(settings: &Settings, state: &mut State, deleted: &Path) ->
     let text = std::fs::read_to_string(&file).with_context(|| {
         format!("\"{}\" is not the directory of a deleted group: cannot read {FILE}", deleted.display())
     })?;
-    let group: GroupState =
-        serde_yaml::from_str(&text).with_context(|| format!("\"{}\" is damaged", file.display()))?;
+    let group: GroupState = serde_yaml::from_str(&text).map_err(|error| {
+        newer_content(&file, &text, &error)
+            .unwrap_or_else(|| anyhow!("\"{}\" is damaged: {error}", file.display()))
+    })?;
     let key = group.key();
     let name = format!("{}/{}", key.0, key.1);
     if state.group(&key).is_some() {

@@ -25,6 +25,7 @@ const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum Scheme {
     /// The standard ports: 5678, 5679, 5680, 5681, 9090 and so on.
     #[default]
+    #[serde(alias = "usual")]
     Standard,
     /// Consecutive ports from this one.
     From(u16),
@@ -38,8 +39,11 @@ pub(crate) enum Scheme {
 pub(crate) struct NodePorts {
     pub(crate) client: u16,
     pub(crate) peer: u16,
+    /// 0 in a file of release `cd5f0c6`, until [`Scheme::complete`]. So is `etcd`.
+    #[serde(default)]
     pub(crate) admin: u16,
     pub(crate) metrics: u16,
+    #[serde(default)]
     pub(crate) etcd: u16,
 }
 
@@ -84,6 +88,29 @@ impl Scheme {
             }
         }
         bail!("no free port above {base}: use --ports auto")
+    }
+
+    /// Chooses the ports of a node that are 0, and adds them to `taken`.
+    pub(crate) fn complete(
+        self,
+        ports: &mut NodePorts,
+        listen: IpAddr,
+        taken: &mut BTreeSet<u16>,
+    ) -> anyhow::Result<()> {
+        let admin = ports.client.saturating_add(3);
+        let etcd = if self == Self::Standard {
+            ports.client.saturating_sub(5_678 - 2_379).max(2_379)
+        } else {
+            admin
+        };
+        for (port, first) in [(&mut ports.admin, admin), (&mut ports.etcd, etcd)] {
+            if *port == 0 {
+                let next = (first..=u16::MAX).find(|port| self != Self::Auto && !taken.contains(port));
+                *port = next.map_or_else(|| free_port(listen, taken), Ok)?;
+                taken.insert(*port);
+            }
+        }
+        Ok(())
     }
 
     /// Returns the ports for another node. `taken` contains all other ports in use.

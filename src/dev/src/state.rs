@@ -60,7 +60,7 @@ pub(crate) struct GroupState {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) atomix_2019_ports: Vec<u16>,
     /// The bootstrap configurations of the partitions that have been bootstrapped.
-    #[serde(default)]
+    #[serde(default, alias = "born")]
     pub(crate) bootstrapped: BTreeMap<u32, BootstrapConfiguration>,
     /// With protocol `Log`: the primary and the backups of each partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -161,6 +161,9 @@ impl State {
             read => read.with_context(|| format!("cannot read \"{}\"", path.display()))?,
         };
         let damaged = |error: serde_yaml::Error| {
+            if let Some(newer) = newer_content(&path, &text, &error) {
+                return newer;
+            }
             anyhow!(
                 "\"{}\" is damaged ({error}), and the data of the groups cannot be used without it: to start with \
                  empty groups, move \"{shown}\" away or use another directory with --data-dir",
@@ -175,8 +178,29 @@ impl State {
                 path.display()
             );
         }
-        serde_yaml::from_str(&text).map(Some).map_err(damaged)
+        let mut state: Self = serde_yaml::from_str(&text).map_err(damaged)?;
+        state.add_missing_ports()?;
+        Ok(Some(state))
     }
+
+    /// Chooses the ports that the nodes of release `cd5f0c6` did not have.
+    fn add_missing_ports(&mut self) -> anyhow::Result<()> {
+        let mut taken = self.taken();
+        for node in self.groups.iter_mut().flat_map(|group| &mut group.nodes) {
+            self.ports.complete(&mut node.ports, self.host, &mut taken)?;
+        }
+        Ok(())
+    }
+}
+
+/// The error for a file with a field or value that a newer version has added, if that is why it cannot be read.
+pub(crate) fn newer_content(path: &Path, content: &str, error: &serde_yaml::Error) -> Option<anyhow::Error> {
+    let text = error.to_string();
+    let is_unknown = ["unknown field", "unknown variant"].iter().any(|unknown| text.contains(unknown));
+    // A truncated file can end in the middle of a known word.
+    (is_unknown && content.ends_with('\n')).then(|| {
+        anyhow!("\"{}\" has content that this version of Synod does not know ({text}): use a newer version of Synod", path.display())
+    })
 }
 
 /// The state and the file that contains it.

@@ -16,6 +16,7 @@ use synod_types::{Error, Limits, MemberId, PartitionId, slot_count};
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BootstrapConfiguration {
     /// The initial members.
+    #[serde(alias = "founders")]
     pub initial_members: Vec<NewMember>,
     /// The number of partitions in the group.
     pub partitions: u32,
@@ -24,6 +25,7 @@ pub struct BootstrapConfiguration {
     /// The limits of the partition. All fields are set, because the defaults can change in a later version.
     pub limits: LimitsSpec,
     /// The time of the decision, in milliseconds since 1970. It is the first value of the partition's clock.
+    #[serde(alias = "bornMs")]
     pub bootstrapped_ms: u64,
     /// With protocol `Paxos`: how many voters store a write before it is acknowledged. `None` for a majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -18,6 +18,9 @@ use synod_controller::membership::BootstrapConfiguration;
 /// Entry of the ConfigMap with the configuration.
 const KEY: &str = "bootstrap.json";
 
+/// The key that release `cd5f0c6` used. The ConfigMap is immutable, so it keeps this key.
+const FIRST_KEY: &str = "genesis.json";
+
 /// Stores the bootstrap configurations of one group.
 pub(super) struct BootstrapStore<'a> {
     pub(super) client: &'a Client,
@@ -99,7 +102,7 @@ impl BootstrapStore<'_> {
 
 /// Reads the configuration from a ConfigMap.
 pub(super) fn read_configuration(config_map: &ConfigMap) -> Result<BootstrapConfiguration, String> {
-    let text = config_map.data.as_ref().and_then(|data| data.get(KEY));
+    let text = config_map.data.as_ref().and_then(|data| data.get(KEY).or(data.get(FIRST_KEY)));
     let text = text.ok_or_else(|| format!("the ConfigMap of the partition has no entry \"{KEY}\""))?;
     serde_json::from_str(text)
         .map_err(|error| format!("the ConfigMap of the partition has an invalid entry \"{KEY}\": {error}"))
@@ -110,6 +113,15 @@ mod tests {
     use synod_types::Limits;
 
     use super::*;
+
+    #[test]
+    fn read_configuration_accepts_the_entry_of_cd5f0c6() {
+        let text = r#"{"founders": [{"id": 5, "node": "n", "peerAddress": "n:5680", "clientAddress": "n:5678"}],
+            "partitions": 3, "slots": 32766, "limits": {"sessionResults": 10000}, "bornMs": 7}"#;
+        let data = Some(BTreeMap::from([("genesis.json".to_owned(), text.to_owned())]));
+        let read = read_configuration(&ConfigMap { data, ..ConfigMap::default() }).unwrap();
+        assert_eq!((read.initial_members[0].id.get(), read.bootstrapped_ms), (5, 7));
+    }
 
     #[test]
     fn read_configuration_rejects_missing_and_invalid_entries() {

@@ -343,12 +343,13 @@ async fn write_and_act(
 }
 
 fn size(objects: &PartitionObjects, plan: &Plan) -> PartitionSize {
-    let claimed = objects.set.as_ref().and_then(|set| {
-        let templates = set.spec.volume_claim_templates.as_ref()?;
-        let requests = templates.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    let template = objects.set.as_ref().and_then(|set| set.spec.volume_claim_templates.as_ref()?.first());
+    let is_unannotated = template.is_some_and(|template| template.annotations().is_empty());
+    let claimed = template.and_then(|template| {
+        let requests = template.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
         requests.get("storage").map(|size| size.0.clone())
     });
-    PartitionSize { id: objects.id, pods: plan.pods, claimed }
+    PartitionSize { id: objects.id, pods: plan.pods, claimed, is_unannotated }
 }
 
 fn owner(group: &PartitionGroup) -> OwnerReference {

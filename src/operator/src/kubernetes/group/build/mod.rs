@@ -38,6 +38,8 @@ pub(super) struct PartitionSize {
     /// Volume size in the claim template of the existing StatefulSet, which is immutable. Volumes are expanded claim by
     /// claim.
     pub(super) claimed: Option<String>,
+    /// Whether that template has no annotations, because release `cd5f0c6` created it.
+    pub(super) is_unannotated: bool,
 }
 
 /// Builds the desired objects of a group. `image` is the default image of replicas, `operator_namespace` the namespace

@@ -80,7 +80,10 @@ fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) ->
     }
     // The StatefulSet controller labels the claims.
     PersistentVolumeClaim {
-        metadata: ObjectMeta { annotations: Some(annotations), ..metadata(names::VOLUME, BTreeMap::new()) },
+        metadata: ObjectMeta {
+            annotations: (!partition.is_unannotated).then_some(annotations),
+            ..metadata(names::VOLUME, BTreeMap::new())
+        },
         spec: Some(claim),
         ..PersistentVolumeClaim::default()
     }

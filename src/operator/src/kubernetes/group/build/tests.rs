@@ -18,8 +18,8 @@ fn built(text: &str) -> DesiredObjects {
     let scope =
         Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
     let partitions = [
-        PartitionSize { id: PartitionId(0), pods: 3, claimed: None },
-        PartitionSize { id: PartitionId(1), pods: 5, claimed: Some("7Gi".into()) },
+        PartitionSize { id: PartitionId(0), pods: 3, claimed: None, is_unannotated: false },
+        PartitionSize { id: PartitionId(1), pods: 5, claimed: Some("7Gi".into()), is_unannotated: false },
     ];
     build(&scope, &spec(text), "operator/image:1", "synod-system", &partitions)
 }
@@ -205,7 +205,7 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
     let scope =
         Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
-        let partitions = [PartitionSize { id: PartitionId(0), pods, claimed: None }];
+        let partitions = [PartitionSize { id: PartitionId(0), pods, claimed: None, is_unannotated: false }];
         let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
@@ -243,7 +243,7 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     let metadata =
         ObjectMeta { name: Some("sample".into()), uid: Some("new".into()), ..ObjectMeta::default() };
     let scope = Scope::of(&synod_api::PartitionGroup { metadata, spec: spec.clone(), status: None });
-    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, claimed: None }];
+    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, is_unannotated: false }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
@@ -371,4 +371,13 @@ fn protocol_and_its_options_apply_to_replicas() {
 fn volume_claims_record_the_accept_quorum() {
     let set = json_of(&built("{partitions: 2, protocol: {type: Paxos, acceptQuorum: 2}}").sets[0]);
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"][labels::ACCEPT_QUORUM], "2");
+}
+
+#[test]
+fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
+    let scope =
+        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
+    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, is_unannotated: true }];
+    let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);
+    assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
 }
