@@ -1,0 +1,141 @@
+//! `synod dev` opens the data directories that releases wrote, and continues from them.
+//!
+//! An archive in `data/` has `group.yaml`, the directory `.synod`, and `expected.txt` with reads and the output of the release.
+//! To add a release, run `data/record` with its binary for each protocol, and list the new archives below. Never change an
+//! existing archive.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::archive::{data_dir, shell, start, stdout, unpack, with_standard_ports};
+
+macro_rules! archives {
+    ($($test:ident: $name:literal,)*) => {
+        $(#[test] fn $test() { check($name); })*
+
+        #[test]
+        fn every_archive_has_a_test() {
+            for file in std::fs::read_dir(data_dir()).unwrap() {
+                let file = file.unwrap().file_name().into_string().unwrap();
+                let tested = [$($name,)* crate::migration::RANDOM];
+                assert!(file.strip_suffix(".tar.xz").is_none_or(|name| tested.contains(&name)), "{file}");
+            }
+        }
+    };
+}
+
+archives! {
+    opens_cd5f0c6_raft: "cd5f0c6-raft",
+    opens_cd5f0c6_raft_killed: "cd5f0c6-raft-killed",
+    opens_2179b389_raft: "2179b389-raft",
+    opens_2179b389_raft_killed: "2179b389-raft-killed",
+    opens_2179b389_paxos: "2179b389-paxos",
+    opens_2179b389_paxos_killed: "2179b389-paxos-killed",
+    opens_2179b389_log: "2179b389-log",
+    opens_2179b389_log_killed: "2179b389-log-killed",
+}
+
+/// The timeout of the sessions that hold the lock `brief` and lead the election `brief-leader`.
+const BRIEF: Duration = Duration::from_secs(6);
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+fn check(name: &str) {
+    let unpacked = unpack(name);
+    let dir = unpacked.path();
+    with_standard_ports(async || {
+        let started = Instant::now();
+        let dev = start(dir);
+        dev.wait_for_stdout("Press Ctrl-C to stop").await;
+        if name.ends_with("-killed") {
+            tokio::join!(
+                takes_over(dir, "lock", "brief", started),
+                takes_over(dir, "election", "brief-leader", started),
+                expires(dir, "map get brief-map key"),
+                expires(dir, "value get brief-value"),
+                eventually(async || stdout(dir, "synod set len brief-set").await == "0\n"),
+            );
+        }
+        repeats_reads(dir).await;
+        eventually(async || replicas_agree(dir).await).await;
+        dev.stop().await;
+
+        let dev = start(dir);
+        dev.wait_for_stdout("Press Ctrl-C to stop").await;
+        repeats_reads(dir).await;
+        assert_eq!(stdout(dir, "synod counter increment hits").await, "43\n");
+        let version =
+            async || json(dir, "synod map get users alice1 -o json").await["version"].as_u64().unwrap();
+        let before = version().await;
+        stdout(dir, "synod map put users alice1 new").await;
+        assert!(version().await > before);
+        dev.stop().await;
+    });
+}
+
+async fn json(dir: &Path, command: &str) -> Value {
+    serde_json::from_str(&stdout(dir, command).await).unwrap()
+}
+
+pub(crate) async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition().await {
+        assert!(Instant::now() < deadline, "the condition does not hold after {TIMEOUT:?}");
+        sleep(Duration::from_millis(500)).await;
+    }
+}
+
+pub(crate) async fn repeats_reads(dir: &Path) {
+    let expected = format!("\n{}", std::fs::read_to_string(dir.join("expected.txt")).unwrap());
+    let reads: Vec<_> = expected.split("\n$ ").skip(1).map(|read| read.split_once('\n').unwrap()).collect();
+    assert!(reads.len() >= 6, "{expected}");
+    for (command, old) in reads {
+        let new = stdout(dir, command).await;
+        let is_same = if command.ends_with("-o json") {
+            contains(&serde_json::from_str(&new).unwrap(), &serde_json::from_str(old).unwrap())
+        } else {
+            new.trim_end() == old.trim_end()
+        };
+        assert!(is_same, "{command}: the release printed\n{old}\nand this build prints\n{new}");
+    }
+}
+
+/// Whether `new` equals `old`, except for additional fields.
+fn contains(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            old.iter().all(|(key, old)| new.get(key).is_some_and(|new| contains(new, old)))
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| contains(new, old))
+        }
+        _ => new == old,
+    }
+}
+
+/// The client that the archive's holder belongs to might still run. So the next holder must wait for its session timeout.
+async fn takes_over(dir: &Path, kind: &str, name: &str, started: Instant) {
+    let fence = stdout(dir, &format!("synod {kind} run {name} -- sh -c 'echo $SYNOD_FENCE'")).await;
+    assert!(started.elapsed() >= BRIEF, "{kind} {name} was free after {:?}", started.elapsed());
+    let previous = std::fs::read_to_string(dir.join(format!("{name}.fence"))).unwrap();
+    assert!(fence.trim().parse::<u64>().unwrap() > previous.trim().parse().unwrap(), "{fence} {previous}");
+}
+
+async fn expires(dir: &Path, read: &str) {
+    const NOT_FOUND: i32 = 3;
+    eventually(async || shell(dir, &format!("synod {read}")).await.status.code() == Some(NOT_FOUND)).await;
+}
+
+/// Whether all replicas are running, and those of each partition have the same state.
+async fn replicas_agree(dir: &Path) -> bool {
+    let status = json(dir, "synod member status -o json").await;
+    let replicas = status.as_array().unwrap();
+    replicas.iter().all(|one| {
+        let own: Vec<_> = replicas.iter().filter(|other| other["partition"] == one["partition"]).collect();
+        let hash = one["state_hash"].as_str().unwrap();
+        one["phase"] == "running" && own.len() > 1 && own.iter().all(|other| other["state_hash"] == hash)
+    })
+}
