@@ -1,15 +1,17 @@
 //! Nodes of two versions in one group, and files from a newer version.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, ReplicaName};
 use synod_tests::running::binary;
 use synod_types::{FeatureLevel, PartitionId};
+use tokio::process::Command;
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
-use crate::host_cluster::{HostCluster, Options, run_on_hosts};
+use crate::host_cluster::{HostCluster, NODES, Options, run_on_hosts};
 use crate::load::Load;
 use crate::view::{GROUP, PARTITIONS};
 
@@ -84,12 +86,88 @@ fn f14_files_of_newer_version_are_rejected_and_kept() {
 const OLD: &[&str] = &["--simulated-version", "old"];
 const NEW: &[&str] = &["--simulated-version", "new"];
 
-/// The binary of a node, and its additional arguments. `make upgrade` replaces the simulated old version with another build.
+/// In place of arguments: the binary of the last release, or the current one.
+const RELEASE: &[&str] = &["release"];
+const CURRENT: &[&str] = &[];
+
+/// The binary of the last release, which `make upgrade` provides. Otherwise the current binary stands in for it.
+fn release() -> PathBuf {
+    std::env::var_os("SYNOD_OLD_BINARY").map_or_else(|| binary().to_owned(), PathBuf::from)
+}
+
+/// The binary of a node, and its additional arguments.
 pub(crate) fn program(arguments: &'static [&'static str]) -> (PathBuf, &'static [&'static str]) {
-    match std::env::var_os("SYNOD_OLD_BINARY") {
-        Some(old) if arguments == OLD => (old.into(), &[]),
-        _ => (binary().to_owned(), arguments),
+    if arguments == RELEASE { (release(), &[]) } else { (binary().to_owned(), arguments) }
+}
+
+/// Runs `synod bench` of the release again and again until `stop` is set. No operation may fail.
+async fn run_old_client(endpoints: &str, stop: &Cell<bool>) {
+    let mut operations = 0;
+    while !stop.get() {
+        let mut bench = Command::new(release());
+        bench.args([
+            "bench",
+            "--endpoints",
+            endpoints,
+            "--partitions",
+            &PARTITIONS.to_string(),
+            "--group",
+            GROUP,
+        ]);
+        bench.args([
+            "--mix",
+            "put=2,get=2,increment=1,lock=1",
+            "--clients",
+            "4",
+            "--rate",
+            "50",
+            "--keys",
+            "100",
+        ]);
+        bench.args(["--warmup-s", "0", "--duration-s", "5", "--timeout", "90s", "--output", "json"]);
+        let output = bench.kill_on_drop(true).output().await.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        for operation in report["operations"].as_array().unwrap() {
+            assert_eq!(operation["failed"], 0, "{operation}");
+            operations += operation["succeeded"].as_u64().unwrap();
+        }
     }
+    assert!(operations > 0);
+    println!("the client \"{}\" completed {operations} operations without an error", release().display());
+}
+
+#[test]
+fn rolling_upgrade_from_release_and_back_loses_nothing() {
+    run_on_hosts(Options { arguments: RELEASE, ..Options::default() }, async |cluster| {
+        let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
+        let endpoints: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.clone()).collect();
+        let (endpoints, stop) = (endpoints.join(","), Cell::new(false));
+        let roll = async {
+            for (version, node) in
+                [CURRENT, RELEASE].into_iter().flat_map(|it| (0..NODES).map(move |node| (it, node)))
+            {
+                // The other version starts from a snapshot and a log of this one.
+                let (_, admin) = cluster.view.admins().swap_remove(node);
+                for partition in (0..PARTITIONS as u32).map(PartitionId) {
+                    admin
+                        .snapshot(ReplicaName { group: &format!("default/{GROUP}"), partition })
+                        .await
+                        .unwrap();
+                }
+                load.record.progress(PROGRESS).await;
+                cluster.restart_with(node, version).await;
+                cluster.view.wait_until_healthy().await;
+                load.record.progress(PROGRESS).await;
+            }
+            stop.set(true);
+        };
+        tokio::join!(roll, run_old_client(&endpoints, &stop));
+        let record = load.record.clone();
+        load.finish().await;
+        check_history(&record.history());
+        agreement.check(&cluster.view).await;
+    });
 }
 
 /// Raises the feature level of every partition, as the operator does when all members support it.
