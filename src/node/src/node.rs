@@ -38,7 +38,7 @@ use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
 use crate::service::{
     AdminService, GatewayRoutes, PeerService, Primitives, SessionService, UnaryService, add_services, health,
-    run_command,
+    reject_on_client_port, run_command,
 };
 use crate::telemetry::metrics::Metrics;
 
@@ -378,7 +378,9 @@ fn client_routes(
     let mut routes = RoutesBuilder::default();
     routes.add_service(session);
     add_services(&mut routes, &UnaryService::new(host));
-    let limited = routes.routes().into_axum_router().layer(MapRequestLayer::new(requests::limit));
+    let admin = axum::routing::post(reject_on_client_port);
+    let router = routes.routes().into_axum_router().route("/synod.admin.v1.Admin/{method}", admin);
+    let limited = router.layer(MapRequestLayer::new(requests::limit));
     let authenticated = limited.layer(InterceptorLayer::new(authenticator));
     let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
     // Everyone can use the services below. They contain no data.

@@ -379,3 +379,10 @@ const fn role(role: protocol::Role) -> Role {
         protocol::Role::Learner => Role::Learner,
     }
 }
+
+/// The response to an admin call on the client port, where release `cd5f0c6` sends it.
+pub(crate) async fn reject_on_client_port() -> axum::response::Response {
+    let message =
+        "the client port does not serve administration: use the admin port, or update the Synod client";
+    status(Error::new(ErrorCode::NotSupported, message)).into_http()
+}

@@ -1,4 +1,4 @@
-//! Which session streams can use the primitive IDs of release `cd5f0c6`.
+//! Clients of release `cd5f0c6`: which session streams can use its primitive IDs, and its admin calls.
 
 use prost::Message as _;
 use synod_proto::counter::v1::GetResponse;
@@ -46,4 +46,12 @@ async fn node_with_access_control_rejects_legacy_ids() {
     assert_eq!(count_by_legacy_id(anonymous, false).await, Err(ErrorCode::Unauthenticated));
     let certified = cluster.channel(0).await;
     assert_eq!(count_by_legacy_id(certified, false).await, Err(ErrorCode::UnknownPrimitive));
+}
+
+#[tokio::test]
+async fn admin_call_on_the_client_port_returns_the_reason() {
+    let cluster = Cluster::new(1).await;
+    let error = AdminClient::new(cluster.channel(0).await).status(StatusRequest {}).await.unwrap_err();
+    assert_eq!(code(&error), ErrorCode::NotSupported);
+    assert!(error.message().contains("use the admin port"), "{error}");
 }
