@@ -2,7 +2,7 @@
 //! the tests find them.
 //!
 //! A mutant is a patch in `tests/mutants`. Its first line explains the bug. Its second line names the test suite that must
-//! find it: `sim` for the simulator, or a crate for its unit tests. A mutant that survives shows a gap in the tests.
+//! find it: `sim` for the simulator, or `protocol` for the tests of that crate. A mutant that survives shows a gap in the tests.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,9 +27,14 @@ pub(crate) struct Arguments {
 struct Mutant {
     name: String,
     patch: PathBuf,
-    /// The test suite that must find the bug: `sim` or the name of a crate.
-    suite: String,
+    /// The test suite that must find the bug: its name, and the arguments of `cargo test` that select it.
+    suite: (&'static str, &'static [&'static str]),
 }
+
+const SUITES: [(&str, &[&str]); 2] = [
+    ("sim", &["--package", "synod-testkit", "--test", "sim"]),
+    ("protocol", &["--package", "synod-protocol", "--lib"]),
+];
 
 /// The result of the tests for a mutant.
 enum Outcome {
@@ -40,7 +45,7 @@ enum Outcome {
     Survived,
 }
 
-/// Tests the mutants. Fails if one survives.
+/// Tests the mutants. Fails at the end if one has survived or could not be tested.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mutants = mutants(&arguments.names)?;
     let scratch = Scratch::new()?;
@@ -51,25 +56,25 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     ))?;
     for mutant in &mutants {
         let begin = Instant::now();
-        let outcome = scratch.test(mutant, arguments.seeds)?;
-        let shown = match outcome {
-            Outcome::CaughtAtSeed(seed) => (seed + 1).to_string(),
-            Outcome::CaughtBy(test) => test,
-            Outcome::Survived => {
-                survivors.push(mutant.name.as_str());
-                "SURVIVED".to_owned()
-            }
+        let (is_caught, shown) = match scratch.test(mutant, arguments.seeds) {
+            Ok(Outcome::CaughtAtSeed(seed)) => (true, (seed + 1).to_string()),
+            Ok(Outcome::CaughtBy(test)) => (true, test),
+            Ok(Outcome::Survived) => (false, "SURVIVED".to_owned()),
+            Err(error) => (false, format!("ERROR: {error:#}")),
         };
+        if !is_caught {
+            survivors.push(mutant.name.as_str());
+        }
         let took: Duration = begin.elapsed();
         print_line(format_args!(
             "{:<40} {:<12} {:>9.0}  {shown}",
             mutant.name,
-            mutant.suite,
+            mutant.suite.0,
             took.as_secs_f64()
         ))?;
     }
     print_line(format_args!("{} of {} caught", mutants.len() - survivors.len(), mutants.len()))?;
-    ensure!(survivors.is_empty(), "not caught by any test: {}", survivors.join(", "));
+    ensure!(survivors.is_empty(), "not caught, or not tested: {}", survivors.join(", "));
     Ok(())
 }
 
@@ -93,7 +98,10 @@ fn mutants(names: &[String]) -> anyhow::Result<Vec<Mutant>> {
         };
         let text = fs::read_to_string(&patch)?;
         let suite = text.lines().find_map(|line| line.strip_prefix("Caught by: "));
-        let suite = suite.with_context(|| format!("{name}.patch has no line \"Caught by: …\""))?.to_owned();
+        let suite = SUITES.into_iter().find(|(known, _)| Some(*known) == suite);
+        let suite = suite.with_context(|| {
+            format!("{name}.patch needs the line \"Caught by: sim\" or \"Caught by: protocol\"")
+        })?;
         mutants.push(Mutant { name: name.to_owned(), patch: patch.clone(), suite });
     }
     let known: BTreeSet<_> = mutants.iter().map(|mutant| mutant.name.clone()).collect();
@@ -149,17 +157,13 @@ impl Scratch {
         let outcome = self.run_tests(mutant, seeds);
         // Do not copy the original file again: it might have changed in the working tree.
         apply(&["--reverse"])?;
-        outcome.with_context(|| format!("mutant {}", mutant.name))
+        outcome
     }
 
     fn run_tests(&self, mutant: &Mutant, seeds: u64) -> anyhow::Result<Outcome> {
-        let package = match mutant.suite.as_str() {
-            "sim" => ["--package", "synod-testkit", "--test", "sim"].map(str::to_owned).to_vec(),
-            name => ["--package".to_owned(), format!("synod-{name}"), "--lib".to_owned()].to_vec(),
-        };
         let cargo = |last: &[&str]| {
             let mut command = Command::new("cargo");
-            command.arg("test").args(&package).args(last).current_dir(&self.tree);
+            command.arg("test").args(mutant.suite.1).args(last).current_dir(&self.tree);
             command.env("CARGO_TARGET_DIR", &self.target).env("SYNOD_SIM_SEEDS", seeds.to_string());
             command.env("SYNOD_SIM_FAILURES", "1");
             command
@@ -200,6 +204,12 @@ fn checked(command: &mut Command) -> anyhow::Result<Output> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_mutant_names_a_suite() {
+        let mutants = mutants(&[]).unwrap();
+        assert!(SUITES.iter().all(|suite| mutants.iter().any(|mutant| mutant.suite == *suite)));
+    }
 
     #[test]
     fn parses_failures_of_simulator_and_test_runner() {
