@@ -5,6 +5,7 @@ mod atomix_failures;
 mod bench;
 mod inspection;
 mod invalid_input;
+mod kinds;
 mod messaging;
 mod primitives;
 mod run;

@@ -1,9 +1,6 @@
-//! Checks of the project structure: dependencies between crates, code layout, the page about limits, mutants,
-//! and the tests of each field of a group.
+//! Checks of the project structure: dependencies between crates, code layout, the page about limits, and mutants.
 
 mod dependencies;
-mod fields;
-mod kinds;
 mod limits;
 mod mutants;
 mod tidy;

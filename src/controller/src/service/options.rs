@@ -87,3 +87,39 @@ fn eviction(EvictionSpec { max_entries, max_bytes, policy, default_ttl_ms }: Evi
         default_ttl_ms: default_ttl_ms.unwrap_or(0),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Options of a type must not exist only on the wire, or be dropped between the spec and the wire.
+    #[test]
+    fn options_of_every_type_can_be_declared() {
+        let empty_field = |number: u8| [((number << 3) | 2) | 0x80, number >> 4, 0];
+        let on_wire =
+            (1..=127).filter_map(|number| Options::decode(&empty_field(number)[..]).ok()?.of_type?.kind());
+        let mut on_wire: Vec<_> = on_wire.collect();
+
+        let crd = serde_json::to_value(&synod_api::crds()[1]).unwrap();
+        let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+        let declare = |field: &String| {
+            let mut spec = json!({"group": "sample", "kind": "Map"});
+            let required = schema["properties"][field]["required"].as_array().into_iter().flatten();
+            spec[field] = required
+                .map(|name| (name.as_str().unwrap().to_owned(), json!(1)))
+                .collect::<serde_json::Map<_, _>>()
+                .into();
+            let primitive = synod_api::Primitive::new("name", serde_json::from_value(spec).ok()?);
+            options_of(&primitive)?.of_type?.kind()
+        };
+        let mut declared: Vec<_> =
+            schema["properties"].as_object().unwrap().keys().filter_map(declare).collect();
+        on_wire.sort_by_key(|kind| kind.number());
+        declared.sort_by_key(|kind| kind.number());
+        assert!(on_wire.len() > 10);
+        assert_eq!(declared, on_wire);
+    }
+}

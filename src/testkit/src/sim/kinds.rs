@@ -107,3 +107,18 @@ fn bloom_reads() -> Vec<Read> {
     let items = ["", "0", "1", "2", "same"].map(Bytes::from).to_vec();
     vec![Read::BloomContains(bloom::v1::ContainsRequest { primitive: None, items })]
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_type_has_a_model_and_only_its_own_options() {
+        for kind in PrimitiveKind::ALL {
+            let profile = profile(kind);
+            let has_model = profile.reads.is_some() || profile.has_contents_model();
+            assert!(has_model || kind == PrimitiveKind::Keyspace, "{kind}");
+            assert!(profile.options.is_none_or(|options| options.kind() == Some(kind)), "{kind}");
+        }
+    }
+}
