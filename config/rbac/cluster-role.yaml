@@ -51,10 +51,10 @@ rules:
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]
-# Volumes can grow.
+# Volumes can grow, and go with their group or member if the spec says so.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [list, watch, patch]
+  verbs: [list, watch, patch, delete]
 # Only events explain why a StatefulSet creates no pod, or why a PersistentVolumeClaim gets no volume.
 - apiGroups: [""]
   resources: [events]

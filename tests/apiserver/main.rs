@@ -14,6 +14,7 @@ mod conflicts;
 mod control_plane;
 mod controller_tls;
 mod crash;
+mod deletion;
 mod documented_fixes;
 mod evictions;
 mod installations;

@@ -59,3 +59,22 @@ fn retained_volume_is_not_used_by_a_new_member() {
     namespace.wait("partitiongroup/one", 60, |group| is_settled(group, 3));
     assert_eq!(condition(&namespace.get("partitiongroup/one"), "Degraded").0, "False");
 }
+
+#[test]
+fn bug_volumes_outlive_their_stateful_set_and_go_with_their_group() {
+    let namespace = Namespace::new("owners");
+    namespace.apply(ONE);
+    namespace.wait_ready("one", 60);
+    let uid = |object: &Value| object["metadata"]["uid"].clone();
+    let claim = "persistentvolumeclaim/data-one-p0-0";
+    namespace.wait(claim, 20, |claim| claim["metadata"]["ownerReferences"][0]["kind"] == "PartitionGroup");
+    let (volume, pod) = (uid(&namespace.get(claim)), uid(&namespace.get("pod/one-p0-0")));
+    namespace.kubectl(&["delete", "statefulset/one-p0"]);
+    namespace.wait("pods", 90, |pods| {
+        let pods = pods["items"].as_array().unwrap();
+        pods.iter().any(|new| uid(new) != pod && condition(new, "Ready").0 == "True")
+    });
+    assert_eq!(uid(&namespace.get(claim)), volume);
+    namespace.kubectl(&["delete", "partitiongroup/one"]);
+    namespace.wait("persistentvolumeclaims", 90, |claims| claims["items"].as_array().unwrap().is_empty());
+}

@@ -27,6 +27,7 @@ mod plan;
 mod pod_problem;
 pub(super) mod registers;
 mod restore;
+mod retention;
 mod state_pressure;
 mod status;
 mod volumes;
@@ -41,7 +42,7 @@ use kube::runtime::controller::Action as Next;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::{PartitionGroup, PartitionGroupStatus, conditions, names};
+use synod_api::{PartitionGroup, PartitionGroupStatus, VolumePolicy, conditions, names};
 use synod_types::{MemberId, PartitionId};
 
 use self::act::{Rejected, Task};
@@ -108,6 +109,9 @@ pub(super) enum GroupError {
     /// The bootstrap configuration is invalid.
     #[error(transparent)]
     BootstrapConfiguration(#[from] synod_types::Error),
+    /// A volume claim could not be changed or deleted.
+    #[error("cannot apply spec.storage.whenDeleted and whenScaled to a volume claim: {0}")]
+    Claim(#[source] kube::Error),
     /// The status could not be written.
     #[error("cannot write the status: {0}")]
     Status(#[source] kube::Error),
@@ -195,6 +199,8 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         Some(error) if outcome.is_ok() => Err(error.into()),
         _ => outcome,
     };
+    let owned = retention::set_owners(&context, &group, &objects, is_read_only).await;
+    let outcome = outcome.and_then(|acted| owned.map(|()| acted).map_err(GroupError::Claim));
     let volume_problem = match is_read_only {
         true => None,
         false => volumes::resize(&context.client, &scope, &objects, &group.spec.storage.size).await,
@@ -329,15 +335,20 @@ async fn write_and_act(
         namespace: scope.namespace.clone(),
         owner: owner(group),
     };
-    let applied = act::apply(&writer, &context.cache, desired).await;
     let tasks: Vec<_> = objects
         .iter()
         .zip(observed)
         .zip(plans)
         .map(|((objects, observed), plan)| Task { objects, observed, plan })
         .collect();
+    let deleted = match group.spec.storage.when_scaled {
+        VolumePolicy::Delete => retention::delete_unneeded(context, scope, &tasks).await,
+        VolumePolicy::Retain => Ok(()),
+    };
+    let applied = act::apply(&writer, &context.cache, desired).await;
     // Execute the plans even if an object could not be written.
     let acted = act::act(&context.client, scope, &tasks).await;
+    deleted.map_err(GroupError::Claim)?;
     applied?;
     Ok(acted?)
 }

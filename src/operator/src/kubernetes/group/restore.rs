@@ -161,7 +161,7 @@ mod tests {
     fn new_group_waits_for_volumes_that_are_being_deleted() {
         let mut deleted = claim("old", "3");
         deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
-        // Kubernetes deletes the claim after its StatefulSet.
+        // Kubernetes deletes the claim after its owner.
         let mut owned = claim("old", "3");
         let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "sample-p0", "uid": "1"});
         owned["metadata"]["ownerReferences"] = json!([owner]);

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
-use synod_api::{PartitionGroupSpec, ProtocolType, VolumePolicy, labels, names};
+use synod_api::{PartitionGroupSpec, ProtocolType, labels, names};
 
 use super::super::Scope;
 use super::{PartitionSize, metadata, pod_labels, pods};
@@ -34,9 +34,10 @@ pub(super) fn build(
             type_: Some("OnDelete".to_owned()),
             ..StatefulSetUpdateStrategy::default()
         }),
+        // These refer to the StatefulSet, which anyone can delete or scale. `retention` applies the policies of the group.
         persistent_volume_claim_retention_policy: Some(StatefulSetPersistentVolumeClaimRetentionPolicy {
-            when_deleted: Some(policy(spec.storage.when_deleted)),
-            when_scaled: Some(policy(spec.storage.when_scaled)),
+            when_deleted: Some("Retain".to_owned()),
+            when_scaled: Some("Retain".to_owned()),
         }),
         revision_history_limit: Some(3),
         selector,
@@ -47,13 +48,6 @@ pub(super) fn build(
     };
     let metadata = metadata(names::partition(group, partition.id), labels::of_partition(group, partition.id));
     StatefulSet { metadata, spec: set, ..StatefulSet::default() }
-}
-
-fn policy(policy: VolumePolicy) -> String {
-    match policy {
-        VolumePolicy::Retain => "Retain".to_owned(),
-        VolumePolicy::Delete => "Delete".to_owned(),
-    }
 }
 
 fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) -> PersistentVolumeClaim {

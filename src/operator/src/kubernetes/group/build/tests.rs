@@ -191,7 +191,7 @@ fn stateful_sets_start_pods_in_parallel_and_replace_none() {
     assert_eq!(sets[0]["spec"]["replicas"], json!(3));
     assert_eq!(
         sets[0]["spec"]["persistentVolumeClaimRetentionPolicy"],
-        json!({"whenDeleted": "Delete", "whenScaled": "Retain"})
+        json!({"whenDeleted": "Retain", "whenScaled": "Retain"})
     );
     let size = |set: &Value| {
         set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"].clone()

@@ -1,0 +1,98 @@
+//! Data is destroyed only when a user has asked for exactly that.
+
+use serde_json::{Value, json};
+
+use crate::test_cluster::TestCluster;
+
+/// The kinds of the owners of each volume claim that is not being deleted. Kubernetes deletes a claim with its owners.
+fn owners_of_claims(cluster: &TestCluster) -> Vec<Vec<Value>> {
+    let claims = cluster.plane.find("persistentvolumeclaims").unwrap();
+    let kept = claims["items"].as_array().unwrap().iter().map(|claim| &claim["metadata"]);
+    let owners = |metadata: &Value| {
+        let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
+        owners.map(|owner| owner["kind"].clone()).collect()
+    };
+    kept.filter(|metadata| metadata["deletionTimestamp"].is_null()).map(owners).collect()
+}
+
+fn scale(cluster: &TestCluster, replicas: usize) {
+    cluster.patch_group(json!({"spec": {"replicas": replicas}}));
+    cluster.eventually("the group is scaled", || {
+        let set = cluster.plane.find("statefulset/sample-p0");
+        cluster.is_group_ready_with(replicas) && set.is_some_and(|set| set["spec"]["replicas"] == replicas)
+    });
+}
+
+#[test]
+fn bug_volumes_go_with_their_group_and_never_with_a_stateful_set() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    scale(&cluster, 5);
+    scale(&cluster, 3);
+    // As Kubernetes leaves a claim of a StatefulSet of an earlier release.
+    let uid = &cluster.plane.find("statefulset/sample-p0").unwrap()["metadata"]["uid"];
+    let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "sample-p0", "uid": uid});
+    let patch = json!({"metadata": {"ownerReferences": [owner]}}).to_string();
+    cluster.plane.kubectl(&["patch", "pvc", "data-sample-p0-4", "--type=merge", "--patch", &patch]);
+
+    cluster.patch_group(json!({"spec": {"storage": {"whenDeleted": "Delete", "whenScaled": "Delete"}}}));
+    cluster.eventually("the operator has seen the policies", || cluster.is_group_ready_with(3));
+    let set = cluster.plane.find("statefulset/sample-p0").unwrap();
+    let policy = &set["spec"]["persistentVolumeClaimRetentionPolicy"];
+    assert_eq!(policy, &json!({"whenDeleted": "Retain", "whenScaled": "Retain"}));
+    cluster.eventually("the group owns all claims, also those that were retained", || {
+        owners_of_claims(&cluster) == [["PartitionGroup"]; 5]
+    });
+    cluster.assert_no_writes();
+
+    // A paused group must not lose its data if the user has changed the policy before deleting it.
+    cluster.patch_group(json!({"spec": {"paused": true, "storage": {"whenDeleted": "Retain"}}}));
+    cluster.eventually("no claim has an owner", || owners_of_claims(&cluster) == [[""; 0]; 5]);
+}
+
+#[test]
+fn only_volumes_of_members_that_have_left_are_deleted() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    cluster.patch_group(json!({"spec": {"storage": {"whenScaled": "Delete"}}}));
+    scale(&cluster, 5);
+    cluster.plane.kubectl(&["scale", "statefulset/sample-p0", "--replicas=4"]);
+    scale(&cluster, 5);
+    assert_eq!(owners_of_claims(&cluster).len(), 5);
+
+    scale(&cluster, 3);
+    assert_eq!(owners_of_claims(&cluster).len(), 3);
+    let kept = cluster.plane.find("persistentvolumeclaim/data-sample-p0-2").unwrap();
+    assert!(kept["metadata"]["deletionTimestamp"].is_null(), "{kept}");
+}
+
+#[test]
+fn bug_primitive_that_another_object_declares_is_not_deleted() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    let declare = |object: &str, policy: &str| {
+        let spec = json!({"group": "sample", "kind": "Map", "name": "orders", "deletionPolicy": policy});
+        let kind = "Primitive";
+        let manifest = json!({"apiVersion": synod_api::API_VERSION, "kind": kind, "metadata": {"name": object}, "spec": spec});
+        cluster.plane.apply(&manifest.to_string());
+    };
+    let wait_for_reason = |object: &str, reason: &str| {
+        cluster.eventually(reason, || {
+            cluster.plane.find(object).unwrap()["status"]["conditions"][0]["reason"] == reason
+        });
+    };
+    let exists = || cluster.simulation.members.primitives_exist("default/sample", 0);
+    declare("first", "Retain");
+    wait_for_reason("primitive/first", "Reconciled");
+    declare("second", "Delete");
+    cluster.plane.wait("primitive/second", |second| second["status"]["conditions"].is_array());
+    cluster.plane.kubectl(&["delete", "primitive/second"]);
+    assert!(exists(), "the first object retains it");
+
+    declare("third", "Delete");
+    wait_for_reason("primitive/third", "AlreadyDeclared");
+    cluster.plane.kubectl(&["delete", "primitive/first"]);
+    wait_for_reason("primitive/third", "Reconciled");
+    cluster.plane.kubectl(&["delete", "primitive/third"]);
+    assert!(!exists(), "the only object has deleted it");
+}
