@@ -80,4 +80,6 @@ pub mod reasons {
     pub const GROUP_NOT_READY: &str = "GroupNotReady";
     /// A primitive of another type has the name.
     pub const NAME_TAKEN: &str = "NameTaken";
+    /// An older object declares the same primitive.
+    pub const ALREADY_DECLARED: &str = "AlreadyDeclared";
 }

@@ -297,7 +297,11 @@ impl Reconcilers<'_> {
     }
 
     async fn primitives(&self, queue: impl futures::Stream<Item = ObjectRef<synod_api::Primitive>> + Send) {
-        let context = primitive::Context { client: self.client.clone(), directory: self.directory.clone() };
+        let context = primitive::Context {
+            client: self.client.clone(),
+            primitives: self.cache.primitives.clone(),
+            directory: self.directory.clone(),
+        };
         self.run(self.cache.primitives.clone(), queue, Arc::new(context), primitive::reconcile).await;
     }
 

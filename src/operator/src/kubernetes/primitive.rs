@@ -2,13 +2,16 @@
 //!
 //! Creating a primitive is idempotent, so the operator does it without checking first. The object has a finalizer only
 //! while its deletion policy is `Delete`.
+//!
+//! If several objects declare one primitive, the oldest manages it. It is never deleted while one of them remains.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::runtime::controller::Action as Next;
+use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{self, reasons};
@@ -32,6 +35,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Shared by the reconciliations of all primitives.
 pub(super) struct Context {
     pub(super) client: Client,
+    pub(super) primitives: Store<Primitive>,
     pub(super) directory: Arc<ClusterDirectory>,
 }
 
@@ -44,6 +48,9 @@ pub(super) enum PrimitiveError {
     /// The finalizers could not be written.
     #[error("cannot write the finalizers: {0}")]
     Finalizer(#[source] kube::Error),
+    /// The other objects of the namespace could not be read.
+    #[error("cannot check whether another object declares the primitive: {0}")]
+    List(#[source] kube::Error),
     /// The primitive could not be deleted from its group.
     #[error("cannot delete the primitive: {0}")]
     Delete(#[source] Error),
@@ -72,6 +79,18 @@ pub(super) async fn reconcile(
         let is_written = write_status(&context, &primitive, vec![ready], Vec::new()).await?;
         return Ok(if is_written { Next::await_change() } else { Next::requeue(jittered(RETRY_INTERVAL)) });
     }
+    let age = |object: &Primitive| (object.creation_timestamp(), object.name_any());
+    if let Some(older) =
+        context.primitives.find(|other| declares_too(other, &primitive) && age(other) < age(&primitive))
+    {
+        let message = format!(
+            "the Primitive \"{}\" already declares this primitive: delete one of the two objects, which keeps the data",
+            older.name_any()
+        );
+        let ready = NewCondition::new(conditions::READY, false, reasons::ALREADY_DECLARED, message);
+        write_status(&context, &primitive, vec![ready], Vec::new()).await?;
+        return Ok(Next::requeue(jittered(RETRY_INTERVAL)));
+    }
     let (name, options) = (PrimitiveKey::from(&*primitive), options_of(&primitive));
     let created = create_primitive(&*context.directory, &key, &name, options).await;
     let (ready, partitions, next) = match created {
@@ -89,6 +108,15 @@ pub(super) async fn reconcile(
     Ok(Next::requeue(jittered(if is_written { next } else { RETRY_INTERVAL })))
 }
 
+/// Whether another object, which is not being deleted, declares the same primitive.
+fn declares_too(other: &Primitive, primitive: &Primitive) -> bool {
+    other.metadata.namespace == primitive.metadata.namespace
+        && other.metadata.name != primitive.metadata.name
+        && other.metadata.deletion_timestamp.is_none()
+        && other.spec.group == primitive.spec.group
+        && PrimitiveKey::from(other) == PrimitiveKey::from(primitive)
+}
+
 fn reason(error: &Error) -> &'static str {
     match error.code() {
         ErrorCode::NotFound => reasons::GROUP_NOT_FOUND,
@@ -104,7 +132,9 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
     if !primitive.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
         return Ok(Next::await_change());
     }
-    if primitive.spec.deletion_policy == DeletionPolicy::Delete {
+    if primitive.spec.deletion_policy == DeletionPolicy::Delete
+        && !is_declared_by_another(context, primitive).await?
+    {
         let deleted = delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive)).await;
         match deleted {
             Ok(()) => {}
@@ -113,6 +143,12 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
         }
     }
     set_finalizer(context, primitive, false).await
+}
+
+/// Asks the API server: the cache might lack an object that was just created, for example by a rename.
+async fn is_declared_by_another(context: &Context, primitive: &Primitive) -> Result<bool, PrimitiveError> {
+    let all = api(context, primitive).list(&ListParams::default()).await.map_err(PrimitiveError::List)?;
+    Ok(all.iter().any(|other| declares_too(other, primitive)))
 }
 
 async fn set_finalizer(

@@ -30,9 +30,13 @@ pub(super) async fn set_owners(
     }
     let owner = group.owner_ref(&()).filter(|_| deletes);
     // Without a StatefulSet, the user might still have to decide about the claims of a deleted group.
-    for (partition, set) in objects.iter().filter_map(|partition| Some((partition, partition.set.as_deref()?))) {
+    for (partition, set) in
+        objects.iter().filter_map(|partition| Some((partition, partition.set.as_deref()?)))
+    {
         // Until the operator has changed the policy of a StatefulSet from an earlier release, Kubernetes adds it again.
-        let is_unwanted = |it: &OwnerReference| it.uid == scope.uid || (!is_read_only && Some(&it.uid) == set.meta().uid.as_ref());
+        let is_unwanted = |it: &OwnerReference| {
+            it.uid == scope.uid || (!is_read_only && Some(&it.uid) == set.meta().uid.as_ref())
+        };
         for ordinal in 0..REPLICAS_MAX {
             let name = names::volume_claim(&scope.name, partition.id, ordinal);
             let claim = context.cache.claims.get(&ObjectRef::new(&name).within(&scope.namespace));
@@ -44,7 +48,8 @@ pub(super) async fn set_owners(
                 continue;
             }
             // A merge patch replaces the whole list, so it must apply to the version that was read.
-            let patch = json!({"metadata": {"ownerReferences": owners, "resourceVersion": claim.resource_version()}});
+            let patch =
+                json!({"metadata": {"ownerReferences": owners, "resourceVersion": claim.resource_version()}});
             let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER);
             unless_changed(api(context, &scope).patch(&name, &parameters, &Patch::Merge(patch)).await)?;
         }
@@ -54,13 +59,21 @@ pub(super) async fn set_owners(
 
 /// Deletes the claims of the pods that a plan no longer needs. Call it before the StatefulSet shrinks: afterward, they look
 /// like claims that were retained earlier. Kubernetes keeps a claim until its pod is gone.
-pub(super) async fn delete_unneeded(context: &Context, scope: &Scope, tasks: &[Task<'_>]) -> Result<(), kube::Error> {
+pub(super) async fn delete_unneeded(
+    context: &Context,
+    scope: &Scope,
+    tasks: &[Task<'_>],
+) -> Result<(), kube::Error> {
     // Only a leader shows that a member has left, and that others have the data.
     for task in tasks.iter().filter(|task| task.observed.observation.leader().is_some()) {
         let unneeded = task.objects.replicas.iter().filter(|replica| replica.ordinal >= task.plan.pods);
         for claim in unneeded.filter_map(|replica| replica.claim.as_deref()) {
             if has_data_of(claim, scope) && claim.metadata.deletion_timestamp.is_none() {
-                tracing::info!(group = scope.label(), claim = claim.name_any(), "deleting the volume of a removed member");
+                tracing::info!(
+                    group = scope.label(),
+                    claim = claim.name_any(),
+                    "deleting the volume of a removed member"
+                );
                 let preconditions = Some(Preconditions { uid: claim.uid(), resource_version: None });
                 let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
                 unless_changed(api(context, scope).delete(&claim.name_any(), &parameters).await)?;
