@@ -126,8 +126,9 @@ async fn run_old_client(endpoints: &str, stop: &Cell<bool>) {
         ]);
         bench.args(["--warmup-s", "0", "--duration-s", "5", "--timeout", "90s", "--output", "json"]);
         let output = bench.kill_on_drop(true).output().await.unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        // The exit code is also not 0 if all operations of a run are still waiting for an election.
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout)
+            .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
         for operation in report["operations"].as_array().unwrap() {
             assert_eq!(operation["failed"], 0, "{operation}");
             operations += operation["succeeded"].as_u64().unwrap();
