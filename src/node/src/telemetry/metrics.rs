@@ -30,6 +30,8 @@ struct Labels {
 struct ErrorLabels {
     group: String,
     partition: u32,
+    /// The deprecated name of `code`.
+    detail: &'static str,
     code: &'static str,
 }
 
@@ -38,6 +40,8 @@ struct ErrorLabels {
 struct SnapshotLabels {
     group: String,
     partition: u32,
+    /// The deprecated name of `operation`.
+    detail: &'static str,
     operation: &'static str,
 }
 
@@ -225,6 +229,23 @@ impl Metrics {
         );
         let help = "Resident memory of the process";
         registry.register_with_unit("node_resident_memory", help, Unit::Bytes, self.resident.clone());
+        self.register_deprecated(&mut registry);
+    }
+
+    /// Also serves metrics under the names that they had in release cd5f0c6.
+    fn register_deprecated(&self, registry: &mut Registry) {
+        let help = |name: &str| format!("Deprecated name of synod_{name}");
+        let failures = self.handshake_failures.clone();
+        registry.register("node_connections_refused", help("node_handshake_failures_total"), failures);
+        registry.register("node_peer_links", help("node_peer_connections"), self.peer_connections.clone());
+        let failures = self.peer_connection_failures.clone();
+        registry.register("node_peer_links_lost", help("node_peer_connection_failures_total"), failures);
+        let dropped = self.peer_messages_dropped.clone();
+        registry.register("node_peer_messages_lost", help("node_peer_messages_dropped_total"), dropped);
+        let Families { queue_length, step_seconds, .. } = &self.replicas;
+        registry.register("replica_mailbox_items", help("replica_queue_length"), queue_length.clone());
+        let steps = step_seconds.clone();
+        registry.register_with_unit("replica_turn", help("replica_step_seconds"), Unit::Seconds, steps);
     }
 
     /// The metrics of one replica.
@@ -382,12 +403,12 @@ impl ReplicaMetrics {
 
     fn error_labels(&self, code: &'static str) -> ErrorLabels {
         let Labels { group, partition } = self.labels.clone();
-        ErrorLabels { group, partition, code }
+        ErrorLabels { group, partition, detail: code, code }
     }
 
     fn snapshot_labels(&self, operation: SnapshotOperation) -> SnapshotLabels {
         let Labels { group, partition } = self.labels.clone();
-        SnapshotLabels { group, partition, operation: operation.as_str() }
+        SnapshotLabels { group, partition, detail: operation.as_str(), operation: operation.as_str() }
     }
 }
 

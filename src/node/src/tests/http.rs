@@ -9,13 +9,17 @@ use tokio::net::TcpStream;
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 33] = [
+const NAMES: [&str; 39] = [
     "synod_node_build",
     "synod_node_connections",
+    "synod_node_connections_refused",
     "synod_node_handshake_failures",
     "synod_node_peer_connection_failures",
     "synod_node_peer_connections",
+    "synod_node_peer_links",
+    "synod_node_peer_links_lost",
     "synod_node_peer_messages_dropped",
+    "synod_node_peer_messages_lost",
     "synod_node_rejected_incomplete_requests",
     "synod_node_resident_memory_bytes",
     "synod_replica_applied_index",
@@ -30,6 +34,7 @@ const NAMES: [&str; 33] = [
     "synod_replica_leader",
     "synod_replica_log_bytes",
     "synod_replica_log_sync_seconds",
+    "synod_replica_mailbox_items",
     "synod_replica_object_bytes",
     "synod_replica_queue_length",
     "synod_replica_request_bytes",
@@ -42,6 +47,7 @@ const NAMES: [&str; 33] = [
     "synod_replica_states_differ",
     "synod_replica_step_seconds",
     "synod_replica_term",
+    "synod_replica_turn_seconds",
     "synod_replica_watches",
 ];
 
