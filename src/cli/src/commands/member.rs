@@ -16,6 +16,9 @@ use crate::output::{Printing, Row};
 use crate::progress;
 use crate::target::Target;
 
+/// The default port at which a node serves administrators.
+const ADMIN_PORT: u16 = 5681;
+
 /// Time to wait before the leader is looked up again.
 const INTERVAL: Duration = Duration::from_millis(200);
 
@@ -68,9 +71,9 @@ enum Verb {
         /// Address at which the node serves other nodes.
         #[arg(long, value_name = "HOST:PORT")]
         peer_address: String,
-        /// Address at which the node serves administrators.
+        /// Address at which the node serves administrators [default: the host of --client-address, port 5681].
         #[arg(long, value_name = "HOST:PORT")]
-        admin_address: String,
+        admin_address: Option<String>,
     },
     /// Make a learner that has caught up a voter.
     Promote {
@@ -239,6 +242,8 @@ async fn run(target: &Target, printing: Printing, verb: Verb) -> Result<(), Fail
             printer.result(&Snapshot { log_index }, &log_index.to_string())
         }
         Verb::Join { partition, client_address, peer_address, admin_address } => {
+            let host = client_address.rsplit_once(':').map_or(client_address.as_str(), |(host, _)| host);
+            let admin_address = admin_address.unwrap_or_else(|| format!("{host}:{ADMIN_PORT}"));
             let address = Member { client_address, peer_address, ..Member::default() };
             let member = join(target, partition, address, &admin_address).await?.get();
             printer.result(&Named { member }, &member.to_string())
