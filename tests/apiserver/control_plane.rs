@@ -210,7 +210,7 @@ impl ControlPlane {
     pub(crate) fn start_operator_at(&self, kubeconfig: &Path, name: &str, arguments: &[&str]) -> Operator {
         let [port, health] = free_ports();
         let (controller, health) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{health}"));
-        let mut operator = Command::new(binary());
+        let mut operator = Command::new(synod_tests::interface::program());
         operator.args(["operator", "--name", name, "--image=localhost/synod:test"]);
         operator.args(["--controller-listen", &controller, "--health-listen", &health]).args(arguments);
         operator.env("KUBECONFIG", kubeconfig);

@@ -24,6 +24,7 @@ mod outages;
 mod page;
 mod proxy;
 mod registers;
+mod releases;
 mod restore;
 mod rules;
 mod scale;

@@ -2,5 +2,6 @@
 
 mod archive;
 mod data;
+mod interfaces;
 mod migration;
 mod unknown_versions;

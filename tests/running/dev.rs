@@ -86,6 +86,11 @@ impl Dev {
         Self::spawn(Command::new(binary()), dir, arguments)
     }
 
+    /// As [`Dev::start_with_arguments`], with another build of `synod`.
+    pub fn start_program(program: &Path, dir: &Path, arguments: &[&str]) -> Self {
+        Self::spawn(Command::new(program), dir, arguments)
+    }
+
     /// As [`Dev::start_with_arguments`], under `nohup`.
     pub fn start_without_hangup(dir: &Path, arguments: &[&str]) -> Self {
         let mut command = Command::new("nohup");

@@ -1,0 +1,27 @@
+//! Compatibility with the releases in `compat/interfaces`: their sample manifests, and the metrics of their operators.
+
+use synod_tests::interface::{Interface, releases};
+
+use crate::control_plane::ControlPlane;
+
+#[test]
+fn api_server_accepts_the_sample_manifests_of_the_releases() {
+    let plane = ControlPlane::start();
+    for release in releases() {
+        let samples = release.join("samples");
+        plane.kubectl(&["apply", "--validate=strict", "--dry-run=server", "-f", samples.to_str().unwrap()]);
+    }
+}
+
+#[test]
+fn operator_metrics_of_the_releases_exist() {
+    let plane = ControlPlane::start();
+    let operator = plane.start_operator("first");
+    plane.apply(
+        "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: a}\nspec: {partitions: 1}",
+    );
+    plane.eventually("the group is reconciled", || plane.find("secret/a-ca").is_some());
+    let mut interface = Interface::default();
+    operator.metrics().keys().for_each(|series| interface.add_series(series));
+    interface.check("operator-metrics");
+}

@@ -1,0 +1,77 @@
+//! The fields that the client commands print as JSON, for the commands in `script.txt`.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use serde_json::{Deserializer, Value};
+use synod_tests::interface::Interface;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::time::timeout;
+
+use super::group::Group;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[tokio::test]
+async fn output_fields_of_the_releases_exist() {
+    let group = Group::start().await;
+    let start = timeout(TIMEOUT, cursor(&group)).await.expect("a watch prints an event");
+    let mut interface = Interface::default();
+    for line in include_str!("script.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let line = &line.replace("START", &start);
+        // A command that a release does not have prints nothing.
+        let text = timeout(TIMEOUT, run(&group, line)).await.unwrap_or_else(|_| panic!("timeout: {line}"));
+        let name = line.split(" -").next().unwrap().split(' ').take(2).collect::<Vec<_>>().join(" ");
+        for record in Deserializer::from_str(&text).into_iter() {
+            describe(&format!("{name} "), &record.expect(line), &mut interface);
+        }
+    }
+    interface.check("output");
+}
+
+/// The cursor of a new event.
+async fn cursor(group: &Group) -> String {
+    let changes = async {
+        loop {
+            assert!(group.command("counter increment start").output().await.unwrap().status.success());
+        }
+    };
+    let event: Value = tokio::select! {
+        event = run(group, "counter watch start | head -1") => serde_json::from_str(&event).unwrap(),
+        never = changes => never,
+    };
+    format!("{}:{}", event["partition"], event["position"])
+}
+
+/// The standard output of a line of the script.
+async fn run(group: &Group, line: &str) -> String {
+    let Some((command, count)) = line.split_once(" | head -") else {
+        return String::from_utf8(group.command(line).output().await.unwrap().stdout).unwrap();
+    };
+    let mut child = group.command(command).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut text = String::new();
+    for _ in 0..count.parse::<usize>().unwrap() {
+        text.extend(lines.next_line().await.unwrap());
+    }
+    text
+}
+
+/// Adds the type of a value and of everything in it.
+fn describe(path: &str, value: &Value, interface: &mut Interface) {
+    let kind = match value {
+        Value::Null => None,
+        Value::Bool(_) => Some("boolean"),
+        Value::Number(_) => Some("number"),
+        Value::String(_) => Some("string"),
+        Value::Array(items) => {
+            items.iter().for_each(|item| describe(&format!("{path}[]"), item, interface));
+            Some("array")
+        }
+        Value::Object(fields) => {
+            fields.iter().for_each(|(name, field)| describe(&format!("{path}.{name}"), field, interface));
+            Some("object")
+        }
+    };
+    interface.add(path.trim_end(), kind.map(str::to_owned));
+}
