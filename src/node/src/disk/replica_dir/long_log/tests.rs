@@ -15,7 +15,7 @@ use synod_proto::types::v1::Member;
 use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features};
 use synod_storage::disk::{DiskErrorKind, SimDisk};
 use synod_storage::state::{StateStore as _, Table};
-use synod_storage::wal::{Batch, HardState};
+use synod_storage::wal::{self, Batch, HardState};
 use synod_types::{Limits, LogTime, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable, Term};
 
 use super::*;
@@ -72,7 +72,8 @@ fn replica(disk: &SimDisk) -> Identity {
     let bootstrap = BootstrapConfiguration { accept_quorum: 0, configuration, members };
     dir.bootstrap(&identity, &bootstrap, &mut SameId).unwrap();
     let identity = dir.identity().unwrap().unwrap();
-    let (mut wal, _) = dir.open_log(&identity, LogIndex(0), u64::MAX).unwrap();
+    let options = dir.replay_options(&identity, LogIndex(0), u64::MAX);
+    let (mut wal, _) = Wal::open(dir.disk.clone(), &dir.log_dir(), options).unwrap();
     let entries: Vec<_> = (2..2 + ENTRIES).map(entry).collect();
     let hard_state = HardState { term: Term(1), vote: identity.member, commit: LogIndex(1 + COMMITTED) };
     wal.append(&Batch { entries: &entries, hard_state: Some(hard_state), ..Batch::default() }).unwrap();
