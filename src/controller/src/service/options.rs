@@ -92,16 +92,19 @@ fn eviction(EvictionSpec { max_entries, max_bytes, policy, default_ttl_ms }: Evi
 mod tests {
     use prost::Message as _;
     use serde_json::json;
+    use synod_types::PrimitiveKind;
 
     use super::*;
 
     /// Options of a type must not exist only on the wire, or be dropped between the spec and the wire.
     #[test]
     fn options_of_every_type_can_be_declared() {
-        let empty_field = |number: u8| [((number << 3) | 2) | 0x80, number >> 4, 0];
-        let on_wire =
-            (1..=127).filter_map(|number| Options::decode(&empty_field(number)[..]).ok()?.of_type?.kind());
-        let mut on_wire: Vec<_> = on_wire.collect();
+        let has_options = |kind: &PrimitiveKind| {
+            let mut empty = Vec::new();
+            prost::encoding::message::encode(kind.number() * 100, &(), &mut empty);
+            Options::decode(&*empty).unwrap().of_type.is_some()
+        };
+        let mut on_wire: Vec<_> = PrimitiveKind::ALL.into_iter().filter(has_options).collect();
 
         let crd = serde_json::to_value(&synod_api::crds()[1]).unwrap();
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
