@@ -89,6 +89,10 @@ fn bug_primitive_that_another_object_declares_is_not_deleted() {
     cluster.plane.kubectl(&["delete", "primitive/second"]);
     assert!(exists(), "the first object retains it");
 
+    declare("same", "Retain");
+    wait_for_reason("primitive/same", "Reconciled");
+    cluster.plane.kubectl(&["delete", "primitive/same"]);
+
     declare("third", "Delete");
     wait_for_reason("primitive/third", "AlreadyDeclared");
     cluster.plane.kubectl(&["delete", "primitive/first"]);

@@ -3,7 +3,7 @@
 //! Creating a primitive is idempotent, so the operator does it without checking first. The object has a finalizer only
 //! while its deletion policy is `Delete`.
 //!
-//! If several objects declare one primitive, the oldest manages it. It is never deleted while one of them remains.
+//! If several objects declare one primitive differently, the oldest applies. It is never deleted while one of them remains.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,12 +79,9 @@ pub(super) async fn reconcile(
         let is_written = write_status(&context, &primitive, vec![ready], Vec::new()).await?;
         return Ok(if is_written { Next::await_change() } else { Next::requeue(jittered(RETRY_INTERVAL)) });
     }
-    let age = |object: &Primitive| (object.creation_timestamp(), object.name_any());
-    if let Some(older) =
-        context.primitives.find(|other| declares_too(other, &primitive) && age(other) < age(&primitive))
-    {
+    if let Some(older) = context.primitives.find(|other| overrules(other, &primitive)) {
         let message = format!(
-            "the Primitive \"{}\" already declares this primitive: delete one of the two objects, which keeps the data",
+            "the Primitive \"{}\" declares this primitive differently: make both equal, or delete one, which keeps the data",
             older.name_any()
         );
         let ready = NewCondition::new(conditions::READY, false, reasons::ALREADY_DECLARED, message);
@@ -115,6 +112,16 @@ fn declares_too(other: &Primitive, primitive: &Primitive) -> bool {
         && other.metadata.deletion_timestamp.is_none()
         && other.spec.group == primitive.spec.group
         && PrimitiveKey::from(other) == PrimitiveKey::from(primitive)
+}
+
+/// Whether another object is older, and validly declares the same primitive with other options or another deletion policy.
+fn overrules(other: &Primitive, primitive: &Primitive) -> bool {
+    let age = |object: &Primitive| (object.creation_timestamp(), object.name_any());
+    let settings = |object: &Primitive| (options_of(object), object.spec.deletion_policy);
+    declares_too(other, primitive)
+        && age(other) < age(primitive)
+        && settings(other) != settings(primitive)
+        && other.validate().is_empty()
 }
 
 fn reason(error: &Error) -> &'static str {
