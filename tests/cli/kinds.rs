@@ -24,7 +24,7 @@ const fn example(kind: PrimitiveKind) -> (&'static str, &'static str, &'static s
         Kind::CountMin => ("increment NAME blue --by 7", "count NAME blue", "7"),
         Kind::TopK => ("add NAME blue", "list NAME", "blue"),
         Kind::TDigest => ("add NAME 7", "quantile NAME 0.5", "7"),
-        Kind::Objects => ("put NAME file -", "get NAME file", "blue"),
+        Kind::Objects => ("put NAME file", "get NAME file", "blue"),
         Kind::Lock | Kind::Semaphore | Kind::Election => {
             ("run NAME -- true", "run NAME -- echo blue", "blue")
         }
