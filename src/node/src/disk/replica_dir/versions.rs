@@ -50,7 +50,7 @@ impl ReplicaDir {
         let (mut level, mut unknown_section) = (None, None);
         reader.preview(|number, key, value| match number {
             HISTORY_SECTION => {}
-            SECTION_FIRST.. => unknown_section = Some(number),
+            _ if number >= SECTION_FIRST => unknown_section = Some(number),
             _ => level = level.or_else(|| stored_feature_level(key, value)),
         })?;
         if let Some(number) = unknown_section {
