@@ -109,8 +109,10 @@ fn replay_reaches_every_snapshot_of_the_release() {
     }
 }
 
+type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
+
 /// The records of counters, values, maps and sets, by application and name.
-fn user_data(store: &dyn StateRead) -> BTreeMap<Vec<u8>, Vec<(Vec<u8>, Vec<u8>)>> {
+fn user_data(store: &dyn StateRead) -> BTreeMap<Vec<u8>, Pairs> {
     let (registry, data) = (pairs(store, Table::Registry), pairs(store, Table::Data));
     let kind = |id: &[u8]| registry.iter().find(|(key, _)| key[1..] == *id).unwrap().1[1];
     let names = registry.iter().filter(|(key, id)| key[0] == b'n' && kind(&id[1..]) <= 4);
