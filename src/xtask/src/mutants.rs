@@ -2,7 +2,7 @@
 //! the tests find them.
 //!
 //! A mutant is a patch in `tests/mutants`. Its first line explains the bug. Its second line names the test suite that must
-//! find it: `sim` for the simulator, or `protocol` for the tests of that crate. A mutant that survives shows a gap in the tests.
+//! find it: one of `SUITES`. A mutant that survives shows a gap in the tests.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -31,7 +31,8 @@ struct Mutant {
     suite: (&'static str, &'static [&'static str]),
 }
 
-const SUITES: [(&str, &[&str]); 2] = [
+const SUITES: [(&str, &[&str]); 3] = [
+    ("linearizability", &["--package", "synod-testkit", "--test", "linearizability"]),
     ("sim", &["--package", "synod-testkit", "--test", "sim"]),
     ("protocol", &["--package", "synod-protocol", "--lib"]),
 ];
@@ -100,7 +101,7 @@ fn mutants(names: &[String]) -> anyhow::Result<Vec<Mutant>> {
         let suite = text.lines().find_map(|line| line.strip_prefix("Caught by: "));
         let suite = SUITES.into_iter().find(|(known, _)| Some(*known) == suite);
         let suite = suite.with_context(|| {
-            format!("{name}.patch needs the line \"Caught by: sim\" or \"Caught by: protocol\"")
+            format!("{name}.patch needs \"Caught by:\" with sim, protocol or linearizability")
         })?;
         mutants.push(Mutant { name: name.to_owned(), patch: patch.clone(), suite });
     }
