@@ -155,6 +155,7 @@ impl Machine {
             position,
             now,
             leader_since: LogTime(0),
+            level: synod_types::FeatureLevel::LATEST,
             session,
             sequence,
             acknowledged,

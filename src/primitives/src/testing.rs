@@ -11,8 +11,8 @@ use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::{Command, Create, Options, Query};
 use synod_storage::state::{KeyRange, MemoryStore, StateHash, StateRead as _, StateStore as _, Table};
 use synod_types::{
-    Error, ErrorCode, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, PrimitiveKind, Sequence,
-    SessionId, SlotTable,
+    Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
+    PrimitiveKind, Sequence, SessionId, SlotTable,
 };
 
 use crate::{Change, Environment, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended};
@@ -21,6 +21,7 @@ use crate::{Change, Environment, Placement, UnfinishedTransaction, apply, fire_t
 /// the state did not change.
 pub(crate) struct Machine {
     pub(crate) store: MemoryStore,
+    pub(crate) level: FeatureLevel,
     pub(crate) limits: Limits,
     pub(crate) placement: Placement,
     pub(crate) index: Index,
@@ -53,6 +54,7 @@ impl Machine {
         let slots = SlotTable::new(1).unwrap();
         Self {
             store: MemoryStore::default(),
+            level: FeatureLevel::LATEST,
             limits: Limits::default(),
             placement: Placement { partition: PartitionId(0), slots },
             index: Index(0),
@@ -74,6 +76,7 @@ impl Machine {
     pub(crate) fn environment(&self) -> Environment<'static> {
         // Leaking is acceptable in short tests and avoids lifetimes in every test.
         Environment {
+            level: self.level,
             limits: Box::leak(Box::new(self.limits.clone())),
             placement: Box::leak(Box::new(self.placement.clone())),
             index: self.index,

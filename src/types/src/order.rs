@@ -53,6 +53,14 @@ number! {
     FeatureLevel, u32
 }
 
+impl FeatureLevel {
+    /// The level of release `2179b389`.
+    pub const FIRST: Self = Self(1);
+
+    /// The highest level that this version supports.
+    pub const LATEST: Self = Self(2);
+}
+
 macro_rules! counting {
     ($($name:ident),*) => {$(
         impl $name {

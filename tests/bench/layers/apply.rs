@@ -25,6 +25,7 @@ fn environment<'a>(limits: &'a Limits, placement: &'a Placement, index: Index) -
         position: Position(index.get()),
         now: LogTime(1_000_000),
         leader_since: LogTime(0),
+        level: synod_types::FeatureLevel::LATEST,
         session: SessionId(1),
         sequence: Sequence(index.get()),
         acknowledged: Sequence(index.get() - 1),

@@ -58,6 +58,7 @@ impl Replicated {
             position: Position(self.index),
             now: LogTime(1_000 + self.index),
             leader_since: LogTime(0),
+            level: synod_types::FeatureLevel::LATEST,
             session: SessionId(1),
             sequence: Sequence(self.index),
             acknowledged: Sequence(0),

@@ -8,8 +8,8 @@ use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{
-    Error, ErrorCode, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence, SessionId,
-    SlotTable, Version,
+    Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence,
+    SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -69,6 +69,8 @@ pub struct Placement {
 /// The inputs of a command other than the store. All of them are replicated.
 #[derive(Clone, Copy, Debug)]
 pub struct Environment<'a> {
+    /// The feature level of the partition. A command has the result that it had when this level was the latest.
+    pub level: FeatureLevel,
     /// The limits of the partition.
     pub limits: &'a Limits,
     /// The keys that this partition holds.
@@ -90,6 +92,13 @@ pub struct Environment<'a> {
     pub acknowledged: Sequence,
     /// The user that sent the command; 0 if the group has no access control, or the sender needs no permission.
     pub user: u64,
+}
+
+impl Environment<'_> {
+    /// Whether commands and timers must have the results that they have in release `2179b389`.
+    pub const fn is_first_level(&self) -> bool {
+        self.level.get() <= FeatureLevel::FIRST.get()
+    }
 }
 
 /// Read access to one primitive.

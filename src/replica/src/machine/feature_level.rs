@@ -9,7 +9,8 @@
 //!   update.
 //!
 //! To add a command, a field or an enum value to the log, list it in [`ADDED`] with the next level. A new result of an
-//! existing command needs a level, too. A new field of `Limits` must not be set below its level.
+//! existing command needs a level, too: see `Environment::level`.
+//! A new field of `Limits` must not be set below its level.
 //!
 //! Levels do not protect new fields in the requests of unary calls: a node decodes the request and encodes it again, so an
 //! older node drops them. If ignoring a new field is unsafe, as for a condition, add a new method instead.
@@ -30,7 +31,7 @@ use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term}
 use super::Machine;
 
 /// The level of a new partition.
-pub const FIRST_LEVEL: FeatureLevel = FeatureLevel(1);
+pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
 /// What each level after the first one added, in the order of the levels.
 const ADDED: &[Feature] = &[];
@@ -56,7 +57,7 @@ pub struct Features {
 
 impl Default for Features {
     fn default() -> Self {
-        Self { supported: ADDED.last().map_or(FIRST_LEVEL, |last| last.level), added: ADDED }
+        Self { supported: FeatureLevel::LATEST, added: ADDED }
     }
 }
 
@@ -262,7 +263,9 @@ mod tests {
     #[test]
     fn added_features_are_sorted_by_level() {
         assert!(ADDED.is_sorted_by_key(|feature| feature.level));
-        assert!(ADDED.iter().all(|feature| feature.level > FIRST_LEVEL));
+        assert!(
+            ADDED.iter().all(|feature| feature.level > FIRST_LEVEL && feature.level <= FeatureLevel::LATEST)
+        );
     }
 
     #[test]

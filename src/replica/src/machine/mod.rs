@@ -86,6 +86,7 @@ struct Context {
 impl Context {
     const fn environment(&self, index: Index, session: SessionId) -> Environment<'_> {
         Environment {
+            level: self.configuration.feature_level,
             limits: &self.configuration.limits,
             placement: &self.configuration.placement,
             index,

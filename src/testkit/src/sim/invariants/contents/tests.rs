@@ -26,6 +26,7 @@ fn run_on(target: (PrimitiveKind, PrimitiveId, String), has_options: bool, hides
         position: Position(index),
         now: LogTime(10 * index),
         leader_since: LogTime(0),
+        level: synod_types::FeatureLevel::LATEST,
         session: SessionId(1),
         sequence: Sequence(index),
         acknowledged: Sequence(index - 1),
