@@ -2,7 +2,9 @@
 //! history by construction.
 
 use bytes::Bytes;
-use synod_primitives::{Change, Environment, Placement, apply, fire_timer, query, scan, session_ended};
+use synod_primitives::{
+    Change, Environment, Meter, Placement, apply, fire_timer, query, scan, session_ended,
+};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::scan::Operation as ScanOperation;
@@ -130,7 +132,8 @@ impl Machine {
     ) -> T {
         let (limits, slots) = (Limits::default(), SlotTable::new(1).unwrap());
         let placement = Placement { partition: PARTITION, slots };
-        let environment = self.environment(&limits, &placement, session, self.index.next());
+        let meter = Meter::default();
+        let environment = self.environment(&limits, &placement, &meter, session, self.index.next());
         let mut changes = Vec::new();
         let result = change(&mut self.store, environment, &mut changes);
         self.index = self.index.next();
@@ -142,6 +145,7 @@ impl Machine {
         &self,
         limits: &'a Limits,
         placement: &'a Placement,
+        meter: &'a Meter,
         session: SessionId,
         index: Index,
     ) -> Environment<'a> {
@@ -156,6 +160,7 @@ impl Machine {
             now,
             leader_since: LogTime(0),
             level: synod_types::FeatureLevel::LATEST,
+            meter,
             session,
             sequence,
             acknowledged,
@@ -209,7 +214,7 @@ impl Machine {
             }
             Request::EndSession(_, _, session) => {
                 self.change(SessionId(0), |store, environment, changes| {
-                    session_ended(store, environment, session, changes).unwrap();
+                    session_ended(store, environment, session, true, changes).unwrap();
                 });
                 wire::answer(&input, Ok(Bytes::new())).unwrap()
             }
@@ -219,6 +224,6 @@ impl Machine {
     fn read<T>(&self, read: impl FnOnce(&MemoryStore, Environment<'_>) -> T) -> T {
         let (limits, slots) = (Limits::default(), SlotTable::new(1).unwrap());
         let placement = Placement { partition: PARTITION, slots };
-        read(&self.store, self.environment(&limits, &placement, SessionId(0), self.index))
+        read(&self.store, self.environment(&limits, &placement, &Meter::default(), SessionId(0), self.index))
     }
 }

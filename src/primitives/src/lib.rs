@@ -6,7 +6,9 @@
 //!
 //! Invariants:
 //! - Execution is deterministic: the result depends only on the store, the command and the [`Environment`].
-//! - A rejected command changes nothing. Commands validate first and write afterward.
+//! - A rejected command changes nothing. At the first feature level, commands must validate first and write afterward. At later
+//!   ones, their writes are undone.
+//! - The [`Meter`] bounds the work of every command, timer and query. The limit of the state bounds what a command adds.
 //! - Every change that a watcher can see is emitted in the order in which it was made.
 //! - The version of an item is the index of the command that wrote it.
 //! - Deleting a primitive removes everything that it stores. Fencing tokens and versions come from the index, so they
@@ -26,7 +28,9 @@ pub use engine::access::{
 pub use engine::apply::{apply, fire_timer, session_ended};
 pub use engine::change::Change;
 pub use engine::context::{Environment, Placement, UnfinishedTransaction};
+pub use engine::meter::Meter;
 pub use engine::query::query;
+pub use engine::quota::state_bytes_with_reserve;
 pub use engine::scan::{ScanChunks, scan};
 pub use engine::timers::next_deadline;
 pub use features::cache::{

@@ -15,13 +15,16 @@ use synod_types::{
     PrimitiveKind, Sequence, SessionId, SlotTable,
 };
 
-use crate::{Change, Environment, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended};
+use crate::{
+    Change, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended,
+};
 
 /// Applies commands one by one, each at its own index, as a replica does. After every rejected command it checks that
 /// the state did not change.
 pub(crate) struct Machine {
     pub(crate) store: MemoryStore,
     pub(crate) level: FeatureLevel,
+    pub(crate) meter: &'static Meter,
     pub(crate) limits: Limits,
     pub(crate) placement: Placement,
     pub(crate) index: Index,
@@ -55,6 +58,7 @@ impl Machine {
         Self {
             store: MemoryStore::default(),
             level: FeatureLevel::LATEST,
+            meter: Box::leak(Box::default()),
             limits: Limits::default(),
             placement: Placement { partition: PartitionId(0), slots },
             index: Index(0),
@@ -77,6 +81,7 @@ impl Machine {
         // Leaking is acceptable in short tests and avoids lifetimes in every test.
         Environment {
             level: self.level,
+            meter: self.meter,
             limits: Box::leak(Box::new(self.limits.clone())),
             placement: Box::leak(Box::new(self.placement.clone())),
             index: self.index,
@@ -198,7 +203,7 @@ impl Machine {
     pub(crate) fn end_session(&mut self, session: SessionId) {
         self.index = self.index.next();
         let (environment, seen) = (self.environment(), self.changes.len());
-        session_ended(&mut self.store, environment, session, &mut self.changes).unwrap();
+        session_ended(&mut self.store, environment, session, true, &mut self.changes).unwrap();
         self.count(seen);
     }
 

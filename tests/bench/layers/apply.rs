@@ -2,6 +2,8 @@
 
 use std::hint::black_box;
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use criterion::Criterion;
 use synod_primitives::{Environment, Placement, apply, query};
@@ -17,6 +19,8 @@ use synod_types::{
 /// The distance between the numbers of consecutive reads. It has no factor in common with `KEYS`, so reads visit all numbers.
 const READ_STRIDE: u64 = 61_803;
 
+static METER: LazyLock<synod_primitives::Meter> = LazyLock::new(Default::default);
+
 fn environment<'a>(limits: &'a Limits, placement: &'a Placement, index: Index) -> Environment<'a> {
     Environment {
         limits,
@@ -26,6 +30,7 @@ fn environment<'a>(limits: &'a Limits, placement: &'a Placement, index: Index) -
         now: LogTime(1_000_000),
         leader_since: LogTime(0),
         level: synod_types::FeatureLevel::LATEST,
+        meter: &METER,
         session: SessionId(1),
         sequence: Sequence(index.get()),
         acknowledged: Sequence(index.get() - 1),

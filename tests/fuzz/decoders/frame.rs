@@ -47,6 +47,7 @@ struct Replicated {
     limits: Limits,
     placement: Placement,
     index: u64,
+    meter: synod_primitives::Meter,
 }
 
 impl Replicated {
@@ -59,6 +60,7 @@ impl Replicated {
             now: LogTime(1_000 + self.index),
             leader_since: LogTime(0),
             level: synod_types::FeatureLevel::LATEST,
+            meter: &self.meter,
             session: SessionId(1),
             sequence: Sequence(self.index),
             acknowledged: Sequence(0),
@@ -72,7 +74,12 @@ impl Partition {
         let placement = Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() };
         Self {
             store: MemoryStore::default(),
-            replicated: Replicated { limits: Limits::default(), placement, index: 0 },
+            replicated: Replicated {
+                limits: Limits::default(),
+                placement,
+                index: 0,
+                meter: Default::default(),
+            },
         }
     }
 

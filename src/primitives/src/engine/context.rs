@@ -13,13 +13,17 @@ use synod_types::{
 };
 
 use crate::Change;
-use crate::engine::{ownership, quota, registry, timers};
+use crate::engine::meter::Meter;
+use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
 use crate::records::keys::{self, Record, Timer};
 use crate::records::purge::Purge;
 use crate::records::{contents, deadlines};
 
 const FORMAT: u8 = 1;
+
+/// The work of adding an event to the history, in addition to its bytes.
+const EVENT_WORK: u64 = 300;
 
 /// A transaction over several partitions that its client should have ended. The leader must do it: see
 /// `synod_transactions::finish`. It is reported again, less and less often, until it has ended.
@@ -71,6 +75,8 @@ pub struct Placement {
 pub struct Environment<'a> {
     /// The feature level of the partition. A command has the result that it had when this level was the latest.
     pub level: FeatureLevel,
+    /// Counts the work.
+    pub meter: &'a Meter,
     /// The limits of the partition.
     pub limits: &'a Limits,
     /// The keys that this partition holds.
@@ -114,6 +120,18 @@ impl View<'_> {
     /// The TTL of a write: that of the request, or the default of a cache.
     pub(crate) fn ttl_ms(&self, requested_ms: Option<u64>) -> Option<u64> {
         requested_ms.or(self.default_ttl_ms)
+    }
+
+    /// Whether this command, timer or query has used its share of work. A loop that can continue in a timer or on the next page
+    /// must end then.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.environment.meter.is_exhausted()
+    }
+
+    /// Whether a record exists. Unlike a read, this does not depend on the size of the value.
+    pub(crate) fn contains(&self, record: Record, subkey: &[u8]) -> bool {
+        let key = keys::data(self.primitive, record, subkey);
+        self.store.keys(Table::Data, KeyRange::prefix(&key)).next().is_some_and(|first| *first == *key)
     }
 
     /// The value of a record.
@@ -358,6 +376,11 @@ impl<'a> Context<'a> {
         Ok(quota::check_disk_space(self.store, self.environment.limits, added_bytes)?)
     }
 
+    /// As [`View::is_exhausted`].
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.environment.meter.is_exhausted()
+    }
+
     /// The version of items that this command writes.
     pub(crate) fn version(&self) -> Version {
         self.environment.index.into()
@@ -375,12 +398,9 @@ impl<'a> Context<'a> {
 
     /// Emits an event to watchers. Watchers can filter by `key`.
     pub(crate) fn emit(&mut self, key: impl Into<Bytes>, event: Event) {
-        self.changes.push(Change {
-            index: self.environment.index,
-            primitive: self.primitive,
-            key: key.into(),
-            event,
-        });
+        let key = key.into();
+        self.environment.meter.charge(EVENT_WORK + metered::copying(key.len() + event.encoded_len()));
+        self.changes.push(Change { index: self.environment.index, primitive: self.primitive, key, event });
     }
 
     /// Asks the leader to end a transaction, because its client has not done it. Only for timers.
@@ -433,7 +453,7 @@ impl<'a> Context<'a> {
 
     /// The subkeys that a session owns in this primitive.
     pub(crate) fn owned_by(&self, session: SessionId) -> Result<Vec<Vec<u8>>, Fault> {
-        ownership::of(&*self.store, session, self.primitive)
+        ownership::of(&*self.store, session, self.primitive, usize::MAX)
     }
 }
 

@@ -7,6 +7,8 @@ pub(crate) mod change;
 pub(crate) mod context;
 #[cfg(test)]
 mod determinism;
+pub(crate) mod meter;
+pub(crate) mod metered;
 pub(crate) mod ownership;
 pub(crate) mod query;
 pub(crate) mod quota;

@@ -38,14 +38,15 @@ pub(crate) fn remove(
     store.delete(Table::Ownership, &keys::ownership(session, primitive, subkey)).map(|_| ())
 }
 
-/// The subkeys that a session owns in one primitive, in order.
+/// The first subkeys that a session owns in one primitive, in order.
 pub(crate) fn of(
     store: &dyn StateRead,
     session: SessionId,
     primitive: PrimitiveId,
+    most: usize,
 ) -> Result<Vec<Vec<u8>>, Fault> {
     let mut found = Vec::new();
-    for pair in store.scan(Table::Ownership, keys::ownership_in(session, primitive)) {
+    for pair in store.scan(Table::Ownership, keys::ownership_in(session, primitive)).take(most) {
         let (key, _) = pair?;
         found.extend(keys::parse_ownership(&key).map(|(_, subkey)| subkey.to_vec()));
     }
@@ -99,14 +100,18 @@ pub(crate) fn is_superseded(
     Ok(false)
 }
 
-/// Removes and returns the ownership records of a session in one primitive, the one with the lowest ID.
-pub(crate) fn take_next(store: &mut dyn StateStore, session: SessionId) -> Result<Option<Owned>, Fault> {
+/// Removes and returns the first ownership records of a session in one primitive, the one with the lowest ID.
+pub(crate) fn take_next(
+    store: &mut dyn StateStore,
+    session: SessionId,
+    most: usize,
+) -> Result<Option<Owned>, Fault> {
     let Some((key, _)) = store.scan(Table::Ownership, keys::ownership_of(session)).next().transpose()? else {
         return Ok(None);
     };
     let (primitive, _) = keys::parse_ownership(&key)
         .ok_or_else(|| Fault("cannot read a stored ownership record: damaged".to_owned()))?;
-    let owned = of(store, session, primitive)?;
+    let owned = of(store, session, primitive, most)?;
     for subkey in &owned {
         remove(store, session, primitive, subkey)?;
     }

@@ -8,6 +8,7 @@ use synod_storage::state::{Fault, StateRead};
 use synod_types::{Error, PrimitiveId};
 
 use crate::engine::context::{Environment, Failure, Outcome, View};
+use crate::engine::metered::{self, Metered};
 use crate::engine::registry;
 use crate::engine::state_machine::{encode, not_supported, state_machine};
 
@@ -29,8 +30,12 @@ pub fn query(
     environment: Environment<'_>,
     query: &Query,
 ) -> Result<Result<Bytes, Error>, Fault> {
-    let view = View::new(store, environment, PrimitiveId(query.primitive));
-    match dispatch(&view, query) {
+    let meter = environment.meter;
+    meter.begin(true, true);
+    let store = Metered::new(store, meter);
+    let view = View::new(&store, environment, PrimitiveId(query.primitive));
+    let outcome = dispatch(&view, query).inspect(|response| meter.charge(metered::copying(response.len())));
+    match metered::check_budget(meter, outcome) {
         Ok(response) => Ok(Ok(response)),
         Err(Failure::Rejected(error)) => Ok(Err(error)),
         Err(Failure::Fault(fault)) => Err(fault),
@@ -43,6 +48,7 @@ fn dispatch(view: &View<'_>, Query { must_exist, operation, .. }: &Query) -> Out
         query => {
             let kind = query.kind().ok_or_else(not_supported)?;
             registry::check(view.store, view.primitive, kind, *must_exist)?;
+            view.environment.meter.set_decoding(state_machine(kind).work_per_byte());
             state_machine(kind).query(&view.within(registry::records_of(view.primitive, kind).get()), query)
         }
     }

@@ -1,31 +1,103 @@
 //! The limit on the size of a partition's state.
 //!
-//! A command that can add data is rejected if the state would exceed the limit. All others continue, so a full partition
-//! can still be read and emptied, locks can be released, and sessions can be kept alive.
+//! A command is charged for its effect. It runs, and is undone if it has grown the state beyond its ceiling. So a full partition
+//! accepts every command that adds nothing.
+//!
+//! | command | ceiling |
+//! |---|---|
+//! | [adds data](crate::engine::state_machine::StateMachine::adds_data) | the limit |
+//! | needs some space to empty the partition, such as the fetch of a message | the limit and its reserve |
+//! | [ends something](crate::engine::state_machine::StateMachine::ends_something), such as a lock or a transaction | none |
+//!
+//! At the first feature level, only commands that add data are checked: before they run, and by the size of their request.
 
+use prost::Message as _;
+use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_storage::state::StateRead;
-use synod_types::{Error, ErrorCode, Limits, REDUCE_STATE};
+use synod_types::{Error, ErrorCode, Limits, REDUCE_STATE, SessionId};
 
+use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
 
-/// Rejects a command of `command_bytes` that can add data, if the state has no space for it.
-///
-/// # Errors
-/// [`ErrorCode::ResourceExhausted`]. The message names the limit.
-pub(crate) fn check(
-    store: &dyn StateRead,
-    limits: &Limits,
-    operation: &Operation,
-    command_bytes: impl FnOnce() -> usize,
-) -> Result<(), Error> {
-    if adds_data(operation) { check_space(store, limits, command_bytes) } else { Ok(()) }
+/// The reserve is one part in this number of the limit. The results of sessions use it, too.
+const RESERVE_SHARE: u64 = 8;
+
+/// How much a command and its stored result can add beyond the reserve. There, each session has only one result.
+const SMALL_RESULT_BYTES: u64 = 1_024;
+
+/// The size of the state at which its reserve is used up.
+pub const fn state_bytes_with_reserve(limits: &Limits) -> u64 {
+    limits.state_bytes.saturating_add(limits.state_bytes / RESERVE_SHARE)
+}
+
+/// Whether a timer can add records. Otherwise, it must try again later.
+pub(crate) fn has_reserve(view: &View<'_>) -> bool {
+    view.environment.is_first_level() || view.store.bytes() < state_bytes_with_reserve(view.limits())
+}
+
+/// What a running command can add to the state.
+pub(crate) struct Quota {
+    /// The size of the state before the command.
+    before: u64,
+    ceiling: u64,
+}
+
+impl Quota {
+    /// The quota of a command that is about to run.
+    pub(crate) fn admit(
+        store: &dyn StateRead,
+        environment: &Environment<'_>,
+        command: &Command,
+    ) -> Outcome<Self> {
+        let limits = environment.limits;
+        let ceiling = match &command.operation {
+            Some(operation) if environment.is_first_level() => {
+                if adds_data(operation) || matches!(operation, Operation::MapPrepare(_)) {
+                    check_space(store, limits, || command.encoded_len())?;
+                }
+                u64::MAX
+            }
+            Some(operation) if adds_data(operation) => limits.state_bytes,
+            Some(operation) if ends_something(operation) => u64::MAX,
+            _ => state_bytes_with_reserve(limits),
+        };
+        Ok(Self { before: store.bytes(), ceiling })
+    }
+
+    /// Rejects a command that has added too much, or whose session has no space for its result.
+    pub(crate) fn check_effect(
+        &self,
+        store: &dyn StateRead,
+        environment: &Environment<'_>,
+        response_bytes: usize,
+    ) -> Result<(), Error> {
+        let (limits, after) = (environment.limits, store.bytes());
+        let stored = if environment.session == SessionId::default() { 0 } else { response_bytes as u64 };
+        let exceeds_ceiling = after > self.before.max(self.ceiling);
+        let exceeds_reserve = stored > SMALL_RESULT_BYTES
+            && self.before >= state_bytes_with_reserve(limits)
+            && after + stored > self.before + SMALL_RESULT_BYTES;
+        if environment.is_first_level() || !(exceeds_ceiling || exceeds_reserve) {
+            return Ok(());
+        }
+        let added = if exceeds_ceiling { after } else { after + stored } - self.before;
+        Err(full(self.before, added, limits))
+    }
+}
+
+fn full(bytes: u64, added_bytes: u64, limits: &Limits) -> Error {
+    let message = format!(
+        "the partition is full: its state has {bytes} bytes, and {added_bytes} more exceed the limit of {}: {REDUCE_STATE}",
+        limits.state_bytes
+    );
+    Error::new(ErrorCode::ResourceExhausted, message)
 }
 
 /// Rejects data of `added_bytes` if the state has no space for it.
 ///
 /// # Errors
-/// As [`check`].
+/// [`ErrorCode::ResourceExhausted`]. The message names the limit.
 pub(crate) fn check_space(
     store: &dyn StateRead,
     limits: &Limits,
@@ -35,21 +107,14 @@ pub(crate) fn check_space(
     if bytes.saturating_add(limits.request_bytes) <= max {
         return Ok(());
     }
-    let request_bytes = added_bytes() as u64;
-    if bytes.saturating_add(request_bytes) <= max {
-        return Ok(());
-    }
-    let message = format!(
-        "the partition is full: its state has {bytes} bytes, and a request of {request_bytes} bytes exceeds the limit of \
-         {max}: {REDUCE_STATE}"
-    );
-    Err(Error::new(ErrorCode::ResourceExhausted, message))
+    let added_bytes = added_bytes() as u64;
+    if bytes.saturating_add(added_bytes) <= max { Ok(()) } else { Err(full(bytes, added_bytes, limits)) }
 }
 
 /// Rejects a chunk of `added_bytes` if the objects of the partition have no space for it.
 ///
 /// # Errors
-/// As [`check`].
+/// [`ErrorCode::ResourceExhausted`]. The message names the limit.
 pub(crate) fn check_disk_space(
     store: &dyn StateRead,
     limits: &Limits,
@@ -66,7 +131,11 @@ pub(crate) fn check_disk_space(
     Err(Error::new(ErrorCode::ResourceExhausted, message))
 }
 
-/// Whether a command can add more than a few bytes to the state.
+fn ends_something(operation: &Operation) -> bool {
+    operation.kind().is_none_or(|kind| state_machine(kind).ends_something(operation))
+}
+
+/// Whether a command can store data of clients.
 fn adds_data(operation: &Operation) -> bool {
     match (operation, operation.kind()) {
         (Operation::Create(_), _) => true,

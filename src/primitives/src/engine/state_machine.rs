@@ -77,10 +77,21 @@ pub(crate) trait StateMachine: Sync {
         AccessLevel::Read
     }
 
-    /// Whether a command can add more than a few bytes to the state. By default, it can, so it is rejected if the
-    /// partition is full.
+    /// Whether a command can store data of clients. By default, it can. Other commands can use the reserve of a full
+    /// partition: see [`crate::engine::quota`].
     fn adds_data(&self, _: &Command) -> bool {
         true
+    }
+
+    /// Whether a command that adds no data must succeed even if the reserve is used up. It must end something, so that it
+    /// cannot grow the state again and again. By default, no command is like this.
+    fn ends_something(&self, _: &Command) -> bool {
+        false
+    }
+
+    /// The work for each byte that a command or query reads, if the type computes with all of them. See [`crate::Meter`].
+    fn work_per_byte(&self) -> u64 {
+        0
     }
 
     /// The key that a command changes, for the audit log; several are separated by commas. By default, a command changes

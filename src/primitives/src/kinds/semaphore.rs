@@ -73,6 +73,11 @@ impl StateMachine for Semaphore {
         matches!(command, Command::SemaphoreAcquire(_))
     }
 
+    /// Requests and candidates can always end. What they leave behind is bounded by their number.
+    fn ends_something(&self, _: &Command) -> bool {
+        true
+    }
+
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Lock.is_in_use(view)
     }

@@ -106,6 +106,9 @@ pub(crate) fn clear(context: &mut Context<'_>, kind: PrimitiveKind) -> Outcome<u
             context.set_purge(None)?;
             return Ok(removed);
         }
+        if context.is_exhausted() {
+            break;
+        }
     }
     if is_paused {
         // The timer of the earlier clear continues.

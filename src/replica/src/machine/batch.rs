@@ -1,7 +1,10 @@
 //! Applies a batch: fires due timers, advances log time, then applies each proposal.
+//!
+//! The timers and commands of an entry share its work. Timers that find none left stay due. Commands are not executed, and their
+//! clients send them again. So an entry does at most [`ENTRY_WORK`], and what its last command or timer needs.
 
 use bytes::Bytes;
-use synod_primitives as primitives;
+use synod_primitives::{self as primitives, Meter};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{OpenSession, Proposal, Restriction};
 use synod_proto::primitive::v1::Command;
@@ -17,6 +20,15 @@ use crate::machine::feature_level::DecodedBatch;
 
 /// How many added or removed records count as one timer. All replicas must use the same number.
 const RECORDS_PER_TIMER: u64 = 4;
+
+/// The work of an entry after which no timer fires. All replicas must use the same number.
+const TIMERS_WORK: u64 = Meter::SHARE;
+
+/// The work of an entry after which no command begins, except for the first one. All replicas must use the same number.
+const ENTRY_WORK: u64 = Meter::BUDGET / 2;
+
+/// The work of a proposal outside of its primitive: its session and its result.
+const PROPOSAL_WORK: u64 = 500;
 
 /// The request ID of a proposal: session and sequence number, what the session has acknowledged, and the user.
 struct RequestId {
@@ -34,6 +46,7 @@ impl Machine {
         if batch.leader_change {
             applied.leader_since = time;
         }
+        self.entry_start = self.context.meter.total();
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         for (proposal, command) in batch.proposals.into_iter().zip(commands) {
@@ -42,14 +55,20 @@ impl Machine {
             self.record_changes();
             effects.outcomes.push(outcome);
         }
+        self.entry_work_max = self.entry_work_max.max(self.context.meter.since(self.entry_start));
         Ok(())
+    }
+
+    /// Whether the current entry has done less than this work, or is not limited.
+    fn has_work_left(&self, max: u64) -> bool {
+        self.context.meter.since(self.entry_start) < max || self.query_environment().is_first_level()
     }
 
     /// Fires at most `max` of the timers that are due at `until`. The others stay due, and the leader proposes another
     /// entry for them. A timer that adds or removes many records counts as several.
     fn fire_timers(&mut self, until: LogTime, max: u64, effects: &mut Effects) -> Result<(), Fault> {
         let mut left = max;
-        while left > 0 {
+        while left > 0 && self.has_work_left(TIMERS_WORK) {
             let records = self.store.len();
             let index = self.context.applied.index.next();
             let environment = self.context.environment(index, SessionId::default());
@@ -75,7 +94,16 @@ impl Machine {
         let (sequence, acknowledged) = (Sequence(sequence), Sequence(acknowledged));
         let request_id = RequestId { session, sequence, acknowledged, user };
         let result = match (body, command) {
+            (Some(Body::Command(_)), Some(_))
+                if !effects.outcomes.is_empty() && !self.has_work_left(ENTRY_WORK) =>
+            {
+                Err(Error::new(
+                    ErrorCode::Unavailable,
+                    "the partition is busy with expensive requests: try again",
+                ))
+            }
             (Some(Body::Command(encoded)), Some(command)) => {
+                self.context.meter.charge(PROPOSAL_WORK + encoded.len() as u64);
                 return self.apply_command(&request_id, &encoded, command, restriction.as_ref());
             }
             (Some(Body::OpenSession(open)), _) => self.open_session(&open, user, effects)?,
@@ -126,8 +154,9 @@ impl Machine {
         };
         self.open_sessions.closed(owner);
         effects.closed.push(session);
+        let at_once = self.has_work_left(ENTRY_WORK);
         let environment = self.context.environment(self.context.applied.index, session);
-        primitives::session_ended(&mut *self.store, environment, session, &mut self.changes)?;
+        primitives::session_ended(&mut *self.store, environment, session, at_once, &mut self.changes)?;
         Ok(Ok(()))
     }
 

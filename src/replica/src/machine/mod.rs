@@ -36,7 +36,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::{Change, Environment, UnfinishedTransaction};
+use synod_primitives::{Change, Environment, Meter, UnfinishedTransaction};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash, StateStore};
@@ -81,12 +81,14 @@ pub struct Effects {
 struct Context {
     configuration: Configuration,
     applied: Applied,
+    meter: Meter,
 }
 
 impl Context {
     const fn environment(&self, index: Index, session: SessionId) -> Environment<'_> {
         Environment {
             level: self.configuration.feature_level,
+            meter: &self.meter,
             limits: &self.configuration.limits,
             placement: &self.configuration.placement,
             index,
@@ -117,6 +119,9 @@ pub struct Machine {
     changes: Vec<Change>,
     features: Features,
     needs_migration: bool,
+    /// The total of the meter when the last entry began.
+    entry_start: u64,
+    entry_work_max: u64,
 }
 
 impl Machine {
@@ -133,7 +138,7 @@ impl Machine {
             configuration.feature_level = FeatureLevel(0);
         }
         features.check_level(configuration.feature_level)?;
-        let context = Context { configuration, applied: Applied::load(&*store)? };
+        let context = Context { configuration, applied: Applied::load(&*store)?, meter: Meter::default() };
         let members = Members::load(&*store)?;
         let position = context.applied.position;
         let history = if history.is_empty() { History::after(position) } else { history };
@@ -162,6 +167,8 @@ impl Machine {
             changes: Vec::new(),
             features,
             needs_migration,
+            entry_start: 0,
+            entry_work_max: 0,
         })
     }
 
@@ -249,6 +256,16 @@ impl Machine {
     /// The state.
     pub fn store(&self) -> &dyn StateStore {
         &*self.store
+    }
+
+    /// The meter of all work that entries and queries have done since the state was loaded.
+    pub const fn meter(&self) -> &Meter {
+        &self.context.meter
+    }
+
+    /// The most work of one entry since the state was loaded.
+    pub const fn entry_work_max(&self) -> u64 {
+        self.entry_work_max
     }
 
     /// The hash of the whole state.

@@ -14,10 +14,6 @@ use synod_types::{Error, ErrorCode, Limits, Sequence, SessionId};
 use super::Outcome;
 use super::meta::{decode, encode};
 
-/// Results can exceed the limit of the state by one part in this number: a full partition still executes deletions, whose
-/// results contain the deleted data. Beyond it, each session can have only one result.
-const RESULTS_SHARE: u64 = 8;
-
 /// The size of the stored results of each session that has any.
 #[derive(Debug, Default)]
 pub(super) struct Results {
@@ -54,7 +50,9 @@ impl Results {
         limits: &Limits,
     ) -> Result<(), Error> {
         let bytes = self.bytes.get(&session).copied().unwrap_or_default();
-        let state_bytes_max = limits.state_bytes.saturating_add(limits.state_bytes / RESULTS_SHARE);
+        // Results can use the reserve: a full partition still executes deletions, whose results contain the deleted data.
+        // Beyond it, each session can have only one result.
+        let state_bytes_max = synod_primitives::state_bytes_with_reserve(limits);
         let max = if store.bytes() < state_bytes_max { limits.session_result_bytes } else { 0 };
         if bytes < max || sequence.get() == record.floor + 1 {
             return Ok(());

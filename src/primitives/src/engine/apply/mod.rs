@@ -8,10 +8,12 @@ use synod_storage::state::{Fault, StateStore};
 use synod_types::{Error, ErrorCode, LogTime, PrimitiveId, PrimitiveKind, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
+use crate::engine::metered::Metered;
+use crate::engine::quota::Quota;
 use crate::engine::registry::{Found, Lifetime};
 use crate::engine::state_machine::{encode, not_supported, state_machine};
 use crate::engine::timers::Due;
-use crate::engine::{ownership, quota, registry, timers};
+use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
 use crate::features::{cache, fences, moves, versions};
 use crate::kinds::map;
@@ -22,6 +24,9 @@ use crate::{Change, UnfinishedTransaction};
 /// In how many primitives the end of a session removes what the session owned itself. All replicas must use the same
 /// number.
 const PRIMITIVES_AT_ONCE: u64 = 100;
+
+/// How many requests or candidates of an ended session leave a primitive together. All replicas must use the same number.
+const OWNED_AT_ONCE: usize = 256;
 
 /// The primitive of timers that continue the end of a session. No primitive has this ID.
 const ENDED_SESSIONS: PrimitiveId = PrimitiveId(0);
@@ -47,16 +52,21 @@ pub fn apply(
     command: Command,
     changes: &mut Vec<Change>,
 ) -> Result<Result<Bytes, Error>, Fault> {
-    let before = changes.len();
-    if let Some(operation) = &command.operation
-        && let Err(error) = quota::check(store, environment.limits, operation, || command.encoded_len())
-    {
-        return Ok(Err(error));
-    }
-    match dispatch(store, environment, command, changes) {
+    let (meter, is_limited, seen) = (environment.meter, !environment.is_first_level(), changes.len());
+    meter.begin(is_limited, true);
+    let mut store = if is_limited { Metered::with_journal(store, meter) } else { Metered::new(store, meter) };
+    let outcome = Quota::admit(&store, &environment, &command).and_then(|quota| {
+        let response = dispatch(&mut store, environment, command, changes)?;
+        meter.charge(metered::copying(response.len()));
+        quota.check_effect(&store, &environment, response.len())?;
+        Ok(response)
+    });
+    match metered::check_budget(meter, outcome) {
         Ok(response) => Ok(Ok(response)),
         Err(Failure::Rejected(error)) => {
-            debug_assert_eq!(changes.len(), before, "a rejected command emits nothing");
+            debug_assert!(is_limited || changes.len() == seen, "a rejected command emits nothing");
+            changes.truncate(seen);
+            store.undo()?;
             Ok(Err(error))
         }
         Err(Failure::Fault(fault)) => Err(fault),
@@ -109,6 +119,7 @@ pub(crate) fn run(
     changes: &mut Vec<Change>,
 ) -> Outcome<Bytes> {
     let kind = command.kind().ok_or_else(not_supported)?;
+    environment.meter.set_decoding(state_machine(kind).work_per_byte());
     let found = registry::find_as(&*store, primitive, kind)?;
     let is_new = found.is_none();
     if is_new {
@@ -236,6 +247,8 @@ pub fn fire_timer(
     unfinished: &mut Vec<UnfinishedTransaction>,
 ) -> Result<bool, Fault> {
     let Some(due) = timers::take_due(store, until)? else { return Ok(false) };
+    environment.meter.begin(!environment.is_first_level(), false);
+    let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(fire(store, environment, due, changes, unfinished))?;
     Ok(true)
 }
@@ -279,8 +292,8 @@ fn fire(
     }
 }
 
-/// Removes everything that an ended session owned, primitive by primitive in the order of their IDs. If it owned
-/// something in more than `PRIMITIVES_AT_ONCE` primitives, timers remove the rest.
+/// Removes everything that an ended session owned, primitive by primitive in the order of their IDs. Timers remove
+/// what exceeds `PRIMITIVES_AT_ONCE` primitives or the share of work, and everything unless `at_once` is set.
 ///
 /// # Errors
 /// [`Fault`] if the store fails: the replica must stop.
@@ -288,9 +301,18 @@ pub fn session_ended(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     session: SessionId,
+    at_once: bool,
     changes: &mut Vec<Change>,
 ) -> Result<(), Fault> {
-    expect_no_rejection(end_session(store, environment, session, PRIMITIVES_AT_ONCE, changes))
+    environment.meter.begin(!environment.is_first_level(), false);
+    let store = &mut Metered::new(store, environment.meter);
+    expect_no_rejection(end_session(
+        store,
+        environment,
+        session,
+        if at_once { PRIMITIVES_AT_ONCE } else { 0 },
+        changes,
+    ))
 }
 
 /// Removes what an ended session owned in the next `max` primitives, and sets a timer for the others.
@@ -302,8 +324,12 @@ fn end_session(
     changes: &mut Vec<Change>,
 ) -> Outcome<()> {
     for _ in 0..max {
-        let Some((primitive, owned)) = ownership::take_next(store, session)? else { return Ok(()) };
+        let most = if environment.is_first_level() { usize::MAX } else { OWNED_AT_ONCE };
+        let Some((primitive, owned)) = ownership::take_next(store, session, most)? else { return Ok(()) };
         end_session_in(store, environment, primitive, owned, changes)?;
+        if environment.meter.is_exhausted() {
+            break;
+        }
     }
     let timer = Timer { deadline: environment.now, index: environment.index };
     Ok(timers::set(store, timer, ENDED_SESSIONS, &session.get().to_be_bytes())?)

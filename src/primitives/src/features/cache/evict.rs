@@ -30,7 +30,7 @@ pub(crate) fn evict(
     let before = cache.evictions;
     let mut context = Context::new(store, environment, primitive, changes).with_cache(Some(&mut cache));
     for victim in victims {
-        if !context.cache().is_some_and(|cache| cache.is_crowded()) {
+        if context.is_exhausted() || !context.cache().is_some_and(|cache| cache.is_crowded()) {
             break;
         }
         evict_entry(&mut context, kind, &victim.key, victim.version)?;
@@ -64,6 +64,9 @@ pub(crate) fn hold_bound(context: &mut Context<'_>, kind: PrimitiveKind, before:
         let own = context.version().get();
         for entry in page.entries.iter().filter(|entry| entry.version != own) {
             evict_entry(context, kind, &entry.key, entry.version)?;
+        }
+        if context.is_exhausted() {
+            break;
         }
     }
     Ok(())

@@ -64,6 +64,10 @@ impl StateMachine for CountMin {
         sketch::configure(context, &new, found.contents != 0, found.has_options_of(&new))
     }
 
+    fn work_per_byte(&self) -> u64 {
+        1
+    }
+
     fn adds_data(&self, command: &Command) -> bool {
         !matches!(command, Command::CountMinExpire(_))
     }

@@ -89,6 +89,11 @@ impl StateMachine for LeaderElection {
         matches!(command, Command::ElectionEnter(_))
     }
 
+    /// Requests and candidates can always end. What they leave behind is bounded by their number.
+    fn ends_something(&self, _: &Command) -> bool {
+        true
+    }
+
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
         let candidate = match command {
             Command::ElectionEnter(request) => &request.candidate,

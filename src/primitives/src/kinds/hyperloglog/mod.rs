@@ -109,6 +109,10 @@ impl StateMachine for HyperLogLog {
         sketch::configure(context, &new, has_data, new == u64::from(found))
     }
 
+    fn work_per_byte(&self) -> u64 {
+        4
+    }
+
     fn adds_data(&self, command: &Command) -> bool {
         !matches!(command, Command::HyperloglogExpire(_))
     }

@@ -46,10 +46,13 @@ impl Execute for ChangesRequest {
             _ => Interval::new(&self.key, &self.range_end),
         };
         let contents = view.within(header.contents);
+        // A revision cannot be split.
+        view.environment.meter.waive_budget();
         let (mut bytes, mut last) = (0, after);
         for (position, change) in change_log::since(&contents, after + 1).enumerate() {
             let (revision, key) = change?;
-            if revision > last && (bytes >= BYTES_MAX || position >= PAGE_CHANGES_MAX) {
+            let is_full = bytes >= BYTES_MAX || position >= PAGE_CHANGES_MAX || view.is_exhausted();
+            if revision > last && is_full {
                 response.through_revision = last;
                 break;
             }

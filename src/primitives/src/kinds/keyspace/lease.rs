@@ -20,6 +20,7 @@ use super::write::{Writer, of_lease};
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::meter::Meter;
 use crate::engine::query::Execute;
 use crate::engine::timers::StoredTimer;
 use crate::records::deadlines;
@@ -34,6 +35,9 @@ const RENEWALS_MAX: u64 = 10_000;
 
 /// How many keys of an ended lease one command deletes. All replicas must use the same number.
 const KEYS_AT_ONCE: usize = 10_000;
+
+/// The same in work. More than the usual share, because etcd deletes all keys of a lease in one revision.
+const WORK_AT_ONCE: u64 = 4 * Meter::SHARE;
 
 /// A lease that has not ended.
 pub(super) fn find(view: &View<'_>, id: i64) -> Outcome<Lease> {
@@ -114,13 +118,18 @@ impl Apply for RevokeLeaseRequest {
 /// Deletes the keys of a lease, in their order, and then the lease. If there are too many, a timer continues.
 fn end(writer: &mut Writer<'_, '_>, id: i64, lease: Lease) -> Outcome<()> {
     let keys: Vec<_> = keys(&writer.view(), id, &[]).take(KEYS_AT_ONCE).collect::<Outcome<_>>()?;
+    let mut has_more = keys.len() == KEYS_AT_ONCE;
     for key in &keys {
+        if writer.view().environment.meter.is_above(WORK_AT_ONCE) {
+            has_more = true;
+            break;
+        }
         if let Some(previous) = history::current(&writer.view(), key)? {
             writer.delete(&previous)?;
         }
     }
     let (subkey, mut contents) = (id.to_be_bytes(), writer.contents());
-    if keys.len() < KEYS_AT_ONCE {
+    if !has_more {
         return Ok(contents.delete(Record::Holder, &subkey)?);
     }
     let now = contents.now();

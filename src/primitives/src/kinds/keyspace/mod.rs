@@ -179,6 +179,11 @@ impl StateMachine for Keyspace {
         }
     }
 
+    /// A deletion adds to the history, until that is compacted.
+    fn ends_something(&self, _: &Command) -> bool {
+        true
+    }
+
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
         let mut keys = Vec::new();
         if let Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) = command {

@@ -42,7 +42,7 @@ pub(super) fn read(view: &View<'_>, RangeRequest { range, identity, .. }: &Range
         return encode(response.map(|response| RangeResponse { revision, ..response }));
     }
     let rest = RangeResponse { revision, ..Default::default() };
-    let mut page = Page { request: &request, encoded: Vec::new(), rest, passed: 0 };
+    let mut page = Page { request: &request, encoded: Vec::new(), rest, passed: 0, is_exhausted: false };
     if past.is_none() && !request.keys_only {
         page.copy_current(&contents)?;
     } else {
@@ -60,6 +60,8 @@ struct Page<'a> {
     /// The other fields.
     rest: RangeResponse,
     passed: usize,
+    /// Whether the query has used its share of work.
+    is_exhausted: bool,
 }
 
 impl Page<'_> {
@@ -81,6 +83,7 @@ impl Page<'_> {
             if !interval.reaches(key) || !self.add(key, Some(fields(&stored)?)) {
                 break;
             }
+            self.is_exhausted = view.is_exhausted();
         }
         Ok(())
     }
@@ -106,6 +109,7 @@ impl Page<'_> {
             if !self.add(&key, exists.then_some(&fields)) {
                 break;
             }
+            self.is_exhausted = view.is_exhausted();
         }
         Ok(())
     }
@@ -121,7 +125,7 @@ impl Page<'_> {
         let bytes = 1 + encoded_len_varint(key.len() as u64) + key.len() + fields.map_or(0, <[u8]>::len);
         let is_full =
             self.returns_next() && !self.encoded.is_empty() && self.encoded.len() + bytes > BYTES_MAX;
-        if self.passed >= PAGE_KEYS_MAX || is_full {
+        if self.passed >= PAGE_KEYS_MAX || self.is_exhausted || is_full {
             self.rest.next_key = Bytes::copy_from_slice(key);
             return false;
         }
@@ -185,7 +189,7 @@ pub(super) fn whole(
         }
     }
     if !sorting.is_plain() {
-        sorting.sort(&mut response.kvs);
+        sorting.sort(view, &mut response.kvs)?;
     }
     response.more = response.kvs.len() > limit;
     response.kvs.truncate(limit);

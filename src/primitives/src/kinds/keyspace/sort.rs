@@ -7,7 +7,11 @@ use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_types::ErrorCode;
 
-use crate::engine::context::{Failure, Outcome};
+use crate::engine::context::{Failure, Outcome, View};
+use crate::engine::metered;
+
+/// The work of comparing and moving a key once, without its bytes.
+const COMPARISON: u64 = 20;
 
 /// How the keys of a range are sorted and filtered.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +63,16 @@ impl<'a> Sorting<'a> {
     }
 
     /// Sorts keys that are in ascending order.
-    pub(super) fn sort(&self, found: &mut [KeyValue]) {
+    pub(super) fn sort(&self, view: &View<'_>, found: &mut [KeyValue]) -> Outcome<()> {
+        let compared = |found: &KeyValue| match self.target {
+            SortTarget::Key => found.key.len(),
+            SortTarget::Value => found.value.len(),
+            _ => 0,
+        };
+        let pass: u64 = found.iter().map(|found| COMPARISON + metered::comparing(compared(found))).sum();
+        let meter = view.environment.meter;
+        meter.charge(pass * u64::from(found.len().next_power_of_two().ilog2()));
+        metered::check_budget(meter, Ok(()))?;
         let compare = |one: &KeyValue, other: &KeyValue| match self.target {
             SortTarget::Key => one.key.cmp(&other.key),
             SortTarget::Version => one.version.cmp(&other.version),
@@ -70,5 +83,6 @@ impl<'a> Sorting<'a> {
         let is_descending = self.order == SortOrder::Descend;
         let directed = |ordering: Ordering| if is_descending { ordering.reverse() } else { ordering };
         found.sort_by(|one, other| directed(compare(one, other)));
+        Ok(())
     }
 }

@@ -143,6 +143,11 @@ impl StateMachine for Lock {
         matches!(command, Command::LockAcquire(_))
     }
 
+    /// Requests and candidates can always end. What they leave behind is bounded by their number.
+    fn ends_something(&self, _: &Command) -> bool {
+        true
+    }
+
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some())
     }

@@ -17,6 +17,8 @@ pub(super) enum Purpose<'a> {
     Wait(u64),
     /// The end of the lock delay.
     Delay,
+    /// More waiters can be granted than one command had work for.
+    Grants,
 }
 
 impl<'a> Purpose<'a> {
@@ -25,6 +27,7 @@ impl<'a> Purpose<'a> {
             Self::Lease(request_id) => [b"l", request_id.as_bytes()].concat(),
             Self::Wait(place) => [&b"w"[..], &place.to_be_bytes()].concat(),
             Self::Delay => b"d".to_vec(),
+            Self::Grants => b"g".to_vec(),
         }
     }
 
@@ -33,6 +36,7 @@ impl<'a> Purpose<'a> {
             (b'l', request_id) => Some(Self::Lease(str::from_utf8(request_id).ok()?)),
             (b'w', place) => Some(Self::Wait(keys::subkey_number(place)?)),
             (b'd', []) => Some(Self::Delay),
+            (b'g', []) => Some(Self::Grants),
             _ => None,
         }
     }
@@ -44,6 +48,7 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
         Some(Purpose::Lease(request_id)) => lease_over(context, timer, request_id),
         Some(Purpose::Wait(place)) => wait_over(context, timer, place),
         Some(Purpose::Delay) => delay_over(context, timer),
+        Some(Purpose::Grants) => Transition::start(context)?.finish(),
         None => Err(Failure::unreadable("lock timer")),
     }
 }

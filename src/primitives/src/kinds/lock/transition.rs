@@ -29,6 +29,10 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     pub(super) fn finish(mut self) -> Outcome<()> {
         while let Some((place, waiter)) = self.next_waiter()? {
+            if self.context.is_exhausted() {
+                self.context.set_timer(self.context.now(), &Purpose::Grants.encode())?;
+                break;
+            }
             self.dequeue(place, &waiter)?;
             self.grant(waiter)?;
         }

@@ -255,9 +255,14 @@ impl StateMachine for Map {
             | Command::MapDecide(_)
             | Command::MapResolve(_)
             | Command::MapForget(_) => false,
-            Command::MapTransact(request) => transact::adds_data(request),
+            Command::MapTransact(request) => transact::adds_data(&request.operations),
+            Command::MapPrepare(request) => transact::adds_data(&request.operations),
             _ => true,
         }
+    }
+
+    fn ends_something(&self, command: &Command) -> bool {
+        matches!(command, Command::MapDecide(_) | Command::MapResolve(_))
     }
 
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {

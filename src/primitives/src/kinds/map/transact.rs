@@ -85,12 +85,12 @@ fn plan(operation: Operation, view: &View<'_>) -> Outcome<Plan> {
 }
 
 /// Whether one of the operations can add data.
-pub(super) fn adds_data(request: &TransactRequest) -> bool {
+pub(super) fn adds_data(operations: &[Operation]) -> bool {
     let adds = |operation: &Operation| {
         use OperationKind::{Check, Read, Remove};
         !matches!(operation.operation, Some(Remove(_) | Check(_) | Read(_)) | None)
     };
-    request.operations.iter().any(adds)
+    operations.iter().any(adds)
 }
 
 /// The keys of all operations, separated by commas.

@@ -87,6 +87,10 @@ impl StateMachine for Objects {
         matches!(command, Command::ObjectsAppend(_) | Command::ObjectsCommit(_))
     }
 
+    fn ends_something(&self, _: &Command) -> bool {
+        true
+    }
+
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
         let name = match command {
             Command::ObjectsCommit(request) => &request.name,

@@ -19,7 +19,7 @@ impl Apply for RedriveRequest {
         let count = if self.count == 0 { most } else { self.count };
         let mut transition = Transition::start(context)?;
         let mut moved = 0;
-        while moved < count {
+        while moved < count && !transition.context.is_exhausted() {
             let mut contents = transition.contents();
             let Some((number, stored)) = contents.view().scan(Record::Dead).next().transpose()? else {
                 break;

@@ -42,7 +42,7 @@ impl<'c, 'a> Transition<'c, 'a> {
 
     /// Returns the state of the queue afterward.
     pub(super) fn finish(mut self) -> Outcome<Header> {
-        while self.header.waiting > 0 && self.header.ready > 0 && self.receipts + 1 < RECEIPTS_MAX {
+        while self.header.waiting > 0 && self.header.ready > 0 && self.can_deliver() {
             let Some((place, waiter)) = self.first_waiter()? else { break };
             if fences::is_outdated(self.context, waiter.guard)? {
                 // This uses up a receipt, which bounds the work of the command.
@@ -61,7 +61,7 @@ impl<'c, 'a> Transition<'c, 'a> {
             super::emit(self.context, &request_id, EventKind::Delivered(event));
         }
         if self.header.waiting > 0 && self.header.ready > 0 {
-            // This command has no receipts left.
+            // This command cannot deliver more.
             self.context.set_timer(self.context.now(), CONTINUE)?;
         }
         match self.header.messages() {
@@ -83,6 +83,11 @@ impl<'c, 'a> Transition<'c, 'a> {
         if count > 0 {
             self.context.emit(super::MESSAGES, AnyEvent::Queue(Event { event: Some(event) }));
         }
+    }
+
+    /// Whether this command has a receipt and work left for another message.
+    fn can_deliver(&self) -> bool {
+        self.receipts + 1 < RECEIPTS_MAX && !self.context.is_exhausted()
     }
 
     fn next_receipt(&mut self) -> u64 {
@@ -175,7 +180,7 @@ impl<'c, 'a> Transition<'c, 'a> {
     ) -> Outcome<Vec<Message>> {
         let (mut page, mut dead) = (Page::new(count), 0);
         let until = self.context.now().plus_ms(visibility_ms);
-        while self.receipts + 1 < RECEIPTS_MAX
+        while self.can_deliver()
             && let Some(mut message) = self.next_ready(back)?
         {
             if page.is_full(message.value.len()) {

@@ -156,7 +156,7 @@ impl Transition<'_, '_> {
         }
         for pair in self.view().scan(Record::Consumer) {
             let other: Consumer = decode(pair?.1, "consumer")?;
-            if subject::have_overlap(&other.options.filters, &options.filters) {
+            if subject::have_overlap(self.meter(), &other.options.filters, &options.filters) {
                 let message = format!(
                     "in a work queue, the filters of consumers must not overlap: consumer \"{}\" gets some of the messages",
                     other.name
@@ -193,7 +193,7 @@ impl Transition<'_, '_> {
             let Some((subkey, stored)) = last else { break };
             let message = record::message(&subkey, stored)?;
             before = message.sequence;
-            if before <= found || subject::is_selected(filters, &message.subject) {
+            if before <= found || subject::is_selected(self.meter(), filters, &message.subject) {
                 found = before.max(found);
                 break;
             }

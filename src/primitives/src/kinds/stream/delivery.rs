@@ -12,6 +12,7 @@ use super::record::{self, Consumer, Pending, Receipt};
 use super::transition::{REQUEST_COST, Transition};
 use super::{CHANGES, DELIVERY, SERVICE, subject, timer_of};
 use crate::engine::context::{Failure, Outcome, decode};
+use crate::engine::quota;
 use crate::features::fences;
 use crate::features::waiting::{self, Waiter};
 use crate::records::keys::{self, Record};
@@ -23,6 +24,9 @@ pub(super) const PENDING: u64 = 1_000;
 
 /// Default acknowledgment wait.
 const WAIT_MS: u64 = 30_000;
+
+/// How long waiting requests get nothing if the partition has no space for pending messages.
+const FULL_RETRY_MS: u64 = 1_000;
 
 /// How many messages one delivery examines. All replicas must use the same number.
 const EXAMINED_MAX: usize = 1_000;
@@ -132,7 +136,7 @@ impl Transition<'_, '_> {
         let mut from = consumer.number.to_be_bytes().to_vec();
         let (mut removed, mut first_stored) = (Vec::new(), u64::MAX);
         while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
-            if self.log_view().get(Record::Item, &receipt.sequence.to_be_bytes())?.is_none() {
+            if !self.log_view().contains(Record::Item, &receipt.sequence.to_be_bytes()) {
                 removed.push(receipt);
             } else {
                 first_stored = first_stored.min(receipt.sequence);
@@ -153,7 +157,7 @@ impl Transition<'_, '_> {
         let now = self.context.now();
         let mut from = consumer.number.to_be_bytes().to_vec();
         for _ in 0..EXAMINED_MAX {
-            if consumer.pending == 0 || page.is_full(0) {
+            if consumer.pending == 0 || page.is_full(0) || self.context.is_exhausted() {
                 break;
             }
             let Some((subkey, receipt, pending)) = self.pending_from(consumer, &from)? else { break };
@@ -199,10 +203,14 @@ impl Transition<'_, '_> {
         if next <= self.header.last_sequence && capacity > 0 {
             for pair in view.scan_from(Record::Item, &next.to_be_bytes()).take(EXAMINED_MAX) {
                 let (subkey, stored) = pair?;
+                is_full = view.is_exhausted();
+                if is_full {
+                    break;
+                }
                 let message = record::message(&subkey, stored)?;
                 let sequence = message.sequence;
                 examined += 1;
-                if !subject::is_selected(&consumer.options.filters, &message.subject) {
+                if !subject::is_selected(self.meter(), &consumer.options.filters, &message.subject) {
                     next = sequence + 1;
                     continue;
                 }
@@ -245,7 +253,7 @@ impl Transition<'_, '_> {
 
     /// Delivers messages to the waiting requests of a consumer, in the order of arrival.
     pub(super) fn serve(&mut self, consumer: &mut Consumer) -> Outcome<()> {
-        while consumer.waiting > 0 && self.budget > 0 {
+        while consumer.waiting > 0 && self.can_serve() && quota::has_reserve(&self.view()) {
             let first = waiting::first(&self.context.view(), &consumer.number.to_be_bytes())?;
             let Some((place, waiter)) = first else { break };
             if fences::is_outdated(self.context, waiter.guard)? {
@@ -276,7 +284,7 @@ impl Transition<'_, '_> {
                 break;
             };
             let number = place.get(..8).and_then(keys::subkey_number).unwrap_or(u64::MAX);
-            if self.budget == 0 {
+            if !self.can_serve() {
                 let subkey = [&[SERVICE][..], &number.to_be_bytes()].concat();
                 self.context.set_timer(self.context.now(), &subkey)?;
                 break;
@@ -305,6 +313,9 @@ impl Transition<'_, '_> {
 
     fn next_delivery(&self, consumer: &Consumer) -> Outcome<Option<LogTime>> {
         let now = self.context.now();
+        if !quota::has_reserve(&self.view()) {
+            return Ok(Some(now.plus_ms(FULL_RETRY_MS)));
+        }
         if consumer.next_sequence <= self.header.last_sequence && consumer.capacity() > 0 {
             return Ok(Some(now));
         }
@@ -314,6 +325,9 @@ impl Transition<'_, '_> {
             let Some((subkey, receipt, pending)) = self.pending_from(consumer, &from)? else { break };
             if next.is_some_and(|next| next <= receipt.deadline) {
                 break;
+            }
+            if self.context.is_exhausted() {
+                return Ok(Some(now));
             }
             let due = self.due(&receipt, &pending).max(now);
             next = Some(next.map_or(due, |next| next.min(due)));

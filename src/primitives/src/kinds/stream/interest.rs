@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use synod_proto::stream::v1::Retention;
 
 use super::record::{self, Consumer};
-use super::subject;
 use super::transition::Transition;
+use super::{limits, subject};
 use crate::engine::context::{Outcome, decode};
 use crate::records::keys::{self, Record};
 
@@ -34,7 +34,7 @@ impl Transition<'_, '_> {
         }
         let Some(interests) = &self.interests else { return Ok(true) };
         let is_ahead = |(number, (next, filters)): (&u64, &(u64, Vec<String>))| {
-            *number != except && *next <= sequence && subject::is_selected(filters, subject)
+            *number != except && *next <= sequence && subject::is_selected(self.meter(), filters, subject)
         };
         if interests.iter().any(is_ahead) {
             return Ok(true);
@@ -49,6 +49,17 @@ impl Transition<'_, '_> {
             }
         }
         Ok(false)
+    }
+
+    /// As [`Self::is_needed`]. If the command has no work left for that, the message stays until a timer has checked it.
+    pub(super) fn might_be_needed(&mut self, subject: &str, sequence: u64, except: u64) -> Outcome<bool> {
+        if !self.context.is_exhausted() {
+            return self.is_needed(subject, sequence, except);
+        }
+        self.header.unchecked = limits::or(self.header.unchecked, sequence).min(sequence);
+        self.header.removal =
+            self.reset_timer(self.header.removal, Some(self.context.now()), limits::REMOVAL)?;
+        Ok(true)
     }
 
     /// Records that a consumer has delivered a message, and waits for its acknowledgment.
@@ -67,7 +78,7 @@ impl Transition<'_, '_> {
             Retention::Interest => {
                 self.log().delete(Record::Interest, &interest(sequence, consumer.number))?;
                 if let Some(message) = record::get(&self.log_view(), sequence)?
-                    && !self.is_needed(&message.subject, sequence, consumer.number)?
+                    && !self.might_be_needed(&message.subject, sequence, consumer.number)?
                 {
                     self.remove(sequence)?;
                 }

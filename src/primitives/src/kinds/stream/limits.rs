@@ -137,7 +137,7 @@ impl Transition<'_, '_> {
     /// Applies the limits after `added` messages were published. Usually, no timer must be changed.
     pub(super) fn apply_limits(&mut self, added: u64) -> Outcome<()> {
         for _ in 0..added {
-            if !self.is_too_large() {
+            if !self.is_too_large() || self.context.is_exhausted() {
                 break;
             }
             let Some(first) = record::next(&self.log_view(), 0)? else { break };
@@ -151,7 +151,7 @@ impl Transition<'_, '_> {
     /// Removes the next messages that are too many, too old or not needed, and sets the timer for the others.
     pub(super) fn remove_superfluous(&mut self) -> Outcome<()> {
         let mut left = AT_ONCE;
-        while left > 0 && self.header.unchecked > 0 {
+        while left > 0 && self.header.unchecked > 0 && !self.context.is_exhausted() {
             left -= 1;
             self.check_next()?;
         }
@@ -164,7 +164,7 @@ impl Transition<'_, '_> {
                 next = next.or(end);
                 break;
             }
-            if left == 0 {
+            if left == 0 || self.context.is_exhausted() {
                 next = Some(now);
                 break;
             }

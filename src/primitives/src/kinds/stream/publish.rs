@@ -79,7 +79,7 @@ impl Transition<'_, '_> {
     /// Checks a message by itself.
     fn check(&self, limits: &Limits, message: &Message, message_id: &str) -> Outcome<()> {
         subject::check(&message.subject)?;
-        if !subject::is_selected(&self.options.subjects, &message.subject) {
+        if !subject::is_selected(self.meter(), &self.options.subjects, &message.subject) {
             let message = format!("the stream does not accept the subject \"{}\"", message.subject);
             return Err(Failure::rejected(ErrorCode::Invalid, message));
         }

@@ -88,8 +88,13 @@ impl Transition<'_, '_> {
             next = selected.get(AT_ONCE).copied();
             selected.truncate(AT_ONCE);
         }
-        for sequence in &selected {
-            self.remove(*sequence)?;
+        for (removed, sequence) in selected.clone().into_iter().enumerate() {
+            if removed > 0 && self.context.is_exhausted() {
+                next = Some(sequence);
+                selected.truncate(removed);
+                break;
+            }
+            self.remove(sequence)?;
         }
         let (from_sequence, before_sequence) = next.map_or((0, 0), |next| (next, range.end));
         let response = PurgeResponse { removed: selected.len() as u64, from_sequence, before_sequence };
@@ -123,10 +128,10 @@ impl Transition<'_, '_> {
             if message.sequence >= range.end {
                 break;
             }
-            if examined == max {
+            if examined == max || (max == AT_ONCE && examined > 0 && log.is_exhausted()) {
                 return Ok((selected, Some(message.sequence)));
             }
-            if subject::is_selected(filters, &message.subject) {
+            if subject::is_selected(self.meter(), filters, &message.subject) {
                 selected.push(message.sequence);
             }
         }

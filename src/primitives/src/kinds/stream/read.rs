@@ -54,8 +54,9 @@ impl Execute for ListRequest {
             let (subkey, stored) = pair?;
             let message = record::message(&subkey, stored)?;
             let sequence = message.sequence;
-            let is_full = subject::is_selected(&filters, &message.subject) && !push(&mut page, message);
-            if is_full || examined == EXAMINED_MAX {
+            let is_full = subject::is_selected(view.environment.meter, &filters, &message.subject)
+                && !push(&mut page, message);
+            if is_full || examined == EXAMINED_MAX || view.is_exhausted() {
                 return Ok(ListResponse {
                     messages: page.items,
                     next_sequence: sequence + u64::from(!is_full),

@@ -4,9 +4,13 @@ use synod_types::ErrorCode;
 
 use crate::engine::bounds;
 use crate::engine::context::{Failure, Outcome};
+use crate::engine::meter::Meter;
 
 /// Maximum size of a subject or filter.
 const BYTES_MAX: u64 = 255;
+
+/// The work of comparing a token, or of beginning to compare a filter.
+const TOKEN_WORK: u64 = 20;
 
 const ANY: &str = "*";
 const REST: &str = ">";
@@ -47,27 +51,34 @@ pub(super) fn is_exact(filter: &str) -> bool {
     !filter.contains(['*', '>'])
 }
 
-/// Whether a filter matches a subject.
-fn matches(filter: &str, subject: &str) -> bool {
-    let (mut filter, mut subject) = (filter.split('.'), subject.split('.'));
-    loop {
-        match (filter.next(), subject.next()) {
-            (Some(REST), Some(_)) | (None, None) => return true,
-            (Some(wanted), Some(token)) if wanted == ANY || wanted == token => {}
-            _ => return false,
-        }
-    }
+/// Whether a filter matches a subject. Both must be valid.
+fn matches(meter: &Meter, filter: &str, subject: &str) -> bool {
+    let (mut wanted, mut rest) = (filter.as_bytes(), subject.as_bytes());
+    let is_match = loop {
+        (wanted, rest) = match (wanted, rest) {
+            ([b'>'], [_, ..]) | ([], []) => break true,
+            ([b'*', wanted @ ..], [_, ..]) => {
+                let dot = rest.iter().position(|byte| *byte == b'.');
+                (wanted, dot.and_then(|dot| rest.get(dot..)).unwrap_or_default())
+            }
+            ([one, wanted @ ..], [other, rest @ ..]) if one == other => (wanted, rest),
+            _ => break false,
+        };
+    };
+    meter.charge(TOKEN_WORK + 2 * (subject.len() - rest.len()) as u64);
+    is_match
 }
 
 /// Whether one of the filters matches a subject. No filters match all subjects.
-pub(super) fn is_selected(filters: &[String], subject: &str) -> bool {
-    filters.is_empty() || filters.iter().any(|filter| matches(filter, subject))
+pub(super) fn is_selected(meter: &Meter, filters: &[String], subject: &str) -> bool {
+    filters.is_empty() || filters.iter().any(|filter| matches(meter, filter, subject))
 }
 
 /// Whether a subject can match both filters.
-fn overlap(one: &str, other: &str) -> bool {
+fn overlap(meter: &Meter, one: &str, other: &str) -> bool {
     let (mut one, mut other) = (one.split('.'), other.split('.'));
     loop {
+        meter.charge(TOKEN_WORK);
         match (one.next(), other.next()) {
             (Some(REST), Some(_)) | (Some(_), Some(REST)) | (None, None) => return true,
             (Some(a), Some(b)) if a == b || a == ANY || b == ANY => {}
@@ -77,8 +88,8 @@ fn overlap(one: &str, other: &str) -> bool {
 }
 
 /// Whether a subject can be selected by both lists of filters.
-pub(super) fn have_overlap(some: &[String], others: &[String]) -> bool {
-    let overlaps = |one: &String| others.iter().any(|other| overlap(one, other));
+pub(super) fn have_overlap(meter: &Meter, some: &[String], others: &[String]) -> bool {
+    let overlaps = |one: &String| others.iter().any(|other| overlap(meter, one, other));
     some.is_empty() || others.is_empty() || some.iter().any(overlaps)
 }
 
@@ -112,7 +123,7 @@ mod tests {
             ("*.b.>", "a.b.c", true),
             ("*.b.>", "a.b", false),
         ] {
-            assert_eq!(matches(filter, subject), expected, "{filter} {subject}");
+            assert_eq!(matches(&Meter::default(), filter, subject), expected, "{filter} {subject}");
         }
     }
 
@@ -131,9 +142,13 @@ mod tests {
             ("a.>", "b.>", false),
             (">", "a.b", true),
         ] {
-            assert_eq!((overlap(one, other), overlap(other, one)), (expected, expected), "{one} {other}");
+            assert_eq!(
+                (overlap(&Meter::default(), one, other), overlap(&Meter::default(), other, one)),
+                (expected, expected),
+                "{one} {other}"
+            );
         }
-        assert!(have_overlap(&[], &["a".to_owned()]));
+        assert!(have_overlap(&Meter::default(), &[], &["a".to_owned()]));
     }
 
     #[test]

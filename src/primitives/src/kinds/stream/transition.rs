@@ -5,6 +5,7 @@ use synod_proto::stream::v1::{Message, Options, Retention};
 use super::interest::Interests;
 use super::record::{self, Header, OfSubject, of_subject};
 use crate::engine::context::{Context, Outcome, View};
+use crate::engine::meter::Meter;
 use crate::records::keys::Record;
 
 /// How much one command delivers to waiting requests: the size of the messages, and [`REQUEST_COST`] for each request. Timers
@@ -51,6 +52,15 @@ impl<'c, 'a> Transition<'c, 'a> {
         Ok(())
     }
 
+    pub(super) const fn meter(&self) -> &'a Meter {
+        self.context.environment.meter
+    }
+
+    /// Whether this command can deliver more to waiting requests.
+    pub(super) fn can_serve(&self) -> bool {
+        self.budget > 0 && !self.context.is_exhausted()
+    }
+
     /// Write access to the consumers.
     pub(super) fn contents(&mut self) -> Context<'_> {
         self.context.within(self.header.contents)
@@ -76,7 +86,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.header.last_sequence += 1;
         let sequence = self.header.last_sequence;
         if self.options.retention() == Retention::Interest
-            && !self.is_needed(&message.subject, sequence, 0)?
+            && !self.might_be_needed(&message.subject, sequence, 0)?
         {
             return Ok(sequence);
         }

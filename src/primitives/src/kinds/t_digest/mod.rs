@@ -81,6 +81,10 @@ impl StateMachine for TDigest {
         sketch::configure(context, &new, has_data, found.compression == new.compression)
     }
 
+    fn work_per_byte(&self) -> u64 {
+        8
+    }
+
     fn adds_data(&self, command: &Command) -> bool {
         !matches!(command, Command::TDigestExpire(_))
     }

@@ -66,6 +66,10 @@ impl StateMachine for TopK {
         sketch::configure(context, &new, found.contents != 0, found.has_options_of(&new))
     }
 
+    fn work_per_byte(&self) -> u64 {
+        1
+    }
+
     fn adds_data(&self, command: &Command) -> bool {
         !matches!(command, Command::TopKExpire(_))
     }

@@ -39,6 +39,7 @@ impl Apply for DecideRequest {
         bounds::count("participants", participants.len(), PARTICIPANTS_MAX)?;
         let transaction = begun_here(&context.view(), begun_at);
         if Prepared::read(&context.view(), transaction)?.is_some() {
+            context.environment.meter.waive_budget();
             end(context, transaction, commit)?;
             if commit {
                 let timer = Some(timer::set_after_decision(context, transaction)?.into());

@@ -31,7 +31,7 @@
 //! - **TTL**: starts when the change is applied. A locked entry does not expire before the transaction has ended.
 //! - **Fencing tokens**: checked by `Prepare` and `Decide`, never by `Resolve`.
 //! - **Sessions**: a transaction does not end with its session, only with its timeout.
-//! - **Full partition**: rejects `Prepare`, and nothing after it.
+//! - **Full partition**: rejects a `Prepare` that writes values, and nothing after it.
 //!
 //! Record `Transaction`: the prepared changes of a transaction. Record `Decision`: a committed transaction.
 

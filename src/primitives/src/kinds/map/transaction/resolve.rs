@@ -17,6 +17,7 @@ impl Apply for ResolveRequest {
             let message = "the transaction began on this partition: decide it here";
             return Err(Failure::rejected(ErrorCode::Invalid, message));
         }
+        context.environment.meter.waive_budget();
         end(context, transaction, self.commit)?;
         Ok(ResolveResponse {})
     }

@@ -19,6 +19,7 @@ fn run(kind: PrimitiveKind, has_options: bool, hides_commands: bool) -> Verdict 
 fn run_on(target: (PrimitiveKind, PrimitiveId, String), has_options: bool, hides_commands: bool) -> Verdict {
     let (limits, mut samples, mut random) = (Limits::default(), Samples::default(), SeededRandom::new(1));
     let placement = Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() };
+    let meter = synod_primitives::Meter::default();
     let at = |index: u64| Environment {
         limits: &limits,
         placement: &placement,
@@ -27,6 +28,7 @@ fn run_on(target: (PrimitiveKind, PrimitiveId, String), has_options: bool, hides
         now: LogTime(10 * index),
         leader_since: LogTime(0),
         level: synod_types::FeatureLevel::LATEST,
+        meter: &meter,
         session: SessionId(1),
         sequence: Sequence(index),
         acknowledged: Sequence(index - 1),

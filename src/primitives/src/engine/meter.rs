@@ -1,0 +1,99 @@
+//! The meter: counts the work of every command, timer and query.
+//!
+//! Work is counted where the state is accessed, in [`Metered`](super::metered::Metered), so no operation can forget it. Only
+//! computation that grows faster than the bytes that it reads, such as a sort, adds its own [charge](Meter::charge). A unit is
+//! at most about a nanosecond of an optimized program.
+//!
+//! | work of one operation | effect |
+//! |---|---|
+//! | above [`Meter::SHARE`] | a loop that can continue later [ends](Meter::is_exhausted): a page, or a step of a timer |
+//! | above [`Meter::BUDGET`] | a command or query is aborted, undone and rejected |
+//!
+//! Work decides results. So **all replicas must count the same work**: within a feature level, neither the costs nor the accesses
+//! of a command can change. The test `work_of_the_latest_level_is_fixed` notices that. At the first level, commands and timers are
+//! counted, but not limited.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use synod_types::{Error, ErrorCode};
+
+/// Counts work. Only one thread uses it: the fields are atomic because a store must be `Send`.
+#[derive(Debug, Default)]
+pub struct Meter {
+    total: AtomicU64,
+    /// The total when the current operation began.
+    start: AtomicU64,
+    has_share: AtomicBool,
+    has_budget: AtomicBool,
+    /// The work for each byte that the current operation reads, in addition to that of the access.
+    decoding: AtomicU64,
+}
+
+impl Meter {
+    /// The most work of one command or query.
+    pub const BUDGET: u64 = 100_000_000;
+
+    /// The work after which an operation leaves the rest to a later one, if it can.
+    pub const SHARE: u64 = Self::BUDGET / 5;
+
+    /// All work so far.
+    pub fn total(&self) -> u64 {
+        self.total.load(Relaxed)
+    }
+
+    /// Adds work.
+    pub fn charge(&self, work: u64) {
+        self.total.store(self.total().wrapping_add(work), Relaxed);
+    }
+
+    /// The work since the total was `earlier`.
+    pub fn since(&self, earlier: u64) -> u64 {
+        self.total().wrapping_sub(earlier)
+    }
+
+    /// Begins an operation. Only one that can be rejected has a budget.
+    pub(crate) fn begin(&self, is_limited: bool, can_be_rejected: bool) {
+        self.start.store(self.total(), Relaxed);
+        self.has_share.store(is_limited, Relaxed);
+        self.has_budget.store(is_limited && can_be_rejected, Relaxed);
+        self.set_decoding(0);
+    }
+
+    /// Lets the current operation exceed the budget. Only if it cannot be split, and an earlier command has bounded its work.
+    pub(crate) fn waive_budget(&self) {
+        self.has_budget.store(false, Relaxed);
+    }
+
+    /// Sets the work for each byte that the current operation reads from now on.
+    pub(crate) fn set_decoding(&self, work_per_byte: u64) {
+        self.decoding.store(work_per_byte, Relaxed);
+    }
+
+    /// The work of decoding bytes that were read.
+    pub(crate) fn decoding(&self, bytes: u64) -> u64 {
+        self.decoding.load(Relaxed) * bytes
+    }
+
+    /// Whether the current operation is limited, and has done more than this work.
+    pub(crate) fn is_above(&self, work: u64) -> bool {
+        self.has_share.load(Relaxed) && self.since(self.start.load(Relaxed)) > work
+    }
+
+    /// Whether the current operation has used its share. Never true before its first access.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_above(Self::SHARE)
+    }
+
+    /// Whether the current operation must be rejected.
+    pub(crate) fn is_over_budget(&self) -> bool {
+        self.has_budget.load(Relaxed) && self.is_above(Self::BUDGET)
+    }
+}
+
+/// The rejection of an operation that is over its budget.
+pub(crate) fn over_budget() -> Error {
+    let message = "the request needs too much work for one step of the partition, and has changed nothing: split it into \
+                   requests with fewer or smaller items, ranges or filters";
+    Error::new(ErrorCode::ResourceExhausted, message)
+}

@@ -1,0 +1,262 @@
+//! The store as commands, timers and queries see it: every access is charged to the [`Meter`], and writes can be undone.
+
+use std::ops::{Deref, DerefMut};
+
+use synod_storage::state::{
+    Blob, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
+};
+
+use crate::engine::context::{Failure, Outcome};
+use crate::engine::meter::{self, Meter};
+
+/// The work of finding a key.
+const LOOKUP: u64 = 400;
+
+/// The work of passing and decoding one more pair.
+const ITEM: u64 = 200;
+
+/// The work of setting or removing a key.
+const WRITE: u64 = 1_000;
+
+/// The work of opening, creating or removing a file.
+const FILE: u64 = 20_000;
+
+/// How many bytes in memory can be compared for one unit of work.
+const BYTES_COMPARED: u64 = 16;
+
+/// Ends an operation that is over its budget. It takes the path of a fault, which no command can handle.
+const ABORTED: &str = "over budget";
+
+/// The work of copying bytes into the state, an event or a response.
+pub(crate) const fn copying(bytes: usize) -> u64 {
+    bytes as u64
+}
+
+/// The work of comparing bytes.
+pub(crate) const fn comparing(bytes: usize) -> u64 {
+    bytes as u64 / BYTES_COMPARED
+}
+
+/// Turns the outcome of an operation that is over its budget into its rejection.
+pub(crate) fn check_budget<T>(meter: &Meter, outcome: Outcome<T>) -> Outcome<T> {
+    match outcome {
+        Err(Failure::Fault(fault)) if fault != aborted() => Err(fault.into()),
+        _ if meter.is_over_budget() => Err(meter::over_budget().into()),
+        outcome => outcome,
+    }
+}
+
+fn aborted() -> Fault {
+    Fault(ABORTED.to_owned())
+}
+
+/// Whether an engine can keep the values of a table in files.
+const fn is_in_files(table: Table) -> bool {
+    matches!(table, Table::Chunks | Table::Archive)
+}
+
+/// A store and the meter of its accesses.
+pub(crate) struct Metered<'a, S> {
+    store: S,
+    meter: &'a Meter,
+    /// `None` if writes cannot be undone.
+    journal: Option<Journal>,
+}
+
+/// What the writes have replaced.
+#[derive(Default)]
+struct Journal {
+    replaced: Vec<(Table, Vec<u8>, Previous)>,
+    /// The state before the first removal of a value that can be in a file. So a removal does not read the file.
+    snapshot: Option<Box<dyn StateSnapshot>>,
+}
+
+enum Previous {
+    Value(Option<Blob>),
+    InSnapshot,
+}
+
+impl<'a, S> Metered<'a, S> {
+    /// A store whose writes are final.
+    pub(crate) const fn new(store: S, meter: &'a Meter) -> Self {
+        Self { store, meter, journal: None }
+    }
+
+    /// A store whose writes can be [undone](Self::undo).
+    pub(crate) fn with_journal(store: S, meter: &'a Meter) -> Self {
+        Self { store, meter, journal: Some(Journal::default()) }
+    }
+
+    fn charge(&self, work: u64) -> Result<(), Fault> {
+        self.meter.charge(work);
+        if self.meter.is_over_budget() { Err(aborted()) } else { Ok(()) }
+    }
+
+    fn reading(&self, table: Table, bytes: usize) -> u64 {
+        match table {
+            Table::Chunks => FILE + copying(bytes),
+            Table::Archive => WRITE + copying(bytes),
+            _ => comparing(bytes) + self.meter.decoding(bytes as u64),
+        }
+    }
+
+    fn pairs<'s>(&'s self, table: Table, mut pairs: Scan<'s>) -> Scan<'s> {
+        self.meter.charge(LOOKUP);
+        let mut has_ended = false;
+        Box::new(std::iter::from_fn(move || {
+            let pair = if has_ended { None } else { pairs.next() }?.and_then(|(key, value)| {
+                self.charge(ITEM + copying(key.len()) + self.reading(table, value.len()))?;
+                Ok((key, value))
+            });
+            has_ended = pair.is_err();
+            Some(pair)
+        }))
+    }
+}
+
+impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
+    /// Restores what the writes have replaced.
+    pub(crate) fn undo(mut self) -> Result<(), Fault> {
+        let Journal { replaced, snapshot } = self.journal.unwrap_or_default();
+        for (table, key, previous) in replaced.into_iter().rev() {
+            let value = match (previous, &snapshot) {
+                (Previous::Value(value), _) => value,
+                (Previous::InSnapshot, Some(snapshot)) => snapshot.get(table, &key)?,
+                (Previous::InSnapshot, None) => None,
+            };
+            match value {
+                Some(value) => self.store.put(table, &key, &value)?,
+                None => self.store.delete(table, &key)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Charges a write of `bytes`, or a removal, and records what it replaces.
+    fn before_write(&mut self, table: Table, key: &[u8], bytes: Option<usize>) -> Result<(), Fault> {
+        let file = if table == Table::Chunks { FILE } else { 0 };
+        let previous = if bytes.is_none() && is_in_files(table) {
+            Previous::InSnapshot
+        } else {
+            Previous::Value(self.store.get(table, key)?)
+        };
+        // The hash of the state needs the previous value.
+        let hashed = if let Previous::Value(Some(value)) = &previous { value.len() } else { 0 };
+        self.charge(WRITE + file + copying(key.len() + bytes.unwrap_or(0)) + comparing(hashed))?;
+        if let Some(journal) = &mut self.journal {
+            if matches!(previous, Previous::InSnapshot) {
+                journal.snapshot.get_or_insert_with(|| self.store.snapshot());
+            }
+            journal.replaced.push((table, key.to_vec(), previous));
+        }
+        Ok(())
+    }
+}
+
+impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Blob>, Fault> {
+        let value = self.store.get(table, key)?;
+        let read = value.as_ref().map_or(0, |value| self.reading(table, value.len()));
+        self.charge(LOOKUP + comparing(key.len()) + read)?;
+        Ok(value)
+    }
+
+    fn scan<'a>(&'a self, table: Table, range: KeyRange) -> Scan<'a> {
+        self.pairs(table, self.store.scan(table, range))
+    }
+
+    fn scan_back<'a>(&'a self, table: Table, range: KeyRange) -> Scan<'a> {
+        self.pairs(table, self.store.scan_back(table, range))
+    }
+
+    fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a> {
+        self.meter.charge(LOOKUP);
+        Box::new(self.store.keys(table, range).inspect(|key| self.meter.charge(ITEM + copying(key.len()))))
+    }
+
+    fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)> {
+        self.meter.charge(LOOKUP + ITEM);
+        self.store.last_archived(range)
+    }
+
+    fn len(&self) -> u64 {
+        self.store.len()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.store.bytes()
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        self.store.disk_bytes()
+    }
+
+    fn hash(&self) -> StateHash {
+        self.store.hash()
+    }
+}
+
+impl<'a, S: DerefMut<Target = dyn StateStore + 'a> + Send> StateStore for Metered<'_, S> {
+    fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+        self.before_write(table, key, Some(value.len()))?;
+        self.store.put(table, key, value)
+    }
+
+    fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault> {
+        self.before_write(table, key, None)?;
+        self.store.delete(table, key)
+    }
+
+    fn commit(&mut self) -> Result<(), Fault> {
+        self.store.commit()
+    }
+
+    fn snapshot(&self) -> Box<dyn StateSnapshot> {
+        self.store.snapshot()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use synod_storage::state::MemoryStore;
+
+    use super::*;
+
+    fn writes() -> impl Strategy<Value = Vec<(Table, u8, Option<u8>)>> {
+        let table = prop::sample::select(vec![Table::Data, Table::Chunks, Table::Archive]);
+        prop::collection::vec((table, 0u8..4, prop::option::of(0u8..4)), 0..24)
+    }
+
+    fn write(store: &mut dyn StateStore, writes: &[(Table, u8, Option<u8>)]) {
+        for (table, key, value) in writes {
+            match value {
+                Some(value) => store.put(*table, &[*key], &[*value]).unwrap(),
+                None => store.delete(*table, &[*key]).unwrap(),
+            };
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn undo_restores_every_table(earlier in writes(), undone in writes()) {
+            let (mut store, meter) = (MemoryStore::default(), Meter::default());
+            write(&mut store, &earlier);
+            let before = (store.hash(), store.bytes(), store.len());
+            let mut metered = Metered::with_journal(&mut store as &mut dyn StateStore, &meter);
+            write(&mut metered, &undone);
+            metered.undo().unwrap();
+            prop_assert_eq!((store.hash(), store.bytes(), store.len()), before);
+        }
+    }
+
+    #[test]
+    fn fault_of_the_store_is_not_taken_for_the_end_of_the_budget() {
+        let meter = Meter::default();
+        meter.begin(true, true);
+        meter.charge(Meter::BUDGET + 1);
+        let damaged = Failure::Fault(Fault("damaged".to_owned()));
+        assert_eq!(check_budget::<()>(&meter, Err(damaged.clone())), Err(damaged));
+        assert_eq!(check_budget::<()>(&meter, Err(aborted().into())), Err(meter::over_budget().into()));
+    }
+}
