@@ -19,6 +19,8 @@ pub struct Config {
     pub name: String,
     /// Directory for all persistent data.
     pub data_dir: PathBuf,
+    /// Directory that contains `data_dir` and the data directories of earlier groups. The status lists their replicas.
+    pub volume_dir: Option<PathBuf>,
     /// Listen address for clients.
     pub client_listen: SocketAddr,
     /// Listen address for other nodes.
@@ -60,6 +62,7 @@ impl Config {
         Self {
             name: name.into(),
             data_dir: data_dir.into(),
+            volume_dir: None,
             client_listen: any(5678),
             peer_listen: any(5680),
             admin_listen: any(5681),

@@ -25,6 +25,11 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DIR", env = "SYNOD_DATA_DIR")]
     data_dir: PathBuf,
 
+    /// Directory that contains the data directory and those of earlier groups. The node reports their replicas to the
+    /// operator.
+    #[arg(long, value_name = "DIR", env = "SYNOD_VOLUME_DIR")]
+    volume_dir: Option<PathBuf>,
+
     /// Listen address for clients.
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_CLIENT_LISTEN", default_value = "[::]:5678")]
     client_listen: SocketAddr,
@@ -235,6 +240,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         },
         raft,
         replica,
+        volume_dir: arguments.volume_dir,
         client_listen: arguments.client_listen,
         peer_listen: arguments.peer_listen,
         admin_listen: arguments.admin_listen,

@@ -263,7 +263,7 @@ impl Admin for Service {
         let replicas = state.volumes.get(&node).cloned().map(|volume| state.describe(&volume));
         let replicas = replicas.into_iter().collect();
         let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
-        Ok(Response::new(StatusResponse { node, version, replicas }))
+        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas: Vec::new() }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {

@@ -14,12 +14,14 @@ mod identity;
 pub(crate) mod inbox;
 mod recovery;
 mod start;
+mod volume;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock};
 
+use synod_proto::admin::v1::StoredReplica;
 use synod_protocol::{Protocol, Start};
 use synod_replica::{BootstrapConfiguration, ClientId, Replica};
 use synod_storage::disk::Disk;
@@ -61,6 +63,7 @@ pub(crate) struct Host {
     changed: watch::Sender<()>,
     clients: AtomicU64,
     is_loading: AtomicBool,
+    stored_replicas: OnceLock<Vec<StoredReplica>>,
 }
 
 impl Host {
@@ -85,6 +88,7 @@ impl Host {
             changed: watch::Sender::new(()),
             clients: AtomicU64::new(1),
             is_loading: AtomicBool::new(true),
+            stored_replicas: OnceLock::new(),
         }
     }
 

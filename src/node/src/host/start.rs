@@ -35,6 +35,8 @@ impl Host {
     }
 
     fn start_all(self: &Arc<Self>) -> Result<(), Error> {
+        // The first call reads the volume, which must not block the network thread.
+        self.stored_replicas();
         let list = |dir: &PathBuf| match self.disk.exists(dir) {
             Ok(true) => self.disk.list(dir),
             Ok(false) => Ok(Vec::new()),

@@ -58,7 +58,8 @@ impl Admin for AdminService {
         self.host.drain.admit_stream().map_err(status)?;
         let node = self.host.config().name.clone();
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        Ok(Response::new(StatusResponse { node, version, replicas }))
+        let stored_replicas = self.host.stored_replicas().to_vec();
+        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {

@@ -18,6 +18,7 @@ mod sessions;
 mod tls;
 mod transactions;
 mod unary;
+mod volume;
 mod watches;
 
 use std::collections::BTreeMap;
