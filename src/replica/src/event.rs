@@ -65,7 +65,7 @@ pub struct Options {
     /// Maximum duration of a leadership transfer. After it, the transfer is reported as failed.
     pub transfer_timeout: Duration,
     /// How long the leader's disk can delay entries that the other members have committed. After that, the leader
-    /// transfers leadership.
+    /// transfers leadership, unless their disks are slow, too.
     pub slow_disk_timeout: Duration,
 }
 

@@ -94,9 +94,9 @@ fn write_is_rejected_if_leadership_is_won_and_lost_in_one_turn() {
     assert!(!errors[0].may_have_happened);
 }
 
-/// Delays a leader's disk while the members in `faster` have its entries. Returns the target of the leadership transfer
-/// and the time until it, or `None` if no transfer took place.
-fn transfer_with_slow_disk(faster: &[u64]) -> Option<(MemberId, Duration)> {
+/// Delays a leader's disk by 900 ms, while the members in `faster` have its entries after `sync`. Returns the target of the
+/// leadership transfer and the time until it, or `None` if no transfer took place.
+fn transfer_with_slow_disk(faster: &[u64], sync: Duration) -> Option<(MemberId, Duration)> {
     let mut replica = one_of_three();
     let term = run_until_sent(&mut replica, PRE_VOTE);
     replica.handle(replica.now(), message(2, reply_to(PRE_VOTE), term));
@@ -111,7 +111,8 @@ fn transfer_with_slow_disk(faster: &[u64]) -> Option<(MemberId, Duration)> {
             }
             let Some(peer::message::Body::Raft(sent)) = message_to_wire(message).body else { continue };
             if [APPEND, HEARTBEAT].contains(&sent.kind) {
-                let has = if faster.contains(&to.get()) { sent.index + sent.entries.len() as u64 } else { 0 };
+                let is_durable = faster.contains(&to.get()) && replica.now().since(began) >= sync;
+                let has = if is_durable { sent.index + sent.entries.len() as u64 } else { 0 };
                 let kind = reply_to(sent.kind);
                 let answer = peer::Replication {
                     kind,
@@ -129,13 +130,20 @@ fn transfer_with_slow_disk(faster: &[u64]) -> Option<(MemberId, Duration)> {
 
 #[test]
 fn leader_with_slow_disk_transfers_leadership() {
-    let (_, after) = transfer_with_slow_disk(&[2, 3]).expect("the leader transfers leadership");
+    let (_, after) = transfer_with_slow_disk(&[2, 3], ms(0)).expect("the leader transfers leadership");
     assert!(after >= Options::default().slow_disk_timeout, "after {after:?}");
 }
 
 #[test]
 fn leader_with_slow_disk_stays_if_no_majority_is_faster() {
-    assert_eq!(transfer_with_slow_disk(&[2]), None);
+    assert_eq!(transfer_with_slow_disk(&[2], ms(0)), None);
+}
+
+/// If all disks are slow, the leader's is the last one in every third write. A transfer then only adds an election.
+#[test]
+fn leader_with_slow_disk_stays_if_the_other_disks_are_slow_too() {
+    assert_eq!(transfer_with_slow_disk(&[2, 3], ms(600)), None);
+    assert!(transfer_with_slow_disk(&[2, 3], ms(100)).is_some());
 }
 
 /// Advances time, with votes from the other members, until the replica leads and timestamps its first entry. Returns

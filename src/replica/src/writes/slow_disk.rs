@@ -5,13 +5,17 @@
 //! without it.
 //!
 //! The leader does not guess that the other disks are faster: the others have committed entries that are not yet
-//! durable here. If all disks are slow, no transfer takes place.
+//! durable here, and this disk has since taken longer than a transfer to them would. If all disks are slow, no transfer
+//! takes place, because each one would add an election on these disks.
 
 use synod_protocol::{Protocol, Role, Token};
 use synod_types::{LogIndex, MemberId, Monotonic};
 
 use crate::admin::transfer_target;
 use crate::event::Options;
+
+/// Number of successive disk writes until a new leader acknowledges a write: two votes and two entries.
+const TRANSFER_WRITES: u32 = 4;
 
 /// Pending disk writes.
 #[derive(Clone, Copy, Debug)]
@@ -20,13 +24,15 @@ pub(crate) struct DiskWork {
     last: Option<Token>,
     /// When the disk started with the oldest pending write.
     since: Monotonic,
+    /// Since when entries that the others have committed wait for that write.
+    committed_at: Option<Monotonic>,
     /// No transfer before this time.
     no_transfer_before: Monotonic,
 }
 
 impl DiskWork {
     pub(crate) const fn none(now: Monotonic) -> Self {
-        Self { last: None, since: now, no_transfer_before: now }
+        Self { last: None, since: now, committed_at: None, no_transfer_before: now }
     }
 
     /// Whether a write is pending.
@@ -45,6 +51,7 @@ impl DiskWork {
     pub(crate) fn done(&mut self, token: Token, now: Monotonic) {
         self.last = self.last.filter(|last| *last > token);
         self.since = now;
+        self.committed_at = None;
     }
 
     /// Transfers leadership if the disk here delays entries that the others have committed.
@@ -59,8 +66,11 @@ impl DiskWork {
         protocol: &mut dyn Protocol,
     ) {
         let is_delayed = self.is_busy() && protocol.commit() > applied;
-        let is_due = now >= self.no_transfer_before.max(self.since + options.slow_disk_timeout);
-        if !is_delayed || !is_due || protocol.leadership().role != Role::Leader {
+        self.committed_at = is_delayed.then(|| self.committed_at.unwrap_or(now));
+        let Some(committed_at) = self.committed_at else { return };
+        let transfer = (committed_at.since(self.since) * TRANSFER_WRITES).min(options.transfer_timeout);
+        let due = (self.since + options.slow_disk_timeout).max(committed_at + transfer);
+        if now < due.max(self.no_transfer_before) || protocol.leadership().role != Role::Leader {
             return;
         }
         self.no_transfer_before = now + options.transfer_timeout;
