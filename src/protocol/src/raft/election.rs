@@ -1,13 +1,20 @@
 //! Election timeouts without random numbers, and early campaigns after a start or a leader crash.
+//!
+//! An election takes two successive disk writes: the vote of the candidate, then that of a voter. A new campaign would end
+//! it. So a member does not campaign while it writes a new term, nor for twice that time afterward.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use synod_types::{MemberId, Monotonic};
 
 use super::Raft;
 use crate::Message;
 
-/// Actions that wait until a lease promise expires.
+/// Maximum time that a member waits for the disks of other voters, in addition to its election timeout.
+const VOTE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Actions that wait until a lease promise expires, or for the disks.
 #[derive(Debug, Default)]
 pub(super) struct Election {
     /// When to campaign after a start, or after the leader has probably crashed.
@@ -15,6 +22,10 @@ pub(super) struct Election {
     /// Vote requests that a lease promise blocks: the latest one of each sender. Processing them late is safe,
     /// because any message can arrive late.
     deferred: BTreeMap<MemberId, (Monotonic, Message)>,
+    /// Since when the current term waits for the disk.
+    writing_since: Option<Monotonic>,
+    /// When the other voters have had the time to write their votes.
+    votes_due: Monotonic,
 }
 
 impl Election {
@@ -25,6 +36,15 @@ impl Election {
     /// Cancels the campaign, because a leader is known.
     pub(super) fn clear(&mut self) {
         self.campaign_at = None;
+    }
+
+    /// Records whether the current term is durable. The duration of its write is the estimate for the other disks.
+    pub(super) fn track_term(&mut self, now: Monotonic, is_durable: bool) {
+        if !is_durable {
+            self.writing_since.get_or_insert(now);
+        } else if let Some(since) = self.writing_since.take() {
+            self.votes_due = now + (now.since(since) * 2).min(VOTE_WAIT_MAX);
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Monotonic> {
@@ -42,6 +62,12 @@ impl Raft {
     /// The current leader, if this member knows it.
     pub(super) fn leader(&self) -> Option<MemberId> {
         Some(MemberId(self.node.raft.leader_id)).filter(|leader| leader.get() != 0)
+    }
+
+    /// Whether an election probably waits for a disk, here or on another voter.
+    pub(super) fn is_electing(&self) -> bool {
+        let Election { writing_since, votes_due, .. } = self.election;
+        self.leader().is_none() && (writing_since.is_some() || self.now < votes_due)
     }
 
     /// The election timeout, one to two times [`Options::election_ticks`](super::Options::election_ticks). It is a
@@ -89,6 +115,9 @@ impl Raft {
         }
         let retry_after = self.options.campaign_stagger * u32::try_from(voters).unwrap_or(u32::MAX);
         self.election.campaign_at = Some(self.now + retry_after);
+        if self.is_electing() {
+            return;
+        }
         // The crate rejects the campaign while a committed membership change is not applied. The next turn retries
         // it.
         let _ = self.node.campaign();

@@ -150,6 +150,7 @@ impl Raft {
     fn after_call(&mut self) {
         let timeout = self.election_timeout_ticks();
         self.node.raft.set_randomized_election_timeout(timeout);
+        self.election.track_term(self.now, self.durable_term >= self.term());
         if self.is_leader() {
             if self.was_leader_in != self.term() {
                 self.was_leader_in = self.term();
@@ -276,8 +277,8 @@ impl Protocol for Raft {
             return;
         }
         // While a promise is valid, the leader was heard from recently. That time does not count toward the election
-        // timeout.
-        if self.is_leader() || !self.promise.is_binding(self.now) {
+        // timeout. Neither does the time that an election waits for disks.
+        if self.is_leader() || !(self.promise.is_binding(self.now) || self.is_electing()) {
             self.node.tick();
             self.after_call();
         }

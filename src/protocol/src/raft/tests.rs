@@ -3,6 +3,7 @@
 mod commit_broadcast;
 mod invalid_messages;
 mod mixed_options;
+mod slow_disks;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -10,13 +11,15 @@ use std::time::Duration;
 use super::*;
 use crate::{EntryKind, HardState, Persist};
 
-/// Members with their disks, and the network between them. A message takes 1 ms, a write 2 ms.
+/// Members with their disks, and the network between them. A message takes 1 ms.
 struct Group {
     now: Monotonic,
     members: BTreeMap<MemberId, Member>,
     wire: VecDeque<(Monotonic, MemberId, Message)>,
     /// Pairs (from, to) whose messages are lost.
     cuts: BTreeSet<(MemberId, MemberId)>,
+    /// The duration of a write.
+    sync: Duration,
     trace: Vec<String>,
 }
 
@@ -73,6 +76,7 @@ impl Group {
             members: BTreeMap::new(),
             wire: VecDeque::new(),
             cuts: BTreeSet::new(),
+            sync: ms(2),
             trace: Vec::new(),
         };
         for voter in voters {
@@ -171,7 +175,7 @@ impl Group {
                 member.raft.snapshot_saved(SnapshotMetadata { index, term, membership }, index);
             }
             if let Some(persist) = output.persist {
-                member.writes.push_back((now + ms(2), persist));
+                member.writes.push_back((now + self.sync, persist));
             }
             if let Some(restored) = output.restored {
                 member.membership = restored.membership;
