@@ -17,6 +17,9 @@ use crate::telemetry::metrics::ReplicaMetrics;
 /// After this time without writes, the thread seals the log and prepares a spare segment.
 const IDLE: Duration = Duration::from_millis(20);
 
+/// A sync that takes longer than this is logged.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
+
 /// Number of bytes of a spare segment that are prepared per step, after writes and while idle.
 const SPARE_STEP_BUSY_BYTES: u64 = 128 << 10;
 const SPARE_STEP_IDLE_BYTES: u64 = 1 << 20;
@@ -110,7 +113,11 @@ impl Worker {
         }
         let begin = Instant::now();
         let durable = self.log.sync()?;
-        self.metrics.synced(begin.elapsed());
+        let took = begin.elapsed();
+        if took > SLOW_SYNC {
+            tracing::warn!(?took, "slow sync of the write-ahead log");
+        }
+        self.metrics.synced(took);
         self.metrics.log_bytes(self.log.size_bytes());
         if let Some(token) = durable {
             self.driver.push(Mail::Input(Input::Persisted(token)));
