@@ -11,6 +11,10 @@ use synod_tests::running::protocol;
 
 use crate::datastore::{Kills, is_interruption};
 
+/// How many events, and log lines of each replica, a failed test prints.
+const EVENTS_SHOWN: usize = 20;
+const LOG_LINES_SHOWN: usize = 8;
+
 /// Held by the running test, because tests must not run concurrently.
 static TURN: Mutex<()> = Mutex::new(());
 
@@ -179,12 +183,34 @@ spec:
     }
 }
 
+impl Namespace {
+    /// Prints the last leader changes, warnings and errors of each replica.
+    fn print_replica_logs(&self) {
+        let (_, pods) =
+            self.try_kubectl(&["get", "pods", "--selector=synod.dev/group", "--output=name"], None);
+        for pod in pods.lines().filter(|line| line.starts_with("pod/")) {
+            let (_, log) = self.try_kubectl(&["logs", pod, "--all-containers", "--tail=1000"], None);
+            let is_relevant =
+                |line: &&str| ["role changed", "WARN", "ERROR"].iter().any(|it| line.contains(it));
+            println!("-- {pod}:\n{}", last_lines(log.lines().filter(is_relevant), LOG_LINES_SHOWN));
+        }
+    }
+}
+
+/// The last lines of a text, without the padding of tables and the quotes of JSON.
+fn last_lines<'a>(lines: impl Iterator<Item = &'a str>, count: usize) -> String {
+    let compact = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ").replace('"', "");
+    let lines: Vec<_> = lines.map(compact).collect();
+    lines[lines.len().saturating_sub(count)..].join("\n")
+}
+
 impl Drop for Namespace {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for what in ["partitiongroups,pods", "events"] {
-                println!("{}", self.try_kubectl(&["get", what, "--output=wide"], None).1);
-            }
+            println!("{}", self.try_kubectl(&["get", "partitiongroups,pods", "--output=wide"], None).1);
+            let (_, events) = self.try_kubectl(&["get", "events", "--sort-by=.lastTimestamp"], None);
+            println!("{}", last_lines(events.lines(), EVENTS_SHOWN));
+            self.print_replica_logs();
             if std::env::var_os("E2E_KEEP").is_some() {
                 return;
             }
