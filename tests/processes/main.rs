@@ -19,6 +19,7 @@ mod kills;
 mod large_object;
 mod limits;
 mod load;
+mod memory;
 mod network;
 mod overload;
 mod past_versions;

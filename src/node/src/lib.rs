@@ -40,6 +40,7 @@ pub use clock::SystemClock;
 pub use config::{Config, ListenError};
 pub use disk::log::{LogWriter, Write};
 pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
+pub use memory::buffers::Buffers;
 pub use memory::responses::Unread;
 pub use net::accept::connections;
 pub use net::tls::{TlsError, check_gateway_certificates};

@@ -40,6 +40,7 @@ use crate::service::{
     AdminService, GatewayRoutes, PeerService, Primitives, SessionService, UnaryService, add_services, health,
     reject_on_client_port, run_command,
 };
+use crate::telemetry::http::HttpServer;
 use crate::telemetry::metrics::Metrics;
 
 /// Maximum numbers of connections from clients, other nodes and administrators, and for metrics. Lower if the limit on
@@ -98,6 +99,7 @@ pub struct Node {
     tls: Option<Arc<Tls>>,
     /// The gRPC health service, for the ports of gateways.
     health: axum::Router,
+    _http: Option<HttpServer>,
     _lock: Box<dyn DirLock>,
 }
 
@@ -141,10 +143,9 @@ impl Node {
             Acceptor::new(listener, max.min(limit / PORTS), host.metrics.connections(port))
         };
         // The kubelet restarts a container that does not answer. So this server runs before the data is loaded.
-        if let Some(metrics) = metrics {
-            let acceptor = accept(metrics, "metrics", SCRAPERS_MAX);
-            servers.spawn(crate::telemetry::http::serve(host.clone(), acceptor, stopping.clone()));
-        }
+        let http = metrics
+            .map(|listener| serve_http(&host, listener, |it| accept(it, "metrics", SCRAPERS_MAX)))
+            .transpose()?;
         let dir = host.config().data_dir.display().to_string();
         host.load().await.map_err(|source| StartError::Data { dir, source })?;
         let (health, reporting) = health(host.clone()).await;
@@ -178,6 +179,7 @@ impl Node {
             servers,
             tls,
             health: axum::Router::new().route_service("/grpc.health.v1.Health/{method}", health),
+            _http: http,
             _lock: lock,
         })
     }
@@ -245,7 +247,7 @@ impl Node {
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
         let of_node = self.tls.as_ref().filter(|_| tls.is_some());
         let authenticator = Authenticator::new(of_node, self.host.config().client_access);
-        let limit = || MapRequestLayer::new(requests::limit);
+        let limit = || MapRequestLayer::new(requests::limit(self.host.buffers.clone()));
         let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
         let routes = authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()));
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
@@ -338,6 +340,19 @@ impl Node {
     }
 }
 
+fn serve_http(
+    host: &Arc<Host>,
+    listener: TcpListener,
+    accept: impl FnOnce(TcpListener) -> Acceptor,
+) -> Result<HttpServer, ListenError> {
+    let address = bound(&listener);
+    HttpServer::start(host.clone(), listener, accept).map_err(|source| ListenError {
+        address,
+        purpose: "metrics",
+        source,
+    })
+}
+
 async fn listen(address: SocketAddr, purpose: &'static str) -> Result<TcpListener, ListenError> {
     let listener = match (TcpListener::bind(address).await, without_ipv6(address)) {
         (Err(_), Some(ipv4)) => TcpListener::bind(ipv4).await,
@@ -380,7 +395,7 @@ fn client_routes(
     add_services(&mut routes, &UnaryService::new(host));
     let admin = axum::routing::post(reject_on_client_port);
     let router = routes.routes().into_axum_router().route("/synod.admin.v1.Admin/{method}", admin);
-    let limited = router.layer(MapRequestLayer::new(requests::limit));
+    let limited = router.layer(MapRequestLayer::new(requests::limit(host.buffers.clone())));
     let authenticated = limited.layer(InterceptorLayer::new(authenticator));
     let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
     // Everyone can use the services below. They contain no data.

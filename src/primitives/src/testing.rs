@@ -177,20 +177,25 @@ impl Machine {
 
     /// Advances log time and fires due timers, as an entry without commands does. Returns how many timers fired.
     pub(crate) fn advance_ms(&mut self, duration_ms: u64) -> u64 {
-        let (until, seen) = (self.now.plus_ms(duration_ms), self.changes.len());
-        let mut fired = 0;
-        loop {
-            let environment = Environment { index: self.index.next(), ..self.environment() };
-            let (changes, unfinished) = (&mut self.changes, &mut self.unfinished);
-            if !fire_timer(&mut self.store, environment, until, changes, unfinished).unwrap() {
-                break;
-            }
-            self.index = self.index.next();
+        let (until, mut fired) = (self.now.plus_ms(duration_ms), 0);
+        while self.fire_timer(until) {
             fired += 1;
         }
         self.now = until;
-        self.count(seen);
         fired
+    }
+
+    /// Fires the next timer that is due at a time. Returns whether there was one.
+    pub(crate) fn fire_timer(&mut self, until: LogTime) -> bool {
+        let (environment, seen) =
+            (Environment { index: self.index.next(), ..self.environment() }, self.changes.len());
+        let has_fired =
+            fire_timer(&mut self.store, environment, until, &mut self.changes, &mut self.unfinished).unwrap();
+        if has_fired {
+            self.index = self.index.next();
+        }
+        self.count(seen);
+        has_fired
     }
 
     /// Advances log time to the start of a new leader and fires due timers.

@@ -48,6 +48,9 @@ pub struct Options {
     pub batch_bytes_max: usize,
     /// Maximum number of timers that one log entry fires. More of them would delay heartbeats and requests.
     pub timers_per_entry_max: u64,
+    /// The work after which a flush leaves further committed entries to the next one, and likewise further reads. So
+    /// heartbeats and keep-alives do not wait for all of them. See [`synod_primitives::Meter`].
+    pub step_work_max: u64,
     /// Maximum size of the events handed out for one client and not yet reported as sent, in bytes.
     pub events_in_flight_bytes_max: usize,
     /// Size of the log applied since the last snapshot at which the next one is taken, in bytes. If half the size of
@@ -82,6 +85,7 @@ impl Default for Options {
             watches_max: 1_000_000,
             batch_bytes_max: 1 << 20,
             timers_per_entry_max: 1_000,
+            step_work_max: synod_primitives::Meter::SHARE,
             events_in_flight_bytes_max: 1 << 20,
             snapshot_log_bytes: 64 << 20,
             log_tail_bytes: 4 << 20,

@@ -27,6 +27,7 @@
 
 mod access;
 mod admin;
+mod buffers;
 mod event;
 mod leader;
 mod legacy;
@@ -41,6 +42,7 @@ mod writes;
 mod tests;
 
 pub use access::Caller;
+pub use buffers::buffer_bytes;
 pub use event::{Admin, ClientId, Effect, Input, Options, SnapshotJob, Tag};
 pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};

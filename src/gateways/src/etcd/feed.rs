@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use super::events::Revision;
 use super::watch_memory::WatchMemory;
 
-/// Maximum size of the changes that are kept. Slower watches read theirs from the replica.
-const RECENT_BYTES_MAX: usize = 32 << 20;
+/// The feed keeps changes in one part in this number of the memory for changes. Slower watches read theirs from the replica.
+const RECENT_SHARE: usize = 4;
 
 /// How far a feed has come.
 #[derive(Clone, Debug, Default)]
@@ -44,10 +44,10 @@ struct Recent {
 }
 
 impl Recent {
-    fn push(&mut self, change: Revision) {
+    fn push(&mut self, change: Revision, memory: &WatchMemory) {
         self.bytes += change.bytes();
         self.changes.push_back(Arc::new(change));
-        while self.bytes > RECENT_BYTES_MAX
+        while self.bytes > memory.full_bytes() / RECENT_SHARE
             && let Some(oldest) = self.changes.pop_front()
         {
             self.bytes -= oldest.bytes();
@@ -134,7 +134,7 @@ impl Follower {
                 let is_last = page.through_revision == page.revision;
                 seen = page.through_revision;
                 for change in page.changes {
-                    lock(&self.recent).push(Revision::new(change, &self.memory));
+                    lock(&self.recent).push(Revision::new(change, &self.memory), &self.memory);
                 }
                 self.progress.send_if_modified(|progress| {
                     let before = (progress.revision, progress.users_index);

@@ -113,10 +113,15 @@ impl Gateway {
         let (mut response, mut unread) = (RangeResponse::default(), None::<Unread>);
         while let Some(page) = pages.next().await? {
             let bytes = page.kvs.iter().map(Message::encoded_len).sum();
-            let reserved = self.primitives.reserve(bytes)?;
-            match &mut unread {
-                Some(unread) => unread.add(reserved),
-                None => unread = Some(reserved),
+            if let Err(error) = self.primitives.reserve_page(&mut unread, bytes) {
+                if unread.is_some() {
+                    return Err(error);
+                }
+                // The first page is read again when there is space.
+                drop(page);
+                session.keyspace.until_space().await?;
+                pages = Pages::new(session.clone(), range.clone());
+                continue;
             }
             if response.kvs.is_empty() {
                 response.kvs = page.kvs;
@@ -139,10 +144,17 @@ impl Gateway {
         // The write was executed, so the error must not say that it was rejected.
         let unread = self.primitives.reserve(bytes);
         let unread = unread.map_err(|_| etcd(Code::Unavailable, "request timed out"))?;
-        let mut response = Response::new(response);
-        response.extensions_mut().insert(unread);
-        Ok(response)
+        Ok(reserved(response, Some(unread)))
     }
+}
+
+/// A response that keeps its memory until the client has received it.
+pub(super) fn reserved<R>(response: R, unread: Option<Unread>) -> Response<R> {
+    let mut response = Response::new(response);
+    if let Some(unread) = unread {
+        response.extensions_mut().insert(unread);
+    }
+    response
 }
 
 #[tonic::async_trait]
@@ -160,11 +172,7 @@ impl Kv for Gateway {
                 }
                 read => read.map_err(status)?,
             };
-            let mut response = Response::new(response);
-            if let Some(unread) = unread {
-                response.extensions_mut().insert(unread);
-            }
-            return Ok(response);
+            return Ok(reserved(response, unread));
         }
         Err(etcd(Code::Unavailable, "request timed out"))
     }

@@ -13,6 +13,7 @@ use synod_types::ErrorCode;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::errors::{etcd, status};
+use super::kv::reserved;
 use super::session::{Gateway, Session};
 
 /// Shortest TTL: a lease must survive an election. Shorter ones are raised.
@@ -129,14 +130,14 @@ impl Lease for Gateway {
         let now = session.transact(TxnRequest::default()).await?;
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         response.header = now.header;
-        let mut after_key = bytes::Bytes::new();
+        let (mut after_key, mut unread) = (bytes::Bytes::new(), None);
         loop {
             let get =
                 keyspace::GetLeaseRequest { id, after_key, without_keys: !with_keys, ..Default::default() };
             let found = session.read::<keyspace::GetLeaseResponse>(Read::KeyspaceGetLease(get)).await;
             let found = match found {
                 Ok((found, _)) => found,
-                Err(error) if error.code() == ErrorCode::NotFound => return Ok(Response::new(response)),
+                Err(error) if error.code() == ErrorCode::NotFound => return Ok(reserved(response, unread)),
                 Err(error) => return Err(status(error)),
             };
             response.granted_ttl = seconds(found.ttl_ms);
@@ -145,9 +146,11 @@ impl Lease for Gateway {
             if !with_keys {
                 return Ok(Response::new(response));
             }
+            let bytes = found.keys.iter().map(|key| size_of_val(key) + key.len()).sum();
+            self.primitives.reserve_page(&mut unread, bytes).map_err(status)?;
             response.keys.extend(found.keys);
             if !found.more {
-                return Ok(Response::new(response));
+                return Ok(reserved(response, unread));
             }
             after_key = response.keys.last().cloned().unwrap_or_default();
         }
@@ -158,18 +161,19 @@ impl Lease for Gateway {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let session = self.session(&request)?;
-        let (mut leases, mut after_id) = (Vec::new(), 0);
+        let (mut leases, mut after_id, mut unread) = (Vec::new(), 0, None);
         loop {
             let list =
                 Read::KeyspaceListLeases(keyspace::ListLeasesRequest { after_id, ..Default::default() });
             let (page, _) = session.read::<keyspace::ListLeasesResponse>(list).await.map_err(status)?;
+            self.primitives.reserve_page(&mut unread, 2 * size_of_val(&*page.ids)).map_err(status)?;
             after_id = page.ids.last().copied().unwrap_or(after_id);
             leases.extend(page.ids.into_iter().map(|id| LeaseStatus { id }));
             if !page.more {
-                return Ok(Response::new(LeaseLeasesResponse {
-                    header: session.header(page.revision),
-                    leases,
-                }));
+                return Ok(reserved(
+                    LeaseLeasesResponse { header: session.header(page.revision), leases },
+                    unread,
+                ));
             }
         }
     }

@@ -159,7 +159,7 @@ mod tests {
     #[tokio::test]
     async fn stream_that_must_wait_ends_at_once_only_far_above_the_limit() {
         for (bytes, expected) in [(128 << 20, None), (512 << 20, Some(Code::Unavailable))] {
-            let memory = WatchMemory::default();
+            let memory = WatchMemory::new(Default::default());
             let _held = memory.hold(bytes);
             let (mut outbox, _body) = Outbox::new(memory);
             let event = vec![0_u8; 3 * PART_BYTES];
@@ -172,7 +172,7 @@ mod tests {
     async fn end_waits_for_the_client_only_until_the_timeout() {
         // An empty response has 5 bytes.
         for (reads, bytes, code) in [(true, 10, Code::Ok), (false, 5, Code::Unavailable)] {
-            let (mut outbox, body) = Outbox::new(WatchMemory::default());
+            let (mut outbox, body) = Outbox::new(WatchMemory::new(Default::default()));
             outbox.send(WatchResponse::default()).await.unwrap();
             outbox.flush().await.unwrap();
             outbox.send(WatchResponse::default()).await.unwrap();

@@ -43,7 +43,7 @@ pub(super) struct Gateway {
 impl Gateway {
     pub(super) fn new(primitives: Primitives, name: String, port: u16) -> Self {
         let (keyspace, feed, token_key) = (OnceLock::new(), Mutex::default(), Arc::default());
-        let (watch_memory, returned) = (WatchMemory::default(), Arc::default());
+        let (watch_memory, returned) = (WatchMemory::new(primitives.buffers()), Arc::default());
         Self { primitives, name, port, keyspace, feed, token_key, watch_memory, returned }
     }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_node::Buffers;
 use synod_proto::etcd::etcdserverpb::WatchCreateRequest;
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -23,8 +24,8 @@ const WATCH_BYTES: usize = 256;
 /// Size of all changes from which on no stream reads more from the replica, and stalled streams end.
 const CHANGES_BYTES_FULL: usize = 128 << 20;
 
-/// Size of all changes from which on no stream can wait for its client. The feed adds changes also while memory is full.
-const CHANGES_BYTES_MAX: usize = 512 << 20;
+/// At this multiple of it, no stream can wait for its client. The feed adds changes also while memory is full.
+const EXCEEDED_FACTOR: usize = 4;
 
 /// How many streams read from the replica at the same time. The size of a page is not known before.
 const READERS_MAX: usize = 4;
@@ -41,12 +42,13 @@ pub(super) struct WatchMemory {
     /// The bytes of all changes.
     changes: Arc<AtomicUsize>,
     readers: Arc<Semaphore>,
+    buffers: Buffers,
 }
 
-impl Default for WatchMemory {
-    fn default() -> Self {
+impl WatchMemory {
+    pub(super) fn new(buffers: Buffers) -> Self {
         let (watches, readers) = (Arc::new(Semaphore::new(BYTES_MAX)), Arc::new(Semaphore::new(READERS_MAX)));
-        Self { watches, changes: Arc::default(), readers }
+        Self { watches, changes: Arc::default(), readers, buffers }
     }
 }
 
@@ -75,12 +77,17 @@ impl WatchMemory {
         Held { all: self.changes.clone(), bytes }
     }
 
+    /// The size of all changes at which memory is full.
+    pub(super) fn full_bytes(&self) -> usize {
+        self.buffers.bytes(CHANGES_BYTES_FULL)
+    }
+
     pub(super) fn is_full(&self) -> bool {
-        self.changes.load(Ordering::Relaxed) >= CHANGES_BYTES_FULL
+        self.changes.load(Ordering::Relaxed) >= self.full_bytes()
     }
 
     pub(super) fn is_exceeded(&self) -> bool {
-        self.changes.load(Ordering::Relaxed) >= CHANGES_BYTES_MAX
+        self.changes.load(Ordering::Relaxed) >= EXCEEDED_FACTOR * self.full_bytes()
     }
 
     /// Waits until a stream can read a page of changes from the replica. Keep the result until the page is counted.
@@ -117,7 +124,7 @@ mod tests {
     #[test]
     fn watch_keeps_each_known_filter_once() {
         let mut watch = WatchCreateRequest { filters: [1, 7].repeat(1_000), ..Default::default() };
-        assert!(WatchMemory::default().reserve(&mut watch).is_some());
+        assert!(WatchMemory::new(Default::default()).reserve(&mut watch).is_some());
         assert_eq!(watch.filters, [1]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::inbox::Inbox;
+use crate::memory::buffers::Buffers;
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::net::peers::{Address, Peers};
 use crate::service::scans;
@@ -71,6 +72,7 @@ pub(crate) struct DriverContext {
     pub(crate) metrics: Arc<ReplicaMetrics>,
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) audit: AuditLevel,
+    pub(crate) buffers: Buffers,
     /// Ends transactions over several partitions.
     pub(crate) finisher: mpsc::Sender<UnfinishedTransaction>,
 }
@@ -79,7 +81,9 @@ pub(crate) struct DriverContext {
 pub(crate) struct Driver {
     pub(crate) inbox: Arc<Inbox<Mail>>,
     pub(crate) summary: watch::Receiver<Summary>,
+    pub(crate) buffers: Buffers,
     due: Arc<AtomicU64>,
+    is_executing: Arc<AtomicBool>,
     worker: Arc<Mutex<Option<Box<Worker>>>>,
 }
 
@@ -94,7 +98,9 @@ impl Driver {
         let (summary, receiver) = watch::channel(Summary::default());
         let due = Arc::new(AtomicU64::new(u64::MAX));
         let (metrics, runtime) = (context.metrics.clone(), context.runtime.clone());
+        let (buffers, is_executing) = (context.buffers.clone(), Arc::new(AtomicBool::new(false)));
         let worker = Worker {
+            is_executing: is_executing.clone(),
             replica,
             writer,
             has_failed: false,
@@ -115,12 +121,17 @@ impl Driver {
         let event_loop =
             EventLoop { inbox: inbox.clone(), worker: worker.clone(), due: due.clone(), metrics, summary };
         runtime.spawn(event_loop.run());
-        Self { inbox, summary: receiver, due, worker }
+        Self { inbox, summary: receiver, buffers, due, is_executing, worker }
     }
 
     /// How long the task has been late with its next step.
     pub(crate) fn overdue(&self) -> Duration {
         SystemClock.now().since(Monotonic::from_nanos(self.due.load(Ordering::Relaxed)))
+    }
+
+    /// Whether the task is applying entries or serving reads.
+    pub(crate) fn is_executing(&self) -> bool {
+        self.is_executing.load(Ordering::Relaxed)
     }
 
     /// Stops the task after its current step, and the writer after its queued writes. Blocks until both have ended.
@@ -195,6 +206,7 @@ struct Worker {
     writer: Writer,
     /// The replica has failed and sends nothing anymore.
     has_failed: bool,
+    is_executing: Arc<AtomicBool>,
     inbox: Arc<Inbox<Mail>>,
     context: Arc<DriverContext>,
     clients: BTreeMap<ClientId, Outbox>,
@@ -218,7 +230,9 @@ impl Worker {
         mail.drain(..).for_each(|item| self.process(item));
         let writes = self.replica.flush_writes(SystemClock.now());
         self.carry_out(writes);
+        self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
+        self.is_executing.store(false, Ordering::Relaxed);
         self.carry_out(effects);
         let has_caught_up = self.replica.has_caught_up();
         if self.summary.borrow().has_caught_up != has_caught_up {
@@ -431,6 +445,7 @@ impl Worker {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
             metrics.observe_counts(&status);
+            self.context.buffers.set_state_bytes(&self.context.name, status.limits.state_bytes);
             self.warn_of_pressure(&status);
         }
     }

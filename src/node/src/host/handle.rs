@@ -251,7 +251,7 @@ impl Running {
 
     fn is_overloaded(&self, factor: usize) -> bool {
         let (items, bytes) = self.driver.inbox.load();
-        items >= MAIL_MAX * factor || bytes >= MAIL_BYTES_MAX * factor
+        items >= MAIL_MAX * factor || bytes >= self.driver.buffers.bytes(MAIL_BYTES_MAX) * factor
     }
 
     /// The state that is visible without asking the replica.
@@ -262,6 +262,11 @@ impl Running {
     /// How long the replica's task has been late with its next step.
     pub(crate) fn overdue(&self) -> std::time::Duration {
         self.driver.overdue()
+    }
+
+    /// Whether the replica's task is applying entries or serving reads.
+    pub(crate) fn is_executing(&self) -> bool {
+        self.driver.is_executing()
     }
 
     /// Stops the replica after its current step.

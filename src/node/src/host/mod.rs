@@ -40,6 +40,7 @@ use crate::drain::Drain;
 use crate::host::driver::{Driver, DriverContext, Mail};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running, State};
 use crate::host::inbox::Inbox;
+use crate::memory::buffers::Buffers;
 use crate::memory::responses::Responses;
 use crate::net::peers::{Address, Peers};
 use crate::service::{Forwarder, finisher};
@@ -56,6 +57,7 @@ pub(crate) struct Host {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) drain: Drain,
     pub(crate) forwarder: Forwarder,
+    pub(crate) buffers: Buffers,
     pub(crate) responses: Responses,
     runtime: tokio::runtime::Handle,
     handles: RwLock<BTreeMap<(String, u32), Arc<ReplicaHandle>>>,
@@ -74,7 +76,7 @@ impl Host {
         metrics: Arc<Metrics>,
         runtime: tokio::runtime::Handle,
     ) -> Self {
-        let forwarder = Forwarder::new(peers.dialer.clone());
+        let (forwarder, buffers) = (Forwarder::new(peers.dialer.clone()), Buffers::default());
         Self {
             config,
             disk,
@@ -82,7 +84,8 @@ impl Host {
             metrics,
             drain: Drain::default(),
             forwarder,
-            responses: Responses::default(),
+            responses: Responses::new(buffers.clone()),
+            buffers,
             runtime,
             handles: RwLock::new(BTreeMap::new()),
             changed: watch::Sender::new(()),
@@ -203,6 +206,7 @@ impl Host {
             metrics: metrics.clone(),
             runtime: self.runtime.clone(),
             audit: self.config.audit,
+            buffers: self.buffers.clone(),
             finisher: finisher(self, handle.group(), handle.partition(), &self.runtime),
         };
         let no_thread = |error: std::io::Error| {

@@ -17,6 +17,8 @@ use http_body::Frame;
 use synod_types::{Error, ErrorCode};
 use tokio::time::{Sleep, sleep};
 
+use super::buffers::Buffers;
+use crate::config::FRAME_BYTES_MAX;
 use crate::service::access::Caller;
 use crate::service::status;
 use crate::telemetry::metrics::Counter;
@@ -24,8 +26,11 @@ use crate::telemetry::metrics::Counter;
 /// Maximum total size of incomplete requests.
 const BYTES_MAX: usize = 256 << 20;
 
-/// Maximum total size of the incomplete requests of one user.
-const USER_BYTES_MAX: usize = BYTES_MAX / 4;
+/// The same on a node with small buffers. The share of a user has space for the largest frame.
+const BYTES_MIN: usize = USER_SHARE * FRAME_BYTES_MAX;
+
+/// The incomplete requests of one user can have one part in this number of the total size.
+const USER_SHARE: usize = 4;
 
 /// Number of counters for users.
 const SHARES: usize = 4_096;
@@ -56,18 +61,27 @@ static USER_TOTALS: [AtomicUsize; SHARES] = [const { AtomicUsize::new(0) }; SHAR
 pub(crate) static REJECTED: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// Applies the limits to the body of a call. Must follow the authentication, if the call needs one.
-pub(crate) fn limit(request: Request) -> Request {
+pub(crate) fn limit(buffers: Buffers) -> impl Fn(Request) -> Request + Clone + Send + Sync {
+    move |request| limit_to(request, buffers.bytes(BYTES_MAX).max(BYTES_MIN))
+}
+
+fn limit_to(request: Request, bytes_max: usize) -> Request {
     let path = request.uri().path();
     let is_stream = STREAMS.iter().any(|method| path.ends_with(*method));
-    let total = if is_anonymous(path) { &ANONYMOUS_TOTAL } else { &TOTAL };
+    let (total, bytes_max) =
+        if is_anonymous(path) { (&ANONYMOUS_TOTAL, BYTES_MAX) } else { (&TOTAL, bytes_max) };
     let user = request.extensions().get::<Caller>().and_then(Caller::user);
     let user_total = user.and_then(|id| USER_TOTALS.get(id as usize % SHARES));
-    request.map(|body| Body::new(Limited::new(body, is_stream, total, user_total)))
+    request.map(|body| {
+        let mut limited = Limited::new(body, is_stream, total, user_total);
+        limited.bytes_max = bytes_max;
+        Body::new(limited)
+    })
 }
 
 /// Applies the limits only to health checks and reflection.
 pub(crate) fn limit_anonymous(request: Request) -> Request {
-    if is_anonymous(request.uri().path()) { limit(request) } else { request }
+    if is_anonymous(request.uri().path()) { limit_to(request, BYTES_MAX) } else { request }
 }
 
 fn is_anonymous(path: &str) -> bool {
@@ -84,6 +98,8 @@ struct Limited {
     /// What this body has added to `total` and `user_total`.
     counted: usize,
     total: &'static AtomicUsize,
+    /// The limit of `total`.
+    bytes_max: usize,
     user_total: Option<&'static AtomicUsize>,
     deadline: Option<Pin<Box<Sleep>>>,
 }
@@ -95,7 +111,17 @@ impl Limited {
         total: &'static AtomicUsize,
         user_total: Option<&'static AtomicUsize>,
     ) -> Self {
-        Self { body, is_stream, received: 0, length: 0, counted: 0, total, user_total, deadline: None }
+        Self {
+            body,
+            is_stream,
+            received: 0,
+            length: 0,
+            counted: 0,
+            total,
+            bytes_max: BYTES_MAX,
+            user_total,
+            deadline: None,
+        }
     }
 
     /// Counts the next part of the body. Returns false if there is no memory for it.
@@ -117,8 +143,8 @@ impl Limited {
             total.fetch_add(added, Ordering::Relaxed) + added <= factor * max
         };
         // Both counters must grow, because `release` subtracts from both.
-        let fits_share = self.user_total.is_none_or(|total| add(total, USER_BYTES_MAX));
-        add(self.total, BYTES_MAX) && fits_share
+        let fits_share = self.user_total.is_none_or(|total| add(total, self.bytes_max / USER_SHARE));
+        add(self.total, self.bytes_max) && fits_share
     }
 
     fn follow_messages(&mut self, mut data: &[u8]) {
@@ -228,12 +254,12 @@ mod tests {
 
     #[tokio::test]
     async fn bug_one_user_cannot_take_the_memory_of_others() {
-        let whole_share = start(1, USER_BYTES_MAX).await.unwrap();
+        let whole_share = start(1, (BYTES_MAX / USER_SHARE)).await.unwrap();
         assert!(start(1, SMALL_BYTES + 1).await.is_none());
         assert!(start(1, SMALL_BYTES).await.is_some());
         assert!(start(2, SMALL_BYTES + 1).await.is_some());
         drop(whole_share);
-        assert!(start(1, USER_BYTES_MAX).await.is_some());
+        assert!(start(1, (BYTES_MAX / USER_SHARE)).await.is_some());
     }
 
     #[test]

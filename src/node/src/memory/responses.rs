@@ -14,6 +14,8 @@ use bytes::Bytes;
 use http_body::Frame;
 use tokio::sync::watch;
 
+use super::buffers::Buffers;
+
 /// Maximum total size of unread responses.
 const UNREAD_BYTES_MAX: usize = 128 << 20;
 
@@ -28,32 +30,44 @@ const PART_BYTES: usize = 16 << 10;
 const SHORT_PART_BYTES: usize = 255;
 
 /// The total size of the unread responses of a node.
-#[derive(Clone, Debug)]
-pub(crate) struct Responses(watch::Sender<usize>);
-
-impl Default for Responses {
-    fn default() -> Self {
-        Self(watch::Sender::new(0))
-    }
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Responses {
+    unread: watch::Sender<usize>,
+    buffers: Buffers,
 }
 
 impl Responses {
+    pub(crate) fn new(buffers: Buffers) -> Self {
+        Self { unread: watch::Sender::default(), buffers }
+    }
+
     /// Reserves memory for a response. Returns `None` if there is no space: drop the response.
     pub(crate) fn reserve(&self, bytes: usize) -> Option<Unread> {
-        let max = if bytes <= SMALL_BYTES { 2 * UNREAD_BYTES_MAX } else { UNREAD_BYTES_MAX };
+        let factor = if bytes <= SMALL_BYTES { 2 } else { 1 };
+        self.reserve_below(factor * self.buffers.bytes(UNREAD_BYTES_MAX), bytes)
+    }
+
+    /// Reserves memory for what cannot wait: the response of a write, or a further page. These can be as large as the state.
+    pub(crate) fn reserve_more(&self, bytes: usize) -> Option<Unread> {
+        let state_bytes = usize::try_from(self.buffers.state_bytes()).unwrap_or(usize::MAX);
+        self.reserve(bytes).or_else(|| self.reserve_below(state_bytes.min(UNREAD_BYTES_MAX), bytes))
+    }
+
+    fn reserve_below(&self, max: usize, bytes: usize) -> Option<Unread> {
         let mut has_space = false;
-        self.0.send_if_modified(|unread| {
+        self.unread.send_if_modified(|unread| {
             has_space = *unread < max;
             *unread += if has_space { bytes } else { 0 };
             false
         });
-        has_space.then(|| Unread(vec![Arc::new(Reservation { all: self.0.clone(), bytes })]))
+        has_space.then(|| Unread(vec![Arc::new(Reservation { all: self.unread.clone(), bytes })]))
     }
 
     /// Waits until a large response has space.
     pub(crate) async fn has_space(&self) {
         // The sender exists as long as `self`.
-        let _ = self.0.subscribe().wait_for(|unread| *unread < UNREAD_BYTES_MAX).await;
+        let _ =
+            self.unread.subscribe().wait_for(|unread| *unread < self.buffers.bytes(UNREAD_BYTES_MAX)).await;
     }
 }
 
@@ -77,10 +91,9 @@ struct Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.all.send_if_modified(|unread| {
-            // Reads wait only at the limit.
-            let was_full = *unread >= UNREAD_BYTES_MAX;
             *unread -= self.bytes;
-            was_full
+            // Reads wait only at the limit.
+            self.all.receiver_count() > 0
         });
     }
 }

@@ -24,6 +24,7 @@ use super::session::SessionService;
 use super::unary::{Filter, RequestId, Target, UnaryService, watch};
 use crate::host::driver::Mail;
 use crate::host::{Host, group_hash};
+use crate::memory::buffers::Buffers;
 use crate::memory::outbox::Outgoing;
 use crate::memory::responses::Unread;
 use crate::net::tls::{Peer, PeerIdentity};
@@ -122,11 +123,30 @@ impl Primitives {
     /// # Errors
     /// [`ErrorCode::ResourceExhausted`] if clients have too many unread responses.
     pub fn reserve(&self, bytes: usize) -> Result<Unread, Error> {
-        self.0.responses.reserve(bytes).ok_or_else(|| {
-            let message = "no memory for the response: clients have too many unread responses";
-            Error::new(ErrorCode::ResourceExhausted, message)
-        })
+        self.0.responses.reserve_more(bytes).ok_or_else(no_memory)
     }
+
+    /// As [`Primitives::reserve`], for the next page of a read. The first page has a lower limit, because the read can wait.
+    ///
+    /// # Errors
+    /// As [`Primitives::reserve`].
+    pub fn reserve_page(&self, unread: &mut Option<Unread>, bytes: usize) -> Result<(), Error> {
+        match unread {
+            Some(unread) => unread.add(self.reserve(bytes)?),
+            None => *unread = Some(self.0.responses.reserve(bytes).ok_or_else(no_memory)?),
+        }
+        Ok(())
+    }
+
+    /// The sizes of the buffers of this node.
+    pub fn buffers(&self) -> Buffers {
+        self.0.buffers.clone()
+    }
+}
+
+fn no_memory() -> Error {
+    let message = "no memory for the response: clients have too many unread responses";
+    Error::new(ErrorCode::ResourceExhausted, message)
 }
 
 /// The common name in the client certificate of the connection that a call came from, if there is one.
@@ -191,6 +211,15 @@ impl Primitive {
     /// Waits until the access of the caller has expired, and returns the reason for ending its stream.
     pub fn expired(&self) -> impl Future<Output = Error> + Send + use<> {
         self.0.client.expired()
+    }
+
+    /// Waits until there is memory for another large response.
+    ///
+    /// # Errors
+    /// [`ErrorCode::ResourceExhausted`] at the deadline of the call.
+    pub async fn until_space(&self) -> Result<(), Error> {
+        let has_space = self.0.client.host().responses.has_space();
+        timeout_at(self.0.client.deadline(), has_space).await.map_err(|_| no_memory())
     }
 
     /// A number that identifies the group. Never 0.

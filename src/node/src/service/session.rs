@@ -256,9 +256,6 @@ impl Connection {
         if bytes > 0 {
             self.replica.send(Mail::Input(Input::EventsSent(self.client, bytes)));
         }
-        self.replies_sent(
-            outgoing.replies.iter().filter_map(|reply| reply.body.as_ref()).map(payload_bytes).sum(),
-        );
     }
 
     /// Reports the size of sent replies, but not for each small one: a report wakes the replica.
@@ -290,13 +287,17 @@ pub(crate) struct ReplyStream {
 impl ReplyStream {
     fn new(receiver: OutboxReceiver, connection: Connection) -> Self {
         let seen = connection.clone();
-        let frames = futures::stream::unfold(receiver, move |mut receiver| {
+        let frames = futures::stream::unfold((receiver, 0), move |(mut receiver, previous_bytes)| {
             let connection = seen.clone();
             async move {
+                // The transport keeps a large frame until the client has read it, and only then requests the next one.
+                connection.replies_sent(previous_bytes);
                 let outgoing = receiver.take().await?;
                 connection.sent(&outgoing);
+                let bytes =
+                    outgoing.replies.iter().filter_map(|reply| reply.body.as_ref()).map(payload_bytes).sum();
                 let frame = ServerFrame { replies: outgoing.replies, deliveries: outgoing.deliveries };
-                Some((Ok(frame), receiver))
+                Some((Ok(frame), (receiver, bytes)))
             }
         });
         let flow = connection.flow.clone();

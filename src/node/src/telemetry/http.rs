@@ -1,6 +1,8 @@
 //! Metrics and health over HTTP, for Prometheus and the kubelet.
 
+use std::io;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use axum::Router;
@@ -8,10 +10,11 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
-use tokio::sync::watch;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
 
 use crate::host::Host;
-use crate::host::handle::ReplicaStatus;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 use crate::net::accept::Acceptor;
 
 /// A replica hangs if its next step is late by more than this.
@@ -26,16 +29,48 @@ pub fn http_paths() -> impl Iterator<Item = &'static str> {
     routes().into_iter().map(|(path, _)| path)
 }
 
-/// Serves until the node shuts down.
-pub(crate) async fn serve(host: Arc<Host>, acceptor: Acceptor, mut stopping: watch::Receiver<bool>) {
-    let router =
-        routes().into_iter().fold(Router::new(), |router, (path, method)| router.route(path, method));
-    let router = router.with_state(host);
-    let end = async move {
-        let _ = stopping.wait_for(|stopping| *stopping).await;
-    };
-    if let Err(error) = axum::serve(acceptor, router).with_graceful_shutdown(end).await {
-        tracing::error!(%error, "metrics server failed");
+/// The server. It has a thread of its own, so it answers however long a step of a replica takes. It ends when it is dropped.
+pub(crate) struct HttpServer {
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+impl HttpServer {
+    /// Serves on a port. `accept` limits its connections.
+    pub(crate) fn start(
+        host: Arc<Host>,
+        listener: TcpListener,
+        accept: impl FnOnce(TcpListener) -> Acceptor,
+    ) -> io::Result<Self> {
+        let router =
+            routes().into_iter().fold(Router::new(), |router, (path, method)| router.route(path, method));
+        let listener = listener.into_std()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let acceptor = {
+            let _entered = runtime.enter();
+            accept(TcpListener::from_std(listener)?)
+        };
+        let (stop, stopped) = oneshot::channel();
+        let serve = async move {
+            tokio::select! {
+                Err(error) = axum::serve(acceptor, router.with_state(host)) => {
+                    tracing::error!(%error, "metrics server failed");
+                }
+                _ = stopped => {}
+            }
+        };
+        let thread =
+            std::thread::Builder::new().name("http".to_owned()).spawn(move || runtime.block_on(serve))?;
+        Ok(Self { running: Some((stop, thread)) })
+    }
+}
+
+impl Drop for HttpServer {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            // A panic of the thread was already reported.
+            let _ = thread.join();
+        }
     }
 }
 
@@ -45,12 +80,14 @@ async fn metrics(State(host): State<Arc<Host>>) -> impl IntoResponse {
 }
 
 /// Liveness: no replica hangs. A failed replica does not count, because restarting the process would not repair it. A
-/// node that is loading its data is alive, however long that takes.
+/// node that is loading its data is alive, however long that takes. So is one that applies an entry: after a restart, it would
+/// apply the same entry again.
 async fn live(State(host): State<Arc<Host>>) -> (StatusCode, String) {
-    if host.is_loading() {
+    let is_executing = |handle: &Arc<ReplicaHandle>| matches!(handle.status(), ReplicaStatus::Running(running) if running.is_executing());
+    if host.is_loading() || host.handles().iter().any(is_executing) {
         return answer(Vec::new());
     }
-    let overdue = |handle: &Arc<crate::host::handle::ReplicaHandle>| match handle.status() {
+    let overdue = |handle: &Arc<ReplicaHandle>| match handle.status() {
         ReplicaStatus::Running(running) => Some(running.overdue()).filter(|overdue| *overdue > HANG_TIMEOUT),
         _ => None,
     };

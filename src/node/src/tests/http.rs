@@ -233,3 +233,25 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
         assert_eq!((ready.status, ready.body.as_str()), (503, "the node is loading its data\n"));
     });
 }
+
+/// The test blocks the only thread of the runtime, as a slow entry does.
+#[tokio::test]
+async fn bug_node_is_live_while_its_thread_is_busy() {
+    use std::io::{Read as _, Write as _};
+    let dir = tempfile::tempdir().unwrap();
+    let any = SocketAddr::from((unique_address(), 0));
+    let config = Config {
+        client_listen: any,
+        peer_listen: any,
+        admin_listen: any,
+        metrics_listen: Some(any),
+        ..Config::new("node-0", dir.path())
+    };
+    let node = Node::start(config).await.unwrap();
+    let (mut probe, mut answer) =
+        (std::net::TcpStream::connect(node.metrics_address().unwrap()).unwrap(), String::new());
+    probe.set_read_timeout(Some(TIMEOUT)).unwrap();
+    probe.write_all(b"GET /livez HTTP/1.0\r\n\r\n").unwrap();
+    probe.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with("HTTP/1.0 200"), "{answer}");
+}

@@ -10,10 +10,10 @@ use crate::engine::context::{Failure, Outcome};
 use crate::engine::meter::{self, Meter};
 
 /// The work of finding a key.
-const LOOKUP: u64 = 400;
+const LOOKUP: u64 = 300;
 
 /// The work of passing and decoding one more pair.
-const ITEM: u64 = 200;
+const ITEM: u64 = 150;
 
 /// The work of setting or removing a key.
 const WRITE: u64 = 1_000;

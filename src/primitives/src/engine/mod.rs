@@ -16,3 +16,5 @@ pub(crate) mod registry;
 pub(crate) mod scan;
 pub(crate) mod state_machine;
 pub(crate) mod timers;
+#[cfg(test)]
+mod worst_cases;

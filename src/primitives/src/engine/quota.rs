@@ -131,8 +131,25 @@ pub(crate) fn check_disk_space(
     Err(Error::new(ErrorCode::ResourceExhausted, message))
 }
 
-fn ends_something(operation: &Operation) -> bool {
-    operation.kind().is_none_or(|kind| state_machine(kind).ends_something(operation))
+/// Whether a command ends something: now, or with a TTL.
+pub(crate) fn ends_something(operation: &Operation) -> bool {
+    use Operation::{
+        BloomExpire, CountMinExpire, CounterExpire, HashExpire, HyperloglogExpire, ListExpire,
+        MultimapExpire, TDigestExpire, TopKExpire,
+    };
+    let sets_ttl = matches!(
+        operation,
+        BloomExpire(_)
+            | CountMinExpire(_)
+            | CounterExpire(_)
+            | HashExpire(_)
+            | HyperloglogExpire(_)
+            | ListExpire(_)
+            | MultimapExpire(_)
+            | TDigestExpire(_)
+            | TopKExpire(_)
+    );
+    sets_ttl || operation.kind().is_none_or(|kind| state_machine(kind).ends_something(operation))
 }
 
 /// Whether a command can store data of clients.

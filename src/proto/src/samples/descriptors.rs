@@ -21,7 +21,7 @@ use crate::primitive::v1::{Command, Options, Query, command, options, query};
 pub type Random<'a> = &'a mut dyn FnMut(u64) -> u64;
 
 /// All messages by their full name.
-static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
+pub(super) static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
     let mut messages = BTreeMap::new();
     for file in FileDescriptorSet::decode(DESCRIPTORS).unwrap_or_default().file {
         let package = format!(".{}", file.package());
@@ -36,6 +36,13 @@ fn add_messages(scope: &str, found: Vec<DescriptorProto>, messages: &mut BTreeMa
         add_messages(&name, std::mem::take(&mut message.nested_type), messages);
         messages.insert(name, message);
     }
+}
+
+/// The fields of an envelope, such as `Command`, that contain the operations of a primitive type.
+pub(super) fn operations(envelope: &str, kind: PrimitiveKind) -> Vec<&'static FieldDescriptorProto> {
+    let fields =
+        MESSAGES.get(&format!(".synod.primitive.v1.{envelope}")).into_iter().flat_map(|it| &it.field);
+    fields.filter(|field| u32::try_from(field.number()).unwrap_or(0) / 100 == kind.number()).collect()
 }
 
 impl Samples {
@@ -62,9 +69,7 @@ impl Samples {
         index: u64,
         random: Random<'_>,
     ) -> Option<Vec<u8>> {
-        let fields = &MESSAGES.get(&format!(".synod.primitive.v1.{message}"))?.field;
-        let number = |field: &&FieldDescriptorProto| u32::try_from(field.number()).unwrap_or(0);
-        let of_kind: Vec<_> = fields.iter().filter(|field| number(field) / 100 == kind.number()).collect();
+        let of_kind = operations(message, kind);
         let field = of_kind.get(usize::try_from(random(of_kind.len() as u64)).ok()?)?;
         let mut encoded = Vec::new();
         self.field(field, index, random, &mut encoded);

@@ -2,6 +2,7 @@
 //!
 //! - [`Samples::request`]: random requests with few keys, so that they conflict.
 //! - [`Samples::command`] and [`Samples::query`]: any operation with any fields, from the descriptors of its messages.
+//! - [`Large`]: any operation at the limits.
 //! - [`typical`]: writes and reads that succeed.
 //!
 //! A type needs a file here only if its tests depend on more valid requests than the descriptors give.
@@ -10,6 +11,7 @@ mod counter;
 mod descriptors;
 mod election;
 mod keyspace;
+mod large;
 mod lock;
 mod map;
 mod plausible;
@@ -23,6 +25,7 @@ use bytes::Bytes;
 use synod_types::PrimitiveKind;
 
 pub use self::descriptors::Random;
+pub use self::large::Large;
 pub use self::plausible::{follow_up, make_plausible};
 pub use self::random::SeededRandom;
 use crate::primitive::v1::FenceGuard;

@@ -33,6 +33,9 @@ const OVERHEAD_BYTES: u64 = 80;
 /// Size of the newest changes, which stay however old they are. Snapshots contain only these.
 const RECENT_BYTES: u64 = 16 << 20;
 
+/// Older changes can use one part in this number of the limit of the state, which follows the memory of a replica.
+const STATE_SHARE: u64 = 4;
+
 /// How long older changes stay.
 const RETENTION_MS: u64 = 10_000;
 
@@ -159,7 +162,8 @@ impl History {
     /// Drops the oldest changes: all beyond the limits, and some of those that are too old. The latest change always
     /// stays.
     pub(super) fn trim(&mut self, limits: &Limits, now: LogTime) {
-        while self.changes.len() as u64 > limits.history_changes || self.bytes > limits.history_bytes {
+        let bytes_max = limits.history_bytes.min((limits.state_bytes / STATE_SHARE).max(RECENT_BYTES));
+        while self.changes.len() as u64 > limits.history_changes || self.bytes > bytes_max {
             if !self.drop_oldest() {
                 return;
             }

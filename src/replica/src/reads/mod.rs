@@ -65,10 +65,12 @@ pub(crate) struct Reads {
     confirmed: VecDeque<(LogIndex, Vec<Waiting>)>,
     /// Reads served once this command is applied. The second number preserves the order of arrival.
     sequential: BTreeMap<(Index, u64), Waiting>,
-    /// Reads that could be served, except that their client must first receive earlier replies.
+    /// Reads that could be served, except that their client must first receive earlier replies, or other reads
+    /// have used the work of the step.
     postponed: BTreeMap<ClientId, VecDeque<Waiting>>,
     /// The clients that had postponed reads when stalled reads were last taken, and have had none of them served since.
     stalled: BTreeSet<ClientId>,
+    last_served: ClientId,
     last_context: u64,
     arrivals: u64,
     /// The last sequential read that had arrived when overdue reads were last taken.
@@ -141,15 +143,17 @@ impl Reads {
         self.sequential.insert((seen, self.arrivals), waiting);
     }
 
-    /// Puts a read aside until its client has received earlier replies.
+    /// Puts a read aside for a later step.
     pub(crate) fn postpone(&mut self, waiting: Waiting) {
         self.reserve(&waiting);
         self.postponed.entry(waiting.client).or_default().push_back(waiting);
     }
 
-    /// The clients with postponed reads.
-    pub(crate) fn postponed_clients(&self) -> Vec<ClientId> {
-        self.postponed.keys().copied().collect()
+    /// The clients with postponed reads, beginning after the one whose read was taken last.
+    pub(crate) fn postponed_clients(&self) -> VecDeque<ClientId> {
+        let mut clients: VecDeque<_> = self.postponed.keys().copied().collect();
+        clients.rotate_left(clients.partition_point(|client| *client <= self.last_served));
+        clients
     }
 
     /// Takes the oldest postponed read of a client.
@@ -160,6 +164,7 @@ impl Reads {
             queue.remove();
         }
         self.stalled.remove(&client);
+        self.last_served = client;
         self.release(&waiting);
         Some(waiting)
     }

@@ -38,6 +38,15 @@ impl Replies {
         Self { unsent: BTreeMap::new(), excess: Usage::default(), client_max, total_max }
     }
 
+    pub(crate) const fn set_total_max(&mut self, total_max: usize) {
+        self.total_max = total_max;
+    }
+
+    /// Whether there is memory for the result of a write. Unlike a read, a write cannot wait for it.
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        bytes <= SMALL_BYTES || self.excess.total() < self.total_max.saturating_mul(2)
+    }
+
     /// Starts to count the replies to a client that sends a request.
     pub(crate) fn connect(&mut self, client: ClientId, user: User) {
         self.unsent.entry(client).or_insert((user, 0));

@@ -4,7 +4,7 @@ use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::{Error, Monotonic};
+use synod_types::{Error, ErrorCode, Monotonic};
 
 use crate::event::Effect;
 use crate::machine::{History, Machine, Outcome};
@@ -29,16 +29,25 @@ impl Replica {
             return Vec::new();
         }
         self.advance_time(now);
-        let mut output = self.protocol.output(self.now);
-        self.deferred.append(&mut output.committed);
+        let output = self.protocol.output(self.now);
         if let Err(error) = self.carry_out(output) {
             self.fail(error);
         }
         std::mem::take(&mut self.effects)
     }
 
+    /// Applies committed entries until this flush has done its work. A change of the members never waits, because the
+    /// protocol depends on it.
     pub(super) fn apply_deferred(&mut self) -> Result<(), Error> {
-        std::mem::take(&mut self.deferred).iter().try_for_each(|entry| self.apply(entry))
+        let changes_members = |entry: &synod_protocol::Entry| entry.kind == EntryKind::Membership;
+        while (self.step_work < self.options.step_work_max || self.deferred.iter().any(changes_members))
+            && let Some(entry) = self.deferred.pop_front()
+        {
+            let start = self.machine.meter().total();
+            self.apply(&entry)?;
+            self.step_work += self.machine.meter().since(start);
+        }
+        Ok(())
     }
 
     /// Replaces the state with the snapshot that the protocol accepted.
@@ -68,7 +77,7 @@ impl Replica {
         Ok(())
     }
 
-    pub(super) fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<(), Error> {
+    fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<(), Error> {
         self.snapshots.applied(entry.index, entry.data.len());
         match entry.kind {
             EntryKind::Membership => {
@@ -123,6 +132,12 @@ impl Replica {
             (waiter, Err(error)) => self.reply_to_waiter(waiter, &error),
             (Waiter::Admin(request), Ok(_)) => {
                 self.effects.push(Effect::AdminReply(request, Ok(index.get())));
+            }
+            (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Ok(result))
+                if !self.replies.fits(result.len()) =>
+            {
+                let message = "the write was executed, but there is no memory for its result: too many replies are unread";
+                self.reply_error(client, tag, &Error::ambiguous(ErrorCode::Unavailable, message));
             }
             (Waiter::Client(client, tag) | Waiter::Legacy(client, tag, _), Ok(result)) => {
                 self.reply(client, tag, reply::Body::Result(result))

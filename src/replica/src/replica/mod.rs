@@ -3,6 +3,7 @@
 mod committed;
 mod requests;
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_proto::types::v1::Member;
@@ -32,6 +33,9 @@ use crate::writes::slow_disk::DiskWork;
 /// Deadline of a replica that has stopped permanently: it has no more work, but must return some deadline.
 const NO_DEADLINE: Duration = Duration::from_secs(3_600);
 
+/// Maximum size of the entries that wait for their commit.
+const PROPOSED_BYTES_MAX: usize = 64 << 20;
+
 /// One replica of a partition.
 pub struct Replica {
     member: MemberId,
@@ -55,8 +59,12 @@ pub struct Replica {
     /// Log time of the last entry with a timestamp, and the active clock when the entry was applied.
     last_timestamp: (LogTime, Duration),
     leadership: Leadership,
-    /// Committed entries that the next flush applies.
-    deferred: Vec<Entry>,
+    /// Committed entries that the next flushes apply.
+    deferred: VecDeque<Entry>,
+    /// The work of the entries that this flush has applied.
+    step_work: u64,
+    /// Whether the last flush had no work left for reads that it could serve.
+    has_reads_left: bool,
     disk: DiskWork,
     next_progress: Monotonic,
     next_overdue_reads: Monotonic,
@@ -137,7 +145,9 @@ impl Replica {
             last_timestamp: (machine.applied().time, clock.now()),
             clock,
             leadership: Leadership::default(),
-            deferred: Vec::new(),
+            deferred: VecDeque::new(),
+            step_work: 0,
+            has_reads_left: false,
             disk: DiskWork::none(now),
             next_progress: now + options.progress_interval,
             next_overdue_reads: now + options.read_timeout,
@@ -217,6 +227,7 @@ impl Replica {
     /// Does all work that the inputs have made possible, and returns the effects.
     pub fn flush(&mut self, now: Monotonic) -> Vec<Effect> {
         self.advance_time(now);
+        self.step_work = 0;
         if !self.failed
             && let Err(error) = self.apply_deferred().and_then(|()| self.run())
         {
@@ -230,7 +241,7 @@ impl Replica {
         if self.failed {
             return self.now + NO_DEADLINE;
         }
-        if self.watches.has_work() {
+        if self.watches.has_work() || !self.deferred.is_empty() || self.has_reads_left {
             return self.now;
         }
         let timer = self.machine.next_deadline().filter(|_| self.can_propose());
@@ -333,9 +344,16 @@ impl Replica {
     ///
     /// An entry is applied here only when it is durable here. While earlier entries wait for the disk, a separate entry
     /// for new writes would not make their replies any faster. They wait instead, and share one entry, one disk write
-    /// and one message to each member.
+    /// and one message to each member. They also wait while committed entries do, or while many bytes wait for their commit.
     fn can_propose(&self) -> bool {
-        !self.disk.is_busy() || !self.proposals.has_proposed()
+        (!self.disk.is_busy() || !self.proposals.has_proposed())
+            && self.deferred.is_empty()
+            && self.proposals.proposed_bytes() < self.buffer_bytes(PROPOSED_BYTES_MAX)
+    }
+
+    /// The size of a buffer with this maximum size.
+    fn buffer_bytes(&self, max: usize) -> usize {
+        crate::buffer_bytes(self.machine.configuration().limits.state_bytes, max)
     }
 
     fn advance_time(&mut self, now: Monotonic) {
@@ -384,9 +402,11 @@ impl Replica {
                 break;
             }
             self.carry_out(output)?;
+            self.apply_deferred()?;
         }
         // Drop a snapshot that the protocol did not accept.
         self.received = None;
+        self.replies.set_total_max(self.buffer_bytes(self.options.reply_bytes_max));
         self.serve_reads()?;
         if self.now >= self.next_overdue_reads {
             self.next_overdue_reads = self.now + self.options.read_timeout;
@@ -458,9 +478,10 @@ impl Replica {
                 return;
             }
             let (batch, waiters) = self.proposals.next_batch(entry.time, entry.announces, &self.options);
+            let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {
-                    self.proposals.proposed(index, self.protocol.leadership().term, waiters);
+                    self.proposals.proposed(index, self.protocol.leadership().term, bytes, waiters);
                     leading.proposed(index, entry);
                 }
                 Err(rejected) => {
@@ -527,11 +548,10 @@ impl Replica {
             self.effects.push(Effect::Persist(persist));
         }
         if let Some(metadata) = restored {
+            self.deferred.clear();
             self.restore(metadata)?;
         }
-        for entry in committed {
-            self.apply(&entry)?;
-        }
+        self.deferred.extend(committed);
         for ready in reads {
             self.reads.confirm(ready);
         }

@@ -121,8 +121,9 @@ impl Replica {
         if self.proposals.in_flight() >= self.options.writes_in_flight_max {
             return Err(exhausted("writes", self.options.writes_in_flight_max));
         }
-        if self.proposals.queued_bytes() >= self.options.writes_queued_bytes_max {
-            return Err(exhausted("bytes of writes", self.options.writes_queued_bytes_max));
+        let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
+        if self.proposals.queued_bytes() >= bytes_max {
+            return Err(exhausted("bytes of writes", bytes_max));
         }
         if self.replies.is_exceeded(client) {
             let message = "this client has too many unread replies: read them, then try again";
@@ -219,12 +220,19 @@ impl Replica {
         )
     }
 
+    /// Serves reads until this flush has done its work. Clients whose reads were postponed take turns.
     pub(super) fn serve_reads(&mut self) -> Result<(), Fault> {
-        for client in self.reads.postponed_clients() {
-            while self.replies.has_capacity(client)
+        let (start, max) = (self.machine.meter().total(), self.options.step_work_max);
+        let has_work_left = |replica: &Self| replica.machine.meter().since(start) < max;
+        let mut turns = self.reads.postponed_clients();
+        while has_work_left(self)
+            && let Some(client) = turns.pop_front()
+        {
+            if self.replies.has_capacity(client)
                 && let Some(waiting) = self.reads.take_postponed(client)
             {
                 self.serve(waiting)?;
+                turns.push_back(client);
             }
         }
         let applied = self.machine.applied();
@@ -232,12 +240,14 @@ impl Replica {
         ready.extend(self.reads.take_sequential(applied.index));
         for waiting in ready {
             // All other replies are small, or sent no faster than the client receives them.
-            if matches!(waiting.read, Read::Query(_)) && !self.replies.has_capacity(waiting.client) {
+            let can_serve = has_work_left(self) && self.replies.has_capacity(waiting.client);
+            if matches!(waiting.read, Read::Query(_)) && !can_serve {
                 self.reads.postpone(waiting);
             } else {
                 self.serve(waiting)?;
             }
         }
+        self.has_reads_left = !has_work_left(self);
         Ok(())
     }
 

@@ -115,7 +115,8 @@ impl Snapshots {
             // of their size.
             let store = machine.store();
             let for_objects = (store.disk_bytes() / 2).min(snapshot_log_bytes);
-            let bytes_max = snapshot_log_bytes.max(store.bytes() / 2) + for_objects;
+            let for_state = snapshot_log_bytes.min(machine.configuration().limits.state_bytes / 2);
+            let bytes_max = for_state.max(store.bytes() / 2) + for_objects;
             protocol.compact(keep_from, bytes_max);
         }
     }

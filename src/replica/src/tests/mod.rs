@@ -14,6 +14,7 @@ mod snapshots;
 mod state_check;
 mod transactions;
 mod watches;
+mod work;
 mod writes;
 
 use std::collections::BTreeMap;

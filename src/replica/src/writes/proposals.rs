@@ -33,8 +33,9 @@ pub(crate) struct Proposals {
     /// The writes that were not proposed yet, each with its size in a batch.
     queued: VecDeque<(Proposal, Waiter, usize)>,
     queued_bytes: usize,
-    /// By log entry: the term in which it was proposed, and the waiting requesters in order.
-    proposed: BTreeMap<LogIndex, (Term, Vec<Waiter>)>,
+    /// By log entry: the term in which it was proposed, its size, and the waiting requesters in order.
+    proposed: BTreeMap<LogIndex, (Term, usize, Vec<Waiter>)>,
+    proposed_bytes: usize,
     in_flight: usize,
 }
 
@@ -47,6 +48,11 @@ impl Proposals {
     /// Total size of the writes that wait to be proposed.
     pub(crate) const fn queued_bytes(&self) -> usize {
         self.queued_bytes
+    }
+
+    /// Total size of the proposed entries that have not been applied yet.
+    pub(crate) const fn proposed_bytes(&self) -> usize {
+        self.proposed_bytes
     }
 
     /// Whether writes wait to be proposed.
@@ -97,31 +103,25 @@ impl Proposals {
     }
 
     /// Records that a batch was proposed as this entry.
-    pub(crate) fn proposed(&mut self, index: LogIndex, term: Term, waiters: Vec<Waiter>) {
-        self.proposed.insert(index, (term, waiters));
+    pub(crate) fn proposed(&mut self, index: LogIndex, term: Term, bytes: usize, waiters: Vec<Waiter>) {
+        self.proposed_bytes += bytes;
+        self.proposed.insert(index, (term, bytes, waiters));
     }
 
     /// Takes the waiters of an entry that is being applied. Returns none if another leader proposed the entry.
     pub(crate) fn applied(&mut self, index: LogIndex, term: Term) -> Vec<Waiter> {
-        match self.proposed.remove(&index) {
-            Some((proposed_in, waiters)) if proposed_in == term => {
-                self.in_flight -= waiters.len();
-                waiters
-            }
-            Some((_, waiters)) => {
-                self.in_flight -= waiters.len();
-                Vec::new()
-            }
-            None => Vec::new(),
-        }
+        let Some((proposed_in, bytes, waiters)) = self.proposed.remove(&index) else { return Vec::new() };
+        self.in_flight -= waiters.len();
+        self.proposed_bytes -= bytes;
+        if proposed_in == term { waiters } else { Vec::new() }
     }
 
     /// Clears all writes after leadership was lost. Returns first the waiters whose write was never proposed, then the
     /// waiters whose write might still be committed.
     pub(crate) fn take_all(&mut self) -> (Vec<Waiter>, Vec<Waiter>) {
-        (self.in_flight, self.queued_bytes) = (0, 0);
+        (self.in_flight, self.queued_bytes, self.proposed_bytes) = (0, 0, 0);
         let queued = self.queued.drain(..).map(|(_, waiter, _)| waiter).collect();
-        let proposed = std::mem::take(&mut self.proposed).into_values().flat_map(|(_, waiters)| waiters);
+        let proposed = std::mem::take(&mut self.proposed).into_values().flat_map(|(.., waiters)| waiters);
         (queued, proposed.collect())
     }
 

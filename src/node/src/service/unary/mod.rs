@@ -266,7 +266,7 @@ impl UnaryService {
 
     /// The response of a write that was executed.
     fn written(&self, result: Bytes) -> Result<Response<Bytes>, Status> {
-        let unread = self.host.responses.reserve(result.len()).ok_or_else(|| {
+        let unread = self.host.responses.reserve_more(result.len()).ok_or_else(|| {
             let message = "the write was executed, but there is no memory for its response: too many responses are \
                            unread";
             status(Error::ambiguous(ErrorCode::ResourceExhausted, message))

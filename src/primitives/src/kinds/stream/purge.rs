@@ -11,6 +11,7 @@ use super::transition::Transition;
 use super::{CHANGES, record, subject};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::meter::Meter;
 use crate::records::keys::Record;
 
 /// How many messages one command examines and removes. All replicas must use the same numbers.
@@ -89,7 +90,8 @@ impl Transition<'_, '_> {
             selected.truncate(AT_ONCE);
         }
         for (removed, sequence) in selected.clone().into_iter().enumerate() {
-            if removed > 0 && self.context.is_exhausted() {
+            // The search can have used the usual share.
+            if removed > 0 && self.meter().is_above(3 * Meter::SHARE) {
                 next = Some(sequence);
                 selected.truncate(removed);
                 break;
