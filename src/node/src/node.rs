@@ -57,7 +57,7 @@ const GATEWAY_WINDOW_BYTES: u32 = 128 << 10;
 /// Number of ports, which share the connections that the limit on open files allows.
 const PORTS: usize = 5;
 
-/// Maximum number of connections that wait until a shared port accepts them.
+/// Maximum number of connections that wait until a port accepts them.
 const BACKLOG: u32 = 1_024;
 
 /// Maximum time for handing over leadership at shutdown.
@@ -117,11 +117,11 @@ impl Node {
         disk.create_dir_all(&config.data_dir).map_err(data)?;
         let lock = disk.lock_dir(&config.data_dir).map_err(data)?;
         let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?.map(Arc::new);
-        let clients = listen(config.client_listen, "clients").await?;
-        let peers = listen(config.peer_listen, "other nodes").await?;
-        let administrators = listen(config.admin_listen, "administrators").await?;
+        let clients = listen(config.client_listen, "clients")?;
+        let peers = listen(config.peer_listen, "other nodes")?;
+        let administrators = listen(config.admin_listen, "administrators")?;
         let metrics = match config.metrics_listen {
-            Some(address) => Some(listen(address, "metrics").await?),
+            Some(address) => Some(listen(address, "metrics")?),
             None => None,
         };
         let (client_address, peer_address) = (bound(&clients), bound(&peers));
@@ -195,7 +195,7 @@ impl Node {
         name: &'static str,
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
-        let listener = listen(address, name).await?;
+        let listener = listen(address, name)?;
         Ok(self.serve_gateway(listener, name, self.tls.clone(), routes))
     }
 
@@ -212,7 +212,7 @@ impl Node {
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
         let own = Arc::new(Tls::open_for_gateway(tls_dir)?);
-        let listener = listen(address, name).await?;
+        let listener = listen(address, name)?;
         self.servers.spawn(until_shutdown(own.clone().watch_files(), self.shutdown.subscribe()));
         Ok(self.serve_gateway(listener, name, self.tls.clone().or(Some(own)), routes))
     }
@@ -228,11 +228,7 @@ impl Node {
         name: &'static str,
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
-        let listener = match (listen_shared(address), without_ipv6(address)) {
-            (Err(_), Some(ipv4)) => listen_shared(ipv4),
-            (listener, _) => listener,
-        };
-        let listener = listener.map_err(|source| ListenError { address, purpose: name, source })?;
+        let listener = listen_on(address, name, true)?;
         Ok(self.serve_gateway(listener, name, None, routes))
     }
 
@@ -353,21 +349,28 @@ fn serve_http(
     })
 }
 
-async fn listen(address: SocketAddr, purpose: &'static str) -> Result<TcpListener, ListenError> {
-    let listener = match (TcpListener::bind(address).await, without_ipv6(address)) {
-        (Err(_), Some(ipv4)) => TcpListener::bind(ipv4).await,
+fn listen(address: SocketAddr, purpose: &'static str) -> Result<TcpListener, ListenError> {
+    listen_on(address, purpose, false)
+}
+
+/// If the port `is_shared`, other processes of the same user can use it, too.
+fn listen_on(
+    address: SocketAddr,
+    purpose: &'static str,
+    is_shared: bool,
+) -> Result<TcpListener, ListenError> {
+    let bind = |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        socket.set_reuseport(is_shared)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    };
+    let listener = match (bind(address), without_ipv6(address)) {
+        (Err(_), Some(ipv4)) => bind(ipv4),
         (listener, _) => listener,
     };
     listener.map_err(|source| ListenError { address, purpose, source })
-}
-
-/// Listens on a port that other processes of the same user can use, too.
-fn listen_shared(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.set_reuseport(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
 }
 
 fn bound(listener: &TcpListener) -> SocketAddr {

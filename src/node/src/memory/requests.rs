@@ -238,7 +238,7 @@ mod tests {
     async fn only_methods_with_credentials_can_start_large_requests() {
         for (path, is_admitted) in [("/grpc.health.v1.Health/Check", false), ("/etcdserverpb.KV/Put", true)] {
             let body = Body::from_stream(stream::iter([Ok::<_, Status>(vec![0_u8; SMALL_BYTES + 1])]));
-            let body = limit(Request::post(path).body(body).unwrap()).into_body();
+            let body = limit(Buffers::default())(Request::post(path).body(body).unwrap()).into_body();
             assert_eq!(body.into_data_stream().next().await.unwrap().is_ok(), is_admitted, "{path}");
         }
     }
@@ -247,19 +247,19 @@ mod tests {
     async fn start(user: u64, bytes: usize) -> Option<axum::body::BodyDataStream> {
         let body = Body::from_stream(stream::iter([Ok::<_, Status>(vec![0_u8; bytes])]));
         let request = Request::post("/etcdserverpb.KV/Put").extension(Caller::of_user(user));
-        let mut parts = limit(request.body(body).unwrap()).into_body().into_data_stream();
+        let mut parts = limit(Buffers::default())(request.body(body).unwrap()).into_body().into_data_stream();
         let is_admitted = parts.next().await.unwrap().is_ok();
         is_admitted.then_some(parts)
     }
 
     #[tokio::test]
     async fn bug_one_user_cannot_take_the_memory_of_others() {
-        let whole_share = start(1, (BYTES_MAX / USER_SHARE)).await.unwrap();
+        let whole_share = start(1, BYTES_MAX / USER_SHARE).await.unwrap();
         assert!(start(1, SMALL_BYTES + 1).await.is_none());
         assert!(start(1, SMALL_BYTES).await.is_some());
         assert!(start(2, SMALL_BYTES + 1).await.is_some());
         drop(whole_share);
-        assert!(start(1, (BYTES_MAX / USER_SHARE)).await.is_some());
+        assert!(start(1, BYTES_MAX / USER_SHARE).await.is_some());
     }
 
     #[test]
