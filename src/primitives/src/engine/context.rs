@@ -368,7 +368,7 @@ impl<'a> Context<'a> {
 
     /// Rejects data of `added_bytes` if the partition is full. Only for commands that do not always add data.
     pub(crate) fn check_space(&self, added_bytes: usize) -> Outcome<()> {
-        Ok(quota::check_space(self.store, self.environment.limits, || added_bytes)?)
+        Ok(quota::check_space(self.store, &self.environment, || added_bytes)?)
     }
 
     /// Rejects a chunk of `added_bytes` if the objects of the partition have no space for it.

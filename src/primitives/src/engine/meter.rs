@@ -28,6 +28,8 @@ pub struct Meter {
     has_budget: AtomicBool,
     /// The work for each byte that the current operation reads, in addition to that of the access.
     decoding: AtomicU64,
+    /// Whether the current command has turned out to add data.
+    adds_data: AtomicBool,
 }
 
 impl Meter {
@@ -58,6 +60,16 @@ impl Meter {
         self.has_share.store(is_limited, Relaxed);
         self.has_budget.store(is_limited && can_be_rejected, Relaxed);
         self.set_decoding(0);
+        self.adds_data.store(false, Relaxed);
+    }
+
+    /// Records that the current command adds data, which its [quota](super::quota) must not take from the reserve.
+    pub(crate) fn note_added_data(&self) {
+        self.adds_data.store(true, Relaxed);
+    }
+
+    pub(crate) fn has_added_data(&self) -> bool {
+        self.adds_data.load(Relaxed)
     }
 
     /// Lets the current operation exceed the budget. Only if it cannot be split, and an earlier command has bounded its work.

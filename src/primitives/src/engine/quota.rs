@@ -54,7 +54,7 @@ impl Quota {
         let ceiling = match &command.operation {
             Some(operation) if environment.is_first_level() => {
                 if adds_data(operation) || matches!(operation, Operation::MapPrepare(_)) {
-                    check_space(store, limits, || command.encoded_len())?;
+                    check_space(store, environment, || command.encoded_len())?;
                 }
                 u64::MAX
             }
@@ -74,7 +74,8 @@ impl Quota {
     ) -> Result<(), Error> {
         let (limits, after) = (environment.limits, store.bytes());
         let stored = if environment.session == SessionId::default() { 0 } else { response_bytes as u64 };
-        let exceeds_ceiling = after > self.before.max(self.ceiling);
+        let ceiling = if environment.meter.has_added_data() { limits.state_bytes } else { self.ceiling };
+        let exceeds_ceiling = after > self.before.max(ceiling);
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
             && self.before >= state_bytes_with_reserve(limits)
             && after + stored > self.before + SMALL_RESULT_BYTES;
@@ -94,15 +95,21 @@ fn full(bytes: u64, added_bytes: u64, limits: &Limits) -> Error {
     Error::new(ErrorCode::ResourceExhausted, message)
 }
 
-/// Rejects data of `added_bytes` if the state has no space for it.
+/// Makes the limit the ceiling of a command that is about to add data, such as a waiter or a fencing token. It can still free as
+/// much. At the first feature level, rejects the command if the state has no space for `added_bytes`.
 ///
 /// # Errors
 /// [`ErrorCode::ResourceExhausted`]. The message names the limit.
 pub(crate) fn check_space(
     store: &dyn StateRead,
-    limits: &Limits,
+    environment: &Environment<'_>,
     added_bytes: impl FnOnce() -> usize,
 ) -> Result<(), Error> {
+    if !environment.is_first_level() {
+        environment.meter.note_added_data();
+        return Ok(());
+    }
+    let limits = environment.limits;
     let (bytes, max) = (store.bytes(), limits.state_bytes);
     if bytes.saturating_add(limits.request_bytes) <= max {
         return Ok(());

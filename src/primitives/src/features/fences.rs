@@ -15,9 +15,9 @@
 use prost::Message as _;
 use synod_proto::primitive::v1::FenceGuard;
 use synod_storage::state::{StateRead, StateStore, Table};
-use synod_types::{ErrorCode, Limits, PrimitiveId};
+use synod_types::{ErrorCode, PrimitiveId};
 
-use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::quota;
 use crate::records::keys::{self, Record};
 
@@ -41,14 +41,14 @@ fn decode(stored: &[u8]) -> Outcome<u64> {
 /// Rejects a command whose fencing token is smaller than one that the primitive has seen.
 pub(crate) fn check(
     store: &dyn StateRead,
-    limits: &Limits,
+    environment: &Environment<'_>,
     primitive: PrimitiveId,
     guard: &FenceGuard,
 ) -> Outcome<()> {
     let Some(seen) = store.get(Table::Data, &key(primitive, guard.lock))? else {
         let locks = store.scan(Table::Data, keys::data_range(primitive, Record::Fence, b"")).take(LOCKS_MAX);
         if locks.count() < LOCKS_MAX {
-            return Ok(quota::check_space(store, limits, || guard.encoded_len())?);
+            return Ok(quota::check_space(store, environment, || guard.encoded_len())?);
         }
         let message =
             format!("the primitive is guarded by {LOCKS_MAX} locks already: use fewer locks for it");

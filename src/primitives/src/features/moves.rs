@@ -57,7 +57,7 @@ pub(crate) fn apply(
         _ => {}
     }
     if let Some(guard) = &guard {
-        fences::check(&*store, environment.limits, destination, guard)?;
+        fences::check(&*store, &environment, destination, guard)?;
     }
     let planned = state_machine(kind).plan_move(&View::new(&*store, environment, source), request)?;
     let Some(Move { value, add, remove }) = planned else { return nothing() };

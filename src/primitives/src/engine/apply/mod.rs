@@ -81,7 +81,7 @@ fn dispatch(
 ) -> Outcome<Bytes> {
     let primitive = PrimitiveId(primitive);
     if let Some(guard) = &guard {
-        fences::check(&*store, environment.limits, primitive, guard)?;
+        fences::check(&*store, &environment, primitive, guard)?;
     }
     if let (Some(expected), Some(operation)) = (expected_version, &operation) {
         versions::check(&View::new(&*store, environment, primitive), operation, expected)?;
@@ -166,7 +166,7 @@ fn create_on_first_use(
     }
     // Other types disappear if the command leaves no data, and commands that add data were checked before.
     if kind == PrimitiveKind::Counter || kind.is_keyed() {
-        quota::check_space(store, environment.limits, || create.encoded_len())?;
+        quota::check_space(store, &environment, || create.encoded_len())?;
     }
     registry::create(store, &environment, primitive, create, Lifetime::WhileInUse, changes)?;
     Ok(())
