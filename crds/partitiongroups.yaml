@@ -88,6 +88,11 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+              featureLevel:
+                description: Highest feature level to which the operator raises the partitions. At least 1. Defaults to the highest level that all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never lowered.
+                maximum: 1000
+                minimum: 1
+                type: integer
               limits:
                 description: Limits of each partition. They can change on a running group.
                 properties:
@@ -1583,6 +1588,10 @@ spec:
               faultTolerance:
                 description: Which further failures the group tolerates at the moment, as a message for users.
                 type: string
+              featureLevel:
+                description: Feature level of the partitions. If partitions differ, the highest level. The group can run only versions of Synod that support it.
+                minimum: 0
+                type: integer
               members:
                 default: 0
                 description: Number of members in all partitions.

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use synod_api::ProtocolType;
 use synod_controller::membership::{
     AdminChannel, BootstrapConfiguration, NewMember, Node as SeenNode, Nodes, Observation, Replica, Step,
-    can_decommission, carry_out, is_rejection, plan, register, with_limits,
+    can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
 };
 use synod_controller::service::{Catalog, GroupView, PartitionView};
 use synod_node::SystemClock;
@@ -190,9 +190,11 @@ impl Group {
     /// Plans the next steps. Bootstrap configurations are written to `state.yaml` before they are used.
     fn plan(&mut self, fresh: &[PartitionId]) -> anyhow::Result<()> {
         let limits = self.state.manifest.spec.limits();
+        let level_max = self.state.manifest.spec.feature_level_max();
         let mut bootstrapped = Vec::new();
         for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
-            let step = plan(&partition.observation, self.state.bootstrapped.get(&partition.id.get()));
+            let configuration = self.state.bootstrapped.get(&partition.id.get());
+            let step = plan_up_to(&partition.observation, configuration, level_max);
             partition.step = with_limits(step, &partition.observation, &limits);
             if let Step::Bootstrap { initial_members } = &partition.step {
                 bootstrapped.push((partition.id, bootstrap_configuration(&self.state, initial_members)?));

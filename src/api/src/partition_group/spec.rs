@@ -3,6 +3,7 @@
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synod_types::FeatureLevel;
 
 use super::rules::{
     log_partitions_are_limited, member_count_is_limited, name_is_not_reserved, name_is_valid_service_name,
@@ -21,6 +22,9 @@ pub const REPLICAS_MAX: u32 = 7;
 
 /// Maximum number of members in a group. The status lists all of them, and an object can have at most 1.5 MiB.
 pub const MEMBERS_MAX: u32 = 4_096;
+
+/// Maximum of `spec.featureLevel`. It can name a level of a later version.
+const FEATURE_LEVEL_MAX: u32 = 1_000;
 
 /// Desired state of the group.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -163,6 +167,13 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub update_policy: UpdatePolicy,
 
+    /// Highest feature level to which the operator raises the partitions. At least 1. Defaults to the highest level that
+    /// all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never
+    /// lowered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = FEATURE_LEVEL_MAX))]
+    pub feature_level: Option<u32>,
+
     /// Partitions to recover after they have permanently lost their majority. Each continues with one surviving
     /// member. The operator waits while the partition has a leader, or while a member that might have data is
     /// unreachable.
@@ -181,6 +192,11 @@ impl PartitionGroupSpec {
     /// All limits of each partition: the values that the spec sets, and the defaults for the others.
     pub fn limits(&self) -> synod_types::Limits {
         self.limits.clone().unwrap_or_default().resolve()
+    }
+
+    /// The highest feature level to which partitions can be raised, if there is one. A paused group keeps its level.
+    pub fn feature_level_max(&self) -> Option<FeatureLevel> {
+        if self.paused { Some(FeatureLevel::FIRST) } else { self.feature_level.map(FeatureLevel) }
     }
 }
 

@@ -59,6 +59,11 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 
+    /// Feature level of the partitions. If partitions differ, the highest level. The group can run only versions of Synod
+    /// that support it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<u32>,
+
     /// CA certificates with which clients verify the replicas, in PEM. Missing if the group does not use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_pem: Option<String>,

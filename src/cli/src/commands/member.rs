@@ -117,6 +117,8 @@ struct Replica {
     sessions: u64,
     keys: u64,
     state_hash: String,
+    feature_level: u32,
+    supported_feature_level: u32,
 }
 
 impl Replica {
@@ -152,6 +154,8 @@ impl Replica {
             sessions,
             keys,
             state_hash,
+            feature_level: replica.feature_level,
+            supported_feature_level: replica.supported_feature_level,
         }
     }
 }
@@ -169,6 +173,7 @@ impl Row for Replica {
         "SNAPSHOT",
         "SESSIONS",
         "KEYS",
+        "LEVEL",
         "PROBLEM",
     ];
 
@@ -185,6 +190,7 @@ impl Row for Replica {
             self.snapshot_log_index.to_string(),
             self.sessions.to_string(),
             self.keys.to_string(),
+            self.feature_level.to_string(),
             self.problem.clone(),
         ]
     }

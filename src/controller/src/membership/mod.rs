@@ -41,7 +41,7 @@ pub use carry_out::{carry_out, is_rejection};
 pub use nodes::{AdminChannel, Nodes};
 pub use observation::{Member, Node, Observation, Replica, Role, Running};
 pub use plan::{
-    Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart,
+    Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart, plan_up_to,
     snapshot_problems, state_difference, with_limits,
 };
 pub use quorum::{CAUGHT_UP_ENTRIES, has_quorum, tolerated_failures};

@@ -2,8 +2,8 @@
 
 use synod_types::{FeatureLevel, MemberId};
 
-use super::observation::Replica;
-use super::plan::{Restart, can_decommission, plan, plan_recovery, plan_restart};
+use super::observation::{Observation, Replica};
+use super::plan::{Restart, can_decommission, plan, plan_recovery, plan_restart, plan_up_to};
 use super::quorum::tolerated_failures;
 use super::scenario::{bootstrap_configuration, observation, summary};
 
@@ -499,6 +499,44 @@ fn feature_level_is_raised_when_all_members_support_the_next_one() {
         }
         let step = summary(plan(&observation, bootstrap_configuration("a1 b2 c3").as_ref()));
         assert!(step.starts_with(expected), "{nodes} {supported:?}: {step}");
+    }
+}
+
+/// A new partition: its leader has not heard from the other members yet.
+fn new_partition() -> Observation {
+    let mut observation = observation("a=leader:1 b=follower:2 c=follower:3", "a1 b2 c3");
+    for node in &mut observation.nodes {
+        if let Replica::Running(running) = &mut node.replica {
+            (running.feature_level, running.supported_feature_level) = (FeatureLevel(1), FeatureLevel(3));
+            running.members.iter_mut().skip(1).for_each(|member| member.active = false);
+        }
+    }
+    observation
+}
+
+#[test]
+fn feature_level_is_raised_no_higher_than_the_maximum() {
+    for (level_max, expected) in [(None, "a: raise to 3"), (Some(2), "a: raise to 2"), (Some(1), "wait")] {
+        let step = summary(plan_up_to(&new_partition(), None, level_max.map(FeatureLevel)));
+        assert!(step.starts_with(expected), "{level_max:?}: {step}");
+    }
+}
+
+#[test]
+fn group_is_not_ready_until_its_feature_level_is_raised() {
+    let observation = new_partition();
+    for (level_max, is_ready) in [(None, false), (Some(FeatureLevel(1)), true)] {
+        let step = plan_up_to(&observation, None, level_max);
+        let partitions = vec![crate::service::PartitionView { observation: &observation, step: &step }];
+        let view = crate::service::GroupView {
+            namespace: "default",
+            name: "sample",
+            protocol: String::new(),
+            replicas: 3,
+            slots: 1,
+            partitions,
+        };
+        assert_eq!(view.describe().ready, is_ready, "{step:?}");
     }
 }
 

@@ -4,7 +4,7 @@ use synod_proto::controller::v1 as wire;
 use synod_types::MemberId;
 
 use crate::membership::{
-    CAUGHT_UP_ENTRIES, Member, Node, Observation, Replica, Role, Running, Step, state_difference,
+    Action, CAUGHT_UP_ENTRIES, Member, Node, Observation, Replica, Role, Running, Step, state_difference,
 };
 use crate::message::{Problem, summarize};
 
@@ -138,7 +138,9 @@ impl PartitionView<'_> {
         let few = || report(format!("{ready} of {replicas} members are ready"), None);
         let difference =
             || state_difference(self.observation).map(|(what, next)| report(what, Some(next.to_owned())));
-        if fits { difference() } else { Some(planned().or_else(observed).unwrap_or_else(few)) }
+        // Otherwise, the first calls to a new group would have the results of the first level.
+        let is_raised = !matches!(self.step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. });
+        if fits && is_raised { difference() } else { Some(planned().or_else(observed).unwrap_or_else(few)) }
     }
 }
 

@@ -126,6 +126,15 @@ pub enum Action {
 /// Plans the next step. `bootstrap_configuration` is the persisted result of [`Step::Bootstrap`], if the partition
 /// was ever bootstrapped.
 pub fn plan(observation: &Observation, bootstrap_configuration: Option<&BootstrapConfiguration>) -> Step {
+    plan_up_to(observation, bootstrap_configuration, None)
+}
+
+/// Like [`plan`], but does not raise the feature level above `level_max`.
+pub fn plan_up_to(
+    observation: &Observation,
+    bootstrap_configuration: Option<&BootstrapConfiguration>,
+    level_max: Option<FeatureLevel>,
+) -> Step {
     let Some((node, running)) = observation.leader() else {
         let partition = WithoutLeader { observation, bootstrap_configuration };
         let checks = [
@@ -136,7 +145,7 @@ pub fn plan(observation: &Observation, bootstrap_configuration: Option<&Bootstra
         ];
         return checks.into_iter().find_map(|check| check(&partition)).unwrap_or_else(|| partition.quorum());
     };
-    let partition = WithLeader { observation, node, leader: running };
+    let partition = WithLeader { observation, node, leader: running, level_max };
     let checks = [
         WithLeader::prepare_uninitialized,
         WithLeader::remove_replaced,
@@ -146,8 +155,8 @@ pub fn plan(observation: &Observation, bootstrap_configuration: Option<&Bootstra
         WithLeader::discard_removed,
         WithLeader::remove_undesired_voter,
         WithLeader::report_failed,
-        WithLeader::await_missing,
         WithLeader::raise_feature_level,
+        WithLeader::await_missing,
     ];
     checks.into_iter().find_map(|check| check(&partition)).unwrap_or(Step::Nothing)
 }

@@ -1,5 +1,7 @@
 //! Planning for a partition with a leader: aligns its members with the desired nodes, one at a time.
 
+use synod_types::FeatureLevel;
+
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
 use crate::membership::observation::{Member, Node, Observation, Replica, Running};
 use crate::membership::quorum::{
@@ -13,6 +15,8 @@ pub(super) struct WithLeader<'a> {
     pub(super) observation: &'a Observation,
     pub(super) node: &'a Node,
     pub(super) leader: &'a Running,
+    /// The highest feature level to which the partition can be raised.
+    pub(super) level_max: Option<FeatureLevel>,
 }
 
 impl WithLeader<'_> {
@@ -203,14 +207,16 @@ impl WithLeader<'_> {
         behind.and_then(|member| wait(self.why_behind(member)))
     }
 
-    /// Raises the feature level to the highest one that all members support.
+    /// Raises the feature level to the highest one that all members support. A member that lags behind does not delay
+    /// this, so that a new partition has its level when it becomes ready.
     pub(super) fn raise_feature_level(&self) -> Option<Step> {
         let supported = |member: &Member| {
             let running = self.observation.node(&member.node).and_then(|node| node.running_as(member.id));
             running.map(|running| running.supported_feature_level).unwrap_or_default()
         };
-        let level = self.leader.members.iter().map(supported).min()?;
-        if level <= self.leader.feature_level {
+        let level = self.leader.members.iter().map(supported).chain(self.level_max).min()?;
+        let is_missing = |node: &Node| node.desired && self.member_on(node).is_none();
+        if level <= self.leader.feature_level || self.observation.nodes.iter().any(is_missing) {
             return None;
         }
         let action = Action::RaiseFeatureLevel { leader: self.node.name.clone(), level };

@@ -261,7 +261,8 @@ fn plan_all(
             || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
         let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
         let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);
-        let plan = plan(scope, objects, &observed.observation, PlanInputs { update, bootstrapped, survivor });
+        let inputs = PlanInputs { update, bootstrapped, survivor, level_max: group.spec.feature_level_max() };
+        let plan = plan(scope, objects, &observed.observation, inputs);
         Plan { step: with_limits(plan.step, &observed.observation, &limits), ..plan }
     };
     objects.iter().zip(observed).map(plan_one).collect()

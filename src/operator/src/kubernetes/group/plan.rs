@@ -6,13 +6,13 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use synod_api::UpdateType;
-use synod_types::MemberId;
+use synod_types::{FeatureLevel, MemberId};
 
 use super::Scope;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use synod_controller::membership::{
     Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
-    most_up_to_date, plan as plan_members, plan_recovery, plan_restart,
+    most_up_to_date, plan_recovery, plan_restart, plan_up_to,
 };
 
 /// Label of a pod with the revision of the StatefulSet from which it was created.
@@ -73,6 +73,8 @@ pub(super) struct PlanInputs {
     pub(super) bootstrapped: bool,
     /// The survivor in `spec.recovery`, for use if the majority is lost.
     pub(super) survivor: Option<MemberId>,
+    /// The highest feature level to which the partition can be raised.
+    pub(super) level_max: Option<FeatureLevel>,
 }
 
 /// How to recover if a majority has lost its data and a survivor is available.
@@ -87,12 +89,16 @@ pub(super) fn plan(
     observation: &Observation,
     inputs: PlanInputs,
 ) -> Plan {
-    let PlanInputs { update, bootstrapped, survivor } = inputs;
+    let PlanInputs { update, bootstrapped, survivor, level_max } = inputs;
     let bootstrap_configuration = match &objects.bootstrap_configuration {
         Ok(bootstrap_configuration) => bootstrap_configuration.as_ref(),
         Err(problem) => return unreadable(objects, problem),
     };
-    let mut step = plan_members(observation, bootstrap_configuration);
+    let pods: Vec<_> = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica)).collect();
+    // The new pods can have an older version.
+    let level_max =
+        if pods.iter().any(|pod| pod.is_outdated) { Some(FeatureLevel::FIRST) } else { level_max };
+    let mut step = plan_up_to(observation, bootstrap_configuration, level_max);
     if bootstrap_configuration.is_none() && bootstrapped && matches!(step, Step::Bootstrap { .. }) {
         step = Step::Stuck {
             problem: "the partition was bootstrapped before, but no replica has its data".to_owned(),
@@ -103,12 +109,6 @@ pub(super) fn plan(
     }
     if matches!(step, Step::Stuck { .. } | Step::Wait(_)) && observation.leader().is_none() {
         step = leaderless(scope, objects, observation, survivor, step);
-    }
-    let pods: Vec<_> = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica)).collect();
-    // The new pods can have an older version.
-    let is_updating = pods.iter().any(|pod| pod.is_outdated);
-    if is_updating && matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }) {
-        step = Step::Nothing;
     }
     let rollout = match update {
         UpdateType::Rolling => plan_rollout(observation, &step, &pods),

@@ -19,7 +19,7 @@ use super::plan::{Plan, Rollout};
 use super::pod_problem::pod_problem;
 use super::{Scope, fault_tolerance, registers};
 use synod_controller::membership::{
-    CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
+    Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
 use synod_controller::message::{self, Problem};
 use synod_controller::service::{GroupView, PartitionView};
@@ -60,6 +60,7 @@ impl Report<'_> {
             observed_generation: self.group.metadata.generation,
             selector: labels::pod_selector(&self.scope.name),
             version: oldest(versions).cloned(),
+            feature_level: self.feature_level().or(before.feature_level),
             ca_pem: self.certificates.ca_pem.clone(),
             fault_tolerance: fault_tolerance::describe(
                 spec.protocol.protocol,
@@ -74,6 +75,21 @@ impl Report<'_> {
         let conditions = self.conditions(view.ready, &problems, &status.partitions);
         status.conditions = merge(&before.conditions, conditions, self.group.metadata.generation, self.now);
         status
+    }
+
+    /// The highest feature level that a running replica reports.
+    fn feature_level(&self) -> Option<u32> {
+        let running = self.observed.iter().flat_map(|observed| observed.observation.running());
+        running.map(|(_, running)| running.feature_level.get()).max().filter(|level| *level > 0)
+    }
+
+    /// Whether the partitions with these problems only wait for their feature level to be raised.
+    fn only_raises_level(&self, problems: &[Problem]) -> bool {
+        let raises = |problem: &Problem| {
+            let step = self.plans.get(problem.partition as usize).map(|plan| &plan.step);
+            matches!(step, Some(Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }))
+        };
+        !problems.is_empty() && problems.iter().all(raises)
     }
 
     /// The group as clients see it, and its problems.

@@ -191,6 +191,25 @@ fn plan_replaces_no_pods_with_update_policy_on_delete() {
 }
 
 #[test]
+fn plan_raises_the_feature_level_unless_the_spec_holds_it_or_pods_are_outdated() {
+    let mut observation = observation(&CAUGHT_UP, 0);
+    for node in &mut observation.nodes {
+        if let Replica::Running(running) = &mut node.replica {
+            (running.feature_level, running.supported_feature_level) = (FeatureLevel(1), FeatureLevel(2));
+        }
+    }
+    let raises = |revision, level_max: Option<u32>| {
+        let bootstrapped = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();
+        let objects = objects(&["new", "new", revision].map(|it| (true, Some(pod(it)))), Some(bootstrapped));
+        let inputs = PlanInputs { level_max: level_max.map(FeatureLevel), ..PlanInputs::default() };
+        let step = plan(&scope(), &objects, &observation, inputs).step;
+        matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. })
+    };
+    assert!(raises("new", None) && raises("new", Some(2)));
+    assert!(!raises("new", Some(1)) && !raises("old", None));
+}
+
+#[test]
 fn plan_keeps_pods_whose_members_cannot_be_removed() {
     let new = || Some(pod("new"));
     let bootstrap_configuration = BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap();

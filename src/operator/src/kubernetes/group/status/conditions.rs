@@ -26,14 +26,15 @@ impl Report<'_> {
         // Pod problems come first, then snapshot problems.
         let lead = self.pod_problem(partitions).unwrap_or_default();
         let message = summarize(&lead, &[differences.as_slice(), &snapshot_problems, problems].concat());
-        let reason = self.reason(partitions);
+        let only_raises_level = self.only_raises_level(problems);
+        let reason = if only_raises_level { reasons::ROLLING } else { self.reason(partitions) };
         let lost: Vec<_> = partitions
             .iter()
             .filter(|partition| partition.phase == PartitionPhase::QuorumLost)
             .map(|partition| partition.id.to_string())
             .collect();
         let ready = self.ready(is_ready, reason, message.clone());
-        let degraded = self.degraded(is_ready, partitions, reason, message);
+        let degraded = self.degraded(is_ready || only_raises_level, partitions, reason, message);
         let quorum_lost = if lost.is_empty() {
             NewCondition::new(conditions::QUORUM_LOST, false, reasons::RECONCILED, "")
         } else {
