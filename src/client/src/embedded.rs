@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use synod_node::{Config, Node};
-use synod_types::{ErrorCode, PartitionId, slot_count};
+use synod_types::{ErrorCode, FeatureLevel, PartitionId, slot_count};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
@@ -23,6 +23,9 @@ const GROUP: &str = "embedded";
 
 /// Time limit for the start of the group, generous because test machines can be busy.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Interval at which a new partition is asked whether it has elected its leader.
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Small log segments, because tests write little. The largest request must fit into one segment.
 const SEGMENT_BYTES: u64 = 4 << 20;
@@ -192,7 +195,7 @@ fn failed(why: &str) -> Error {
     Error::new(ErrorCode::Unavailable, format!("cannot start the embedded node: {why}"))
 }
 
-/// Bootstraps all partitions.
+/// Bootstraps all partitions, and raises them to the latest feature level.
 async fn bootstrap(node: &Embedded, partitions: u32) -> Result<()> {
     let admin = Admin::new(&node.admin_address.to_string())?;
     let group = format!("{NAMESPACE}/{GROUP}");
@@ -215,7 +218,7 @@ async fn bootstrap(node: &Embedded, partitions: u32) -> Result<()> {
             let members = vec![member];
             admin
                 .bootstrap(BootstrapRequest {
-                    group,
+                    group: group.clone(),
                     partition,
                     members,
                     partitions,
@@ -224,9 +227,21 @@ async fn bootstrap(node: &Embedded, partitions: u32) -> Result<()> {
                     bootstrapped_ms,
                     accept_quorum: 0,
                 })
-                .await
+                .await?;
+            loop {
+                match admin.raise_feature_level(replica, FeatureLevel::LATEST).await {
+                    Err(error) if is_before_election(&error) => {
+                        tokio::time::sleep(ELECTION_POLL_INTERVAL).await
+                    }
+                    raised => return raised,
+                }
+            }
         }
     });
     try_join_all(bootstraps).await?;
     Ok(())
+}
+
+fn is_before_election(error: &Error) -> bool {
+    matches!(error.code(), ErrorCode::NotLeader | ErrorCode::Unavailable)
 }

@@ -142,6 +142,20 @@ impl Cluster {
             })
             .await;
         }
+        until("the leader raises the feature level", async || {
+            for number in 0..self.nodes.len() {
+                if self
+                    .admin(number)
+                    .raise_feature_level(replica, synod_types::FeatureLevel::LATEST)
+                    .await
+                    .is_ok()
+                {
+                    return Some(());
+                }
+            }
+            None
+        })
+        .await;
     }
 
     /// The admin service of a running node.
