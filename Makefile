@@ -48,7 +48,7 @@ protocols: ## Run the tests of processes and faults, and those on Kubernetes, wi
 	for protocol in log paxos; do export SYNOD_TEST_PROTOCOL=$$protocol; \
 		cargo test --workspace --test processes --test faults && tests/e2e/run || exit; done
 
-upgrade: ## Test a rolling upgrade and a rollback between two builds.
+upgrade: ## Test a rolling upgrade, a rollback and a new feature level.
 	tests/processes/upgrade
 
 failover: ## Measure how long writes fail after a leader is killed: make failover KILLS=21

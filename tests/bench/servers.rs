@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use synod_client::admin::{Admin, BootstrapRequest, Member, MemberRole, ReplicaName};
-use synod_tests::running::Register;
+use synod_tests::running::{Register, raise_feature_level};
 use synod_types::{Limits, PartitionId, slot_count};
 
 /// The group in Synod.
@@ -204,7 +204,22 @@ impl Servers {
         };
         let leaders = if system == System::Etcd { 1.0 } else { f64::from(partitions) };
         servers.wait_until(|_| servers.sum(leader).is_some_and(|sum| sum >= leaders))?;
+        if system != System::Etcd {
+            servers.raise_feature_level(partitions)?;
+        }
         Ok(servers)
+    }
+
+    fn raise_feature_level(&self, partitions: u32) -> anyhow::Result<()> {
+        let group = format!("{NAMESPACE}/{GROUP}");
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let admins = self.members.iter().map(|member| Admin::new(&format!("127.0.0.1:{}", member.admin)));
+            let admins: Vec<_> = admins.collect::<Result<_, _>>()?;
+            for partition in (0..partitions).map(PartitionId) {
+                raise_feature_level(&admins, ReplicaName { group: &group, partition }).await;
+            }
+            Ok(())
+        })
     }
 
     fn wait_until(&self, condition: impl Fn(&MemberConfig) -> bool) -> anyhow::Result<()> {

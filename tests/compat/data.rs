@@ -1,4 +1,5 @@
-//! `synod dev` opens the data directories that releases wrote, and continues from them.
+//! `synod dev` opens the data directories that releases wrote, and continues from them: first at their feature level, then at the
+//! latest one.
 //!
 //! An archive in `data/` has `group.yaml`, the directory `.synod`, and `expected.txt` with reads and the output of the release.
 //! To add a release, run `data/record` with its binary for each protocol, and list the new archives below. Never change an
@@ -8,6 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
+use synod_types::FeatureLevel;
 use tokio::time::{Instant, sleep};
 
 use crate::archive::{data_dir, shell, start, stdout, unpack, with_standard_ports};
@@ -46,7 +48,10 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 fn check(name: &str) {
     let unpacked = unpack(name);
     let dir = unpacked.path();
+    let (file, held) = (dir.join("group.yaml"), "spec: {featureLevel: 1, ");
+    let manifest = std::fs::read_to_string(&file).unwrap();
     with_standard_ports(async || {
+        std::fs::write(&file, manifest.replace("spec: {", held)).unwrap();
         let started = Instant::now();
         let dev = start(dir);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
@@ -60,11 +65,13 @@ fn check(name: &str) {
             );
         }
         repeats_reads(dir).await;
-        eventually(async || replicas_agree(dir).await).await;
+        eventually(async || replicas_agree(dir, FeatureLevel::FIRST).await).await;
         dev.stop().await;
 
+        std::fs::write(&file, &manifest).unwrap();
         let dev = start(dir);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
+        eventually(async || replicas_agree(dir, FeatureLevel::LATEST).await).await;
         repeats_reads(dir).await;
         assert_eq!(stdout(dir, "synod counter increment hits").await, "43\n");
         let version =
@@ -129,13 +136,16 @@ async fn expires(dir: &Path, read: &str) {
     eventually(async || shell(dir, &format!("synod {read}")).await.status.code() == Some(NOT_FOUND)).await;
 }
 
-/// Whether all replicas are running, and those of each partition have the same state.
-async fn replicas_agree(dir: &Path) -> bool {
+/// Whether all replicas are running at this feature level, and those of each partition have the same state.
+async fn replicas_agree(dir: &Path, level: FeatureLevel) -> bool {
     let status = json(dir, "synod member status -o json").await;
     let replicas = status.as_array().unwrap();
     replicas.iter().all(|one| {
         let own: Vec<_> = replicas.iter().filter(|other| other["partition"] == one["partition"]).collect();
         let hash = one["state_hash"].as_str().unwrap();
-        one["phase"] == "running" && own.len() > 1 && own.iter().all(|other| other["state_hash"] == hash)
+        one["phase"] == "running"
+            && one["feature_level"] == level.get()
+            && own.len() > 1
+            && own.iter().all(|other| other["state_hash"] == hash)
     })
 }

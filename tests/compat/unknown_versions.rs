@@ -38,9 +38,9 @@ fn make_newer(file: &Path, magic: &[u8; 8]) {
     std::fs::write(file, bytes).unwrap();
 }
 
-/// Opens a replica as a version that has feature level 2.
+/// Opens a replica as a version that has one more feature level.
 fn open_as_newer(path: &Path) -> (ReplicaDir, Opened) {
-    let dir = ReplicaDir::new(Arc::new(RealDisk), path.to_owned(), 8 << 20, Features::simulated(true));
+    let dir = ReplicaDir::new(Arc::new(RealDisk), path.to_owned(), 8 << 20, Features::simulated_successor());
     let mut opened = dir.open(&dir.identity().unwrap().unwrap()).unwrap();
     for entry in &opened.start.entries {
         opened.machine.apply_ignoring_membership(entry).unwrap();
@@ -51,7 +51,9 @@ fn open_as_newer(path: &Path) -> (ReplicaDir, Opened) {
 /// Commits an entry that raises the feature level, and saves a snapshot after it if requested.
 fn raise_level(path: &Path, with_snapshot: bool) {
     let (dir, Opened { mut wal, mut machine, mut snapshot, start, .. }) = open_as_newer(path);
-    let body = Some(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }));
+    let body = Some(Body::RaiseFeatureLevel(RaiseFeatureLevel {
+        level: Features::simulated_successor().supported().get(),
+    }));
     let batch = Batch { proposals: vec![Proposal { body, ..Proposal::default() }], ..Batch::default() };
     let (term, index, data) =
         (start.hard_state.term, machine.applied().log_index.next(), batch.encode_to_vec());
@@ -159,8 +161,8 @@ fn newer_files_that_the_start_does_not_need_are_kept() {
 #[test]
 fn newer_content_in_known_formats_is_kept() {
     check([
-        (|dir| raise_level(dir, true), "feature level 2"),
-        (|dir| raise_level(dir, false), "feature level 2"),
+        (|dir| raise_level(dir, true), "feature level 3"),
+        (|dir| raise_level(dir, false), "feature level 3"),
         (add_section, "section 200"),
     ]);
 }

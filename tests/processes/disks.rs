@@ -92,6 +92,7 @@ fn f02_replica_with_disk_error_stops_until_its_process_restarts() {
 fn f02_node_with_full_disk_recovers_without_data_loss() {
     let options = Options {
         volume_bytes: Some(160 << 20),
+        is_first_level: false,
         arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "4194304"],
     };
     run_on_hosts(options, async |cluster| {
@@ -119,6 +120,7 @@ fn f02_snapshot_that_does_not_fit_is_reported_and_saved_later() {
     // The preallocated log segments last longer than this test.
     let options = Options {
         volume_bytes: Some(256 << 20),
+        is_first_level: false,
         arguments: &["--wal-segment-bytes", "16777216", "--snapshot-log-bytes", "1048576"],
     };
     run_on_hosts(options, async |cluster| {
@@ -183,6 +185,7 @@ fn set_links_to_others(cluster: &HostCluster, node: usize, link: Link) {
 fn f02_received_snapshot_that_does_not_fit_is_reported_and_retried() {
     let options = Options {
         volume_bytes: Some(256 << 20),
+        is_first_level: false,
         arguments: &[
             "--wal-segment-bytes",
             "16777216",

@@ -8,8 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::future::try_join_all;
 use synod_client::Result;
 use synod_client::admin::{BootstrapRequest, Member, ReplicaName};
-use synod_tests::running::{Host, Network, Register, address, protocol};
-use synod_types::{PartitionId, slot_count};
+use synod_tests::running::{Host, Network, Register, address, protocol, raise_feature_level};
+use synod_types::{FeatureLevel, PartitionId, slot_count};
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
 
@@ -27,6 +27,8 @@ pub(crate) struct Options {
     pub(crate) volume_bytes: Option<u64>,
     /// Additional arguments of each node.
     pub(crate) arguments: &'static [&'static str],
+    /// Whether the partitions start at the first feature level, instead of the latest one.
+    pub(crate) is_first_level: bool,
 }
 
 /// A running group. Fields are dropped in this order.
@@ -91,6 +93,22 @@ impl HostCluster {
         .await
         .expect("the nodes did not start in time");
         self.view.wait_until_healthy().await;
+        if !self.options.is_first_level {
+            self.raise_feature_level().await;
+        }
+    }
+
+    /// Raises every partition to the latest feature level, as the operator does. Waits until all replicas have it.
+    pub(crate) async fn raise_feature_level(&self) {
+        let admins: Vec<_> = self.view.admins().into_iter().map(|(_, admin)| admin).collect();
+        for partition in (0..PARTITIONS as u32).map(PartitionId) {
+            raise_feature_level(&admins, ReplicaName { group: &format!("default/{GROUP}"), partition }).await;
+        }
+        let raised = self.view.wait_for("all replicas have the latest feature level", |seen| {
+            let raised = seen.iter().filter(|seen| seen.replica.feature_level == FeatureLevel::LATEST.get());
+            (raised.count() == NODES * PARTITIONS).then_some(())
+        });
+        raised.await;
     }
 
     async fn bootstrap(&self) -> Result<()> {
@@ -141,6 +159,11 @@ impl HostCluster {
     /// Restarts a node, and all later ones, with other arguments.
     pub(crate) async fn restart_with(&mut self, node: usize, arguments: &'static [&'static str]) {
         self.kill(node).await;
+        self.start_with(node, arguments);
+    }
+
+    /// Starts a node that is not running, and all later ones, with other arguments.
+    pub(crate) fn start_with(&mut self, node: usize, arguments: &'static [&'static str]) {
         self.options.arguments = arguments;
         self.start(node);
     }

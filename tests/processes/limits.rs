@@ -74,6 +74,7 @@ impl Server {
         admin.bootstrap(request).await.unwrap();
         let admins = vec![("node".to_owned(), node.admin_address().to_string())];
         let register = (protocol() == "Log").then(|| Register::start(REPLICA.group.to_owned(), 1, admins));
+        synod_tests::running::raise_feature_level(std::slice::from_ref(&admin), REPLICA).await;
         Self { node, admin, _register: register, _dir: dir }
     }
 

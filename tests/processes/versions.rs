@@ -1,12 +1,14 @@
 //! Nodes of two versions in one group, and files from a newer version.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, ReplicaName};
 use synod_tests::running::binary;
-use synod_types::{FeatureLevel, PartitionId};
+use synod_types::PartitionId;
 use tokio::process::Command;
 
 use crate::agreement::Agreement;
@@ -97,7 +99,11 @@ fn release() -> PathBuf {
 
 /// The binary of a node, and its additional arguments.
 pub(crate) fn program(arguments: &'static [&'static str]) -> (PathBuf, &'static [&'static str]) {
-    if arguments == RELEASE { (release(), &[]) } else { (binary().to_owned(), arguments) }
+    match release() {
+        _ if arguments != RELEASE => (binary().to_owned(), arguments),
+        stand_in if stand_in == binary() => (stand_in, OLD),
+        release => (release, &[]),
+    }
 }
 
 /// Runs `synod bench` of the release again and again until `stop` is set. No operation may fail.
@@ -138,52 +144,98 @@ async fn run_old_client(endpoints: &str, stop: &Cell<bool>) {
     println!("the client \"{}\" completed {operations} operations without an error", release().display());
 }
 
-#[test]
-fn rolling_upgrade_from_release_and_back_loses_nothing() {
-    run_on_hosts(Options { arguments: RELEASE, ..Options::default() }, async |cluster| {
-        let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
-        let endpoints: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.clone()).collect();
-        let (endpoints, stop) = (endpoints.join(","), Cell::new(false));
-        let roll = async {
-            for (version, node) in
-                [CURRENT, RELEASE].into_iter().flat_map(|it| (0..NODES).map(move |node| (it, node)))
-            {
-                // The other version starts from a snapshot and a log of this one.
-                let (_, admin) = cluster.view.admins().swap_remove(node);
-                for partition in (0..PARTITIONS as u32).map(PartitionId) {
-                    admin
-                        .snapshot(ReplicaName { group: &format!("default/{GROUP}"), partition })
-                        .await
-                        .unwrap();
-                }
-                load.record.progress(PROGRESS).await;
-                cluster.restart_with(node, version).await;
-                cluster.view.wait_until_healthy().await;
-                load.record.progress(PROGRESS).await;
-            }
-            stop.set(true);
-        };
-        tokio::join!(roll, run_old_client(&endpoints, &stop));
-        let record = load.record.clone();
-        load.finish().await;
-        check_history(&record.history());
-        agreement.check(&cluster.view).await;
-    });
+/// Saves a snapshot of these partitions on a node.
+async fn snapshot(cluster: &HostCluster, node: usize, partitions: Range<u32>) {
+    let (_, admin) = cluster.view.admins().swap_remove(node);
+    for partition in partitions.map(PartitionId) {
+        admin.snapshot(ReplicaName { group: &format!("default/{GROUP}"), partition }).await.unwrap();
+    }
 }
 
-/// Raises the feature level of every partition, as the operator does when all members support it.
-async fn raise_feature_level(cluster: &HostCluster, level: FeatureLevel) {
-    for partition in 0..PARTITIONS as u32 {
-        let leader = cluster.leader(partition).await;
-        let (_, admin) = cluster.view.admins().swap_remove(leader);
-        let replica = ReplicaName { group: &format!("default/{GROUP}"), partition: PartitionId(partition) };
-        admin.raise_feature_level(replica, level).await.unwrap();
+/// The checksums of the files below a directory, except for logs and chunks. The release records each of its starts in the log
+/// before it reads the feature level, and chunks are not durable.
+fn checksums(dir: &Path) -> BTreeMap<PathBuf, u32> {
+    let mut found = BTreeMap::new();
+    for path in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.ends_with("log") || path.ends_with("chunks") {
+            continue;
+        }
+        if path.is_dir() {
+            found.extend(checksums(&path));
+        } else {
+            let checksum = crc32c::crc32c(&std::fs::read(&path).unwrap());
+            found.insert(path, checksum);
+        }
     }
+    found
+}
+
+/// Starts the release on data of the latest feature level, which one partition has in a snapshot and the others in the log.
+async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
+    snapshot(cluster, node, 0..1).await;
+    cluster.kill(node).await;
+    let dir = cluster.hosts[node].data_dir().join("replicas");
+    let before = checksums(&dir);
+    assert!(before.len() >= 2 * PARTITIONS, "each replica has an identity and a snapshot: {before:?}");
+    cluster.start_with(node, RELEASE);
+    let name = cluster.view.nodes().nth(node).unwrap();
+    let problems = cluster.view.wait_for("the release stops", |seen| {
+        let own = seen.iter().filter(|seen| seen.node == name && !seen.replica.problem.is_empty());
+        let problems: Vec<_> = own.map(|seen| (seen.replica.phase(), seen.replica.problem.clone())).collect();
+        (problems.len() == PARTITIONS).then_some(problems)
+    });
+    for (phase, problem) in problems.await {
+        println!("{phase:?}: {problem}");
+        assert!(
+            problem.contains("feature level 2") && problem.contains("update Synod on this node"),
+            "{problem}"
+        );
+        assert_ne!(phase, Phase::Failed, "a controller would replace the replica");
+    }
+    cluster.kill(node).await;
+    assert_eq!(checksums(&dir), before, "the release changed files");
+    cluster.start_with(node, CURRENT);
+    cluster.view.wait_until_healthy().await;
+}
+
+#[test]
+fn rolling_upgrade_from_release_and_back_loses_nothing() {
+    run_on_hosts(
+        Options { arguments: RELEASE, is_first_level: true, ..Options::default() },
+        async |cluster| {
+            let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
+            let endpoints: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.clone()).collect();
+            let (endpoints, stop) = (endpoints.join(","), Cell::new(false));
+            let roll = async {
+                for (version, node) in [CURRENT, RELEASE, CURRENT]
+                    .into_iter()
+                    .flat_map(|it| (0..NODES).map(move |node| (it, node)))
+                {
+                    // The other version starts from a snapshot and a log of this one.
+                    snapshot(cluster, node, 0..PARTITIONS as u32).await;
+                    load.record.progress(PROGRESS).await;
+                    cluster.restart_with(node, version).await;
+                    cluster.view.wait_until_healthy().await;
+                    load.record.progress(PROGRESS).await;
+                }
+                cluster.raise_feature_level().await;
+                load.record.progress(PROGRESS).await;
+                release_rejects_raised_level(cluster, 0).await;
+                load.record.progress(PROGRESS).await;
+                stop.set(true);
+            };
+            tokio::join!(roll, run_old_client(&endpoints, &stop));
+            let record = load.record.clone();
+            load.finish().await;
+            check_history(&record.history());
+            agreement.check(&cluster.view).await;
+        },
+    );
 }
 
 #[test]
 fn rolling_upgrade_and_rollback_lose_nothing() {
-    run_on_hosts(Options { arguments: OLD, ..Options::default() }, async |cluster| {
+    run_on_hosts(Options { arguments: OLD, is_first_level: true, ..Options::default() }, async |cluster| {
         let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
         let (client, group) = cluster.view.client().await;
         let counter = group.counter("upgrade");
@@ -195,7 +247,7 @@ fn rolling_upgrade_and_rollback_lose_nothing() {
             cluster.view.wait_until_healthy().await;
             load.record.progress(PROGRESS).await;
         }
-        raise_feature_level(cluster, FeatureLevel(2)).await;
+        cluster.raise_feature_level().await;
         assert_eq!(counter.decrement(1).await.unwrap(), 9);
 
         let node = cluster.leader(0).await;

@@ -2,12 +2,14 @@
 
 mod binary;
 mod dev;
+mod feature_level;
 mod host;
 mod network;
 mod protocol;
 
 pub use binary::{binary, example};
 pub use dev::{Dev, Group, Node, Output, Ports, State, eventually, is_running};
+pub use feature_level::raise_feature_level;
 pub use host::Host;
 pub use network::{Link, Network, address};
 pub use protocol::{Register, protocol, protocol_kind};

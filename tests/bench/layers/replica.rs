@@ -14,8 +14,8 @@ use synod_protocol::Start;
 use synod_protocol::raft::{self, Raft};
 use synod_replica::machine::Machine;
 use synod_replica::{
-    BootstrapConfiguration, ClientId, Configuration, Effect, FIRST_LEVEL, Features, History, Input, Options,
-    Replica, payload_bytes,
+    BootstrapConfiguration, ClientId, Configuration, Effect, Features, History, Input, Options, Replica,
+    payload_bytes,
 };
 use synod_storage::state::MemoryStore;
 use synod_types::{Limits, LogTime, MemberId, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, SlotTable};
@@ -47,7 +47,7 @@ impl Partition {
                 limits: Limits::default(),
                 placement: Placement { partition: PartitionId(0), slots },
                 bootstrapped_at: LogTime(1_000_000),
-                feature_level: FIRST_LEVEL,
+                feature_level: synod_types::FeatureLevel::LATEST,
             },
             members: vec![Member { id: 1, node: "node-0".into(), ..Member::default() }],
         };

@@ -11,7 +11,7 @@ use synod_proto::samples::SeededRandom;
 use synod_proto::session::v1::request;
 use synod_protocol::{Entry, EntryKind};
 use synod_replica::machine::Machine;
-use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, History};
+use synod_replica::{BootstrapConfiguration, Configuration, Features, History};
 use synod_storage::state::{MemoryStore, StateHash};
 use synod_types::{Limits, LogIndex, LogTime, PartitionId, PrimitiveKind, SlotTable, Term};
 
@@ -23,7 +23,7 @@ fn machine() -> Machine {
         limits: Limits::default(),
         placement: Placement { partition: PartitionId(0), slots: SlotTable::new(1).unwrap() },
         bootstrapped_at: LogTime(1),
-        feature_level: FIRST_LEVEL,
+        feature_level: synod_types::FeatureLevel::LATEST,
     };
     let mut store = MemoryStore::default();
     BootstrapConfiguration { accept_quorum: 0, configuration, members: Vec::new() }

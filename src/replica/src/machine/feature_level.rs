@@ -30,7 +30,7 @@ use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term}
 
 use super::Machine;
 
-/// The level of a new partition.
+/// The level at which a partition is bootstrapped, whatever the versions of its members. The controller then raises it.
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
 /// What each level after the first one added, in the order of the levels.
@@ -52,26 +52,35 @@ struct Feature {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Features {
     supported: FeatureLevel,
-    added: &'static [Feature],
+    /// What a simulated version has in addition to [`ADDED`].
+    simulated: &'static [Feature],
 }
 
 impl Default for Features {
     fn default() -> Self {
-        Self { supported: FeatureLevel::LATEST, added: ADDED }
+        Self { supported: FeatureLevel::LATEST, simulated: &[] }
     }
 }
 
 impl Features {
-    /// The features of a simulated version, for tests of upgrades: one more level adds the command that decrements a
-    /// counter. `is_new` is whether the simulated version supports this level.
+    /// The features of a simulated version, for tests of upgrades: the latest level also adds the command that decrements
+    /// a counter. `is_new` is whether the simulated version supports this level.
     pub fn simulated(is_new: bool) -> Self {
-        const ADDED: &[Feature] = &[Feature {
-            level: FeatureLevel(FIRST_LEVEL.get() + 1),
+        const SIMULATED: &[Feature] = &[Feature {
+            level: FeatureLevel::LATEST,
             name: "decrementing a counter",
             path: &[4, 104],
             value: None,
         }];
-        Self { supported: FeatureLevel(FIRST_LEVEL.get() + u32::from(is_new)), added: ADDED }
+        Self {
+            supported: FeatureLevel(FeatureLevel::LATEST.get() - u32::from(!is_new)),
+            simulated: SIMULATED,
+        }
+    }
+
+    /// The features of a later version with one more level, for tests of data that this version does not support.
+    pub const fn simulated_successor() -> Self {
+        Self { supported: FeatureLevel(FeatureLevel::LATEST.get() + 1), simulated: &[] }
     }
 
     /// The highest level that this version supports.
@@ -120,7 +129,11 @@ impl Features {
             decode_command(command)?;
         }
         self.first_above(level, proposal).map_or(Ok(()), |feature| {
-            let message = format!("{} is not supported yet: update Synod on all replicas", feature.name);
+            let message = format!(
+                "{} requires feature level {}, but the partition has level {level}: update Synod on all replicas, and \
+                 raise spec.featureLevel if it is set",
+                feature.name, feature.level
+            );
             Err(Error::new(ErrorCode::NotSupported, message))
         })
     }
@@ -171,7 +184,7 @@ impl Features {
     /// The first feature in a proposal that was added after `level`. Costs nothing if there are no later levels, which is
     /// the case except during an upgrade.
     fn first_above(&self, level: FeatureLevel, proposal: &Proposal) -> Option<&'static Feature> {
-        let mut later = self.added.iter().filter(|feature| feature.level > level).peekable();
+        let mut later = ADDED.iter().chain(self.simulated).filter(|feature| feature.level > level).peekable();
         later.peek()?;
         let encoded = proposal.encode_to_vec();
         later.find(|feature| contains(&encoded, feature.path, feature.value))

@@ -6,14 +6,18 @@ use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{self as primitive, Eviction};
 use synod_proto::stream::v1::{self as stream, ConsumerOptions, CreateConsumerRequest, consumer_options};
 use synod_protocol::{Entry, EntryKind};
-use synod_types::{Error, FeatureLevel, LogIndex, Term};
+use synod_types::{Error, LogIndex, Term};
 
 use super::*;
+use crate::FIRST_LEVEL;
 
-const NEXT_LEVEL: FeatureLevel = FeatureLevel(FIRST_LEVEL.get() + 1);
+const NEXT_LEVEL: FeatureLevel = FeatureLevel::LATEST;
 
+/// A partition at the first level.
 fn partition(features: Features) -> Partition {
-    Partition::with(Limits::default(), Options { features, ..Options::default() })
+    let (metadata, options) =
+        (bootstrap_configuration(Limits::default()).metadata(), Options { features, ..Options::default() });
+    Partition::start(store(FIRST_LEVEL), History::default(), metadata, options)
 }
 
 fn decrement() -> Operation {
@@ -28,13 +32,17 @@ fn with_unknown_field(operation: Operation) -> Bytes {
     bytes.into()
 }
 
-fn machine(features: Features, feature_level: FeatureLevel) -> Result<Machine, Error> {
+fn store(feature_level: FeatureLevel) -> Box<dyn StateStore> {
     let BootstrapConfiguration { configuration, members, accept_quorum } =
         bootstrap_configuration(Limits::default());
     let configuration = Configuration { feature_level, ..configuration };
     let mut store = MemoryStore::default();
     BootstrapConfiguration { configuration, members, accept_quorum }.write(&mut store).unwrap();
-    Machine::load(Box::new(store), History::default(), features)
+    Box::new(store)
+}
+
+fn machine(features: Features, feature_level: FeatureLevel) -> Result<Machine, Error> {
+    Machine::load(store(feature_level), History::default(), features)
 }
 
 /// The entry after the bootstrap, with one proposal.

@@ -37,15 +37,13 @@ use synod_protocol::raft::{self, Raft};
 use synod_protocol::{Persist, SnapshotMetadata, Start};
 use synod_storage::state::{MemoryStore, StateStore, Table};
 use synod_types::{
-    ErrorCode, Index, Limits, LogTime, MemberId, Monotonic, PartitionId, Position, PrimitiveId,
+    ErrorCode, FeatureLevel, Index, Limits, LogTime, MemberId, Monotonic, PartitionId, Position, PrimitiveId,
     PrimitiveKind, SlotTable,
 };
 
 use crate::event::{ClientId, Effect, Input, Options, SnapshotJob, Tag};
 use crate::machine::Machine;
-use crate::{
-    Admin, BootstrapConfiguration, Configuration, FIRST_LEVEL, Features, History, Replica, payload_bytes,
-};
+use crate::{Admin, BootstrapConfiguration, Configuration, Features, History, Replica, payload_bytes};
 
 const MEMBER: MemberId = MemberId(1);
 const CLIENT: ClientId = 10;
@@ -84,7 +82,7 @@ fn bootstrap_configuration(limits: Limits) -> BootstrapConfiguration {
             limits,
             placement: Placement { partition: PartitionId(0), slots },
             bootstrapped_at: LogTime(1_000_000),
-            feature_level: FIRST_LEVEL,
+            feature_level: FeatureLevel::LATEST,
         },
         members: vec![Member { id: MEMBER.get(), node: "node-0".into(), ..Member::default() }],
     }

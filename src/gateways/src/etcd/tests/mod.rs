@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use synod_node::{Config, Node, Primitives};
 use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest};
+use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest, RaiseFeatureLevelRequest};
 use synod_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::lease_client::LeaseClient;
@@ -21,7 +21,7 @@ use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::types::v1::Member;
-use synod_types::slot_count;
+use synod_types::{FeatureLevel, slot_count};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -89,6 +89,11 @@ impl Server {
             accept_quorum: 0,
         };
         admin.bootstrap(bootstrap).await.unwrap();
+        let raise =
+            RaiseFeatureLevelRequest { group: GROUP.into(), partition: 0, level: FeatureLevel::LATEST.get() };
+        // Only a leader accepts it.
+        let raising = async { while admin.raise_feature_level(raise.clone()).await.is_err() {} };
+        timeout(Duration::from_secs(60), raising).await.unwrap();
         let mut found = None;
         let gateway = |primitives: Primitives| {
             found = Some(primitives.clone());
