@@ -44,6 +44,7 @@ const ALLOWED: [(&str, &[&str]); 23] = [
             "node",
             "client",
             "controller",
+            "transactions",
         ],
     ),
     (

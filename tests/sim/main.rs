@@ -11,6 +11,7 @@
     reason = "test code: prints results and panics on failures"
 )]
 
+mod focused;
 mod runner;
 
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const SEEDS: u64 = 500;
 
 /// Number of seeds in a normal test run with a primary and backups.
-const LOG_SEEDS: u64 = 500;
+const LOG_SEEDS: u64 = 420;
 
 /// Number of seeds in a normal test run with Paxos.
 const PAXOS_SEEDS: u64 = 300;

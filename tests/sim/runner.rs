@@ -19,18 +19,18 @@ const FAILURES_MAX: u64 = 10;
 #[derive(Default)]
 pub(crate) struct Summary {
     pub(crate) injected: BTreeMap<Fault, u64>,
-    /// The value of `SYNOD_SIM_PROTOCOL`.
-    protocol: String,
+    /// How to repeat the seed N.
+    replay: String,
     runs: u64,
     simulated: Duration,
     /// Total CPU time of all threads.
     spent: Duration,
     events: u64,
     entries: u64,
-    answers: u64,
+    pub(crate) answers: u64,
     membership_changes: u64,
     undecided: u64,
-    failures: Vec<(u64, String)>,
+    pub(crate) failures: Vec<(u64, String)>,
 }
 
 impl Summary {
@@ -59,8 +59,8 @@ impl Summary {
             .iter()
             .map(|(seed, why)| {
                 format!(
-                    "seed {seed} (replay it with `make sim SEED={seed} SYNOD_SIM_PROTOCOL={}`): {why}",
-                    self.protocol
+                    "seed {seed} (replay it with {}): {why}",
+                    self.replay.replace("=N ", &format!("={seed} "))
                 )
             })
             .collect();
@@ -95,7 +95,17 @@ pub(crate) fn run_all(
     protocol: ProtocolKind,
     seeds: impl IntoIterator<Item = u64, IntoIter: Send>,
 ) -> Summary {
-    let summary = Summary { protocol: format!("{protocol:?}").to_lowercase(), ..Summary::default() };
+    let replay = format!("`make sim SEED=N SYNOD_SIM_PROTOCOL={}`", format!("{protocol:?}").to_lowercase());
+    run_each(&replay, seeds, |seed| run_with(protocol, seed, false))
+}
+
+/// Runs seeds on all cores with this function. `replay` tells how to repeat the seed N.
+pub(crate) fn run_each(
+    replay: &str,
+    seeds: impl IntoIterator<Item = u64, IntoIter: Send>,
+    run: impl Fn(u64) -> Report + Sync,
+) -> Summary {
+    let summary = Summary { replay: replay.to_owned(), ..Summary::default() };
     let (seeds, summary) = (Mutex::new(seeds.into_iter()), Mutex::new(summary));
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
@@ -103,7 +113,7 @@ pub(crate) fn run_all(
             scope.spawn(|| {
                 while let Some(seed) = take(&seeds, &summary) {
                     let begin = processor_time();
-                    let report = run_one(protocol, seed);
+                    let report = run_one(&run, seed);
                     summary.lock().unwrap().add(report, processor_time() - begin);
                 }
             });
@@ -125,8 +135,8 @@ fn take(seeds: &Mutex<impl Iterator<Item = u64>>, summary: &Mutex<Summary>) -> O
 }
 
 /// Runs one seed. A panic of the product counts as a violation.
-fn run_one(protocol: ProtocolKind, seed: u64) -> Report {
-    catch_unwind(AssertUnwindSafe(|| run_with(protocol, seed, false))).unwrap_or_else(|_| panicked(seed))
+fn run_one(run: impl Fn(u64) -> Report, seed: u64) -> Report {
+    catch_unwind(AssertUnwindSafe(|| run(seed))).unwrap_or_else(|_| panicked(seed))
 }
 
 fn panicked(seed: u64) -> Report {

@@ -256,7 +256,7 @@ impl World {
         file: &SnapshotFile,
     ) -> Result<bool, super::invariants::Violation> {
         let replica_dir = self.nodes[node].replica_dir.clone();
-        let (store, history) = match replica_dir.load(file, offered, (GROUP, 0)) {
+        let (store, history) = match replica_dir.load(file, offered, (GROUP, self.plan.partition)) {
             Ok(loaded) => loaded,
             Err(ReplicaDirError::Inconsistent(error)) if !self.is_outdated(node, &error) => {
                 return Err(super::invariants::Violation::new("snapshots", error.to_string()));

@@ -174,6 +174,7 @@ impl World {
             Effect::SendSnapshot(to, message) => self.send_snapshot(node, to, message),
             Effect::SaveSnapshot(job) => self.begin_save(node, job),
             Effect::Reply { client, tag, index, body } => {
+                self.keep_direct_reply(client, &body);
                 self.read_reply(node, client, payload_bytes(&body));
                 let position = self.position_of(node);
                 let incoming = Incoming::Reply { stream: client, tag, index, position, body };
@@ -211,8 +212,10 @@ impl World {
                 process.addresses = known.collect();
                 process.unknown_members.clear();
             }
-            // There is only one partition.
-            Effect::Unfinished(unfinished) => self.note(node, format_args!("reports {unfinished:?}")),
+            Effect::Unfinished(unfinished) => {
+                self.note(node, format_args!("reports {unfinished:?}"));
+                self.unfinished.push(unfinished);
+            }
             Effect::Role { role, term, leader } => {
                 self.note(node, format_args!("is {role:?} in term {term}, led by {leader:?}"));
             }

@@ -25,9 +25,11 @@ use super::invariants::leader_completeness::LeaderCompleteness;
 use super::invariants::lease::Leases;
 use super::invariants::log_matching::LogMatching;
 use super::invariants::monotonic::Progress;
+use super::invariants::state_limit::StateLimit;
 use super::invariants::timers::Timers;
 use super::invariants::{
-    Check, Violation, capacity, committed_entries, durability, exactly_once, quorums, state_hash,
+    Check, Violation, capacity, committed_entries, durability, eviction, exactly_once, quorums, state_hash,
+    work,
 };
 use super::shadow::Shadow;
 use crate::oracle::ClockBound;
@@ -50,6 +52,11 @@ pub(super) struct InvariantChecker {
     keyspace_watchers: Vec<KeyspaceWatcher>,
     ended_watches: EndedWatches,
     pub(super) capacity: Capacity,
+    state_limit: StateLimit,
+    /// Whether the guarantees of the latest feature level are checked at the first one, too.
+    is_strict: bool,
+    /// Number of entries that caches have evicted.
+    pub(super) evicted: u64,
 }
 
 /// One step of a replica: the state after [`Replica::flush`], before its effects are carried out.
@@ -72,6 +79,7 @@ impl InvariantChecker {
         bootstrap_configuration: &BootstrapConfiguration,
         clock: ClockBound,
         capacity: Capacity,
+        is_strict: bool,
     ) -> Result<Self, Fault> {
         Ok(Self {
             committed_log: CommittedLog::new(bootstrap_configuration)?,
@@ -90,6 +98,9 @@ impl InvariantChecker {
             keyspace_watchers: KeyspaceWatcher::all(),
             ended_watches: EndedWatches::default(),
             capacity,
+            state_limit: StateLimit::default(),
+            is_strict,
+            evicted: 0,
         })
     }
 
@@ -209,6 +220,12 @@ impl InvariantChecker {
             for (_, change) in committed.changes.unwrap_or_default() {
                 holders.check(change)?;
             }
+            let machine = committed_log.machine();
+            if self.is_strict || !machine.query_environment().is_first_level() {
+                work::check(machine)?;
+                self.state_limit.check(machine, &committed)?;
+            }
+            self.evicted += eviction::check(machine, &committed)?;
             self.fences.check(&committed)?;
             self.contents.check(committed_log, &committed)?;
             for watcher in &mut self.keyspace_watchers {

@@ -16,6 +16,7 @@
 //! - A run is fully determined by its seed: the same seed gives the same events, byte for byte.
 //! - All faults are within the assumptions of the product: at most a minority of the voters loses its data at a time,
 //!   and clock drift stays within the bounds of leases. Runs with clock jumps have no leases and no checks of time.
+//! - Only the last step of a run, `lost_majority`, loses more. Nothing but the recovered state machine runs after it.
 //! - A log is damaged only while it is sealed. Damage to the last records of an open log cannot be distinguished from
 //!   an incomplete write (see `synod_storage::wal`).
 //! - With a primary and backups, a replica restarts when its disk is damaged. It could otherwise exclude the others, and
@@ -30,11 +31,15 @@
     reason = "test code: a bug in the simulator must stop the run"
 )]
 
+mod caches;
 mod client;
 mod clock;
 mod committed_log;
+mod direct;
 mod disk_work;
 mod drive;
+mod expensive;
+mod focus;
 mod history;
 mod history_checker;
 mod invariant_checker;
@@ -42,6 +47,7 @@ mod invariants;
 pub mod kinds;
 mod library_client;
 mod lifecycle;
+mod lost_majority;
 mod nemesis;
 mod network;
 mod node;
@@ -57,11 +63,13 @@ mod scripted;
 mod shadow;
 mod streams;
 mod trace;
+mod transactions;
 mod versions;
 mod watcher;
 mod workload;
 mod world;
 
+pub use focus::{Focus, run_focused};
 pub use invariants::Violation;
 pub use plan::Fault;
 pub use random::SeededRandom;
@@ -135,7 +143,11 @@ impl World {
         self.run_until(end)?;
         self.recover()?;
         self.answers = self.recorder.answers() as u64;
-        self.check_history()
+        let undecided = self.check_history()?;
+        if self.plan.has(Fault::LostMajority) {
+            self.lose_majority()?;
+        }
+        Ok(undecided)
     }
 
     /// Starts a run, and waits until every primitive exists.
@@ -152,6 +164,8 @@ impl World {
 
     /// The report of a run that has ended.
     fn report(&self) -> Report {
+        let mut injected = self.injected.clone();
+        injected.extend((self.checker.evicted > 0).then_some((Fault::Eviction, self.checker.evicted)));
         Report {
             seed: 0,
             violation: None,
@@ -159,7 +173,7 @@ impl World {
             events: self.events,
             entries: self.checker.committed_log.last().get(),
             answers: self.answers,
-            injected: self.injected.clone(),
+            injected,
             membership_changes: self.operator.changes,
             undecided: 0,
             trace: None,

@@ -44,7 +44,7 @@ impl World {
         match fault {
             // The network and the clients inject these faults themselves.
             Fault::Loss | Fault::Duplication | Fault::Reordering | Fault::Delay => true,
-            Fault::Abandon | Fault::LateDuplicate => false,
+            Fault::Abandon | Fault::LateDuplicate | Fault::LostMajority => false,
             Fault::ClientPause => self.pause_client(),
             Fault::Partition | Fault::OneWayPartition | Fault::PartialPartition => self.partition(fault),
             Fault::Kill if self.random.one_in(4) => self.kill_followers(),
@@ -90,6 +90,12 @@ impl World {
             Fault::Wipe => self.wipe_if_possible(node),
             Fault::Upgrade => self.change_version(node),
             Fault::ReadFlood => self.flood_leader(),
+            Fault::FullPartition => self.lower_state_limit(),
+            // The invariant checker counts the evicted entries.
+            Fault::Eviction => {
+                self.fill_cache();
+                false
+            }
         }
     }
 
@@ -330,6 +336,18 @@ impl World {
         true
     }
 
+    /// Makes the operator set the limit of the state to about its size: some commands still fit, or even the reserve is used up.
+    fn lower_state_limit(&mut self) -> bool {
+        if self.operator.state_bytes.is_some() {
+            return false;
+        }
+        let bytes = self.checker.committed_log.machine().store().bytes();
+        self.operator.state_bytes = Some(bytes * self.random.between(80, 110) / 100);
+        let end = self.now + self.random.ms(1_000, 10_000);
+        self.schedule.at(end, Event::Heal(Heal::StateLimit));
+        true
+    }
+
     fn wipe_if_possible(&mut self, node: usize) -> bool {
         let may = self.can_lose_data(node);
         if may {
@@ -364,6 +382,7 @@ impl World {
             Heal::Links => self.network.heal(|_, _| true),
             Heal::Pace { node } => self.nodes[node].pace = Pace::NORMAL,
             Heal::Space { node } => self.nodes[node].disk.set_capacity_bytes(None),
+            Heal::StateLimit => self.operator.state_bytes = None,
         }
     }
 
@@ -371,6 +390,7 @@ impl World {
     pub(super) fn end_faults(&mut self) {
         self.faults_ended = true;
         self.finish_upgrade();
+        self.heal(Heal::StateLimit);
         self.network.reset();
         for node in 0..self.nodes.len() {
             let state = &mut self.nodes[node];

@@ -6,9 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_controller::membership::{Action, Node as Observed, Observation, Replica, Step, plan};
+use synod_controller::membership::{
+    Action, Node as Observed, Observation, Replica, Step, plan_up_to, with_limits,
+};
 use synod_replica::Admin;
-use synod_types::{Error, MemberId, Monotonic};
+use synod_types::{Error, Limits, MemberId, Monotonic};
 
 use super::invariants::Check;
 use super::node::{Mail, Node, Stage};
@@ -22,6 +24,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Operator {
     /// The nodes that must have a member.
     pub(super) desired: BTreeSet<usize>,
+    /// The desired limit of the state, while it is lower than that of the plan.
+    pub(super) state_bytes: Option<u64>,
     pending: Option<(u64, Monotonic)>,
     /// When the last request arrives. A late request comes from a former operator, and can contradict later ones.
     last_arrival: Monotonic,
@@ -38,6 +42,7 @@ impl Operator {
     pub(super) const fn new(desired: BTreeSet<usize>) -> Self {
         Self {
             desired,
+            state_bytes: None,
             pending: None,
             last_arrival: Monotonic::from_nanos(0),
             requests: 0,
@@ -69,10 +74,16 @@ impl World {
         }
         self.operator.pending = None;
         let nodes = (0..self.nodes.len()).map(|node| self.observe(node)).collect();
-        if let Step::Act { action, .. } = plan(&Observation { nodes }, None) {
+        if let Step::Act { action, .. } = self.next_step(&Observation { nodes }) {
             self.try_execute(action);
         }
         Ok(())
+    }
+
+    fn next_step(&self, observation: &Observation) -> Step {
+        let state_bytes = self.operator.state_bytes.unwrap_or(self.plan.limits.state_bytes);
+        let limits = Limits { state_bytes, ..self.plan.limits.clone() };
+        with_limits(plan_up_to(observation, None, self.plan.level), observation, &limits)
     }
 
     /// Plans with the earlier status of some nodes, and does not wait for the other operator.
@@ -88,7 +99,7 @@ impl World {
         }
         let nodes = self.operator.outdated.iter().map(|(_, node)| node.clone()).collect();
         // The real operator asks the leader again before it deletes data.
-        if let Step::Act { action, .. } = plan(&Observation { nodes }, None)
+        if let Step::Act { action, .. } = self.next_step(&Observation { nodes })
             && !matches!(action, Action::Discard { .. })
         {
             self.try_execute(action);
@@ -123,7 +134,8 @@ impl World {
             Action::Remove { leader, member } => (leader, Admin::Remove(member)),
             Action::TransferLeadership { leader, to } => (leader, Admin::Transfer(Some(to))),
             Action::RaiseFeatureLevel { leader, level } => (leader, Admin::RaiseFeatureLevel(level)),
-            Action::Bootstrap { .. } | Action::Recover { .. } | Action::SetLimits { .. } => return None,
+            Action::SetLimits { leader, limits } => (leader, Admin::SetLimits(*limits)),
+            Action::Bootstrap { .. } | Action::Recover { .. } => return None,
         };
         let leader = node_at(&leader).filter(|_| !self.depends_on_damaged_disk(&request))?;
         self.send_admin_request(leader, request);
@@ -150,7 +162,12 @@ impl World {
         if !matches!(self.nodes[node].stage, Stage::Uninitialized) {
             return;
         }
-        match self.nodes[node].replica_dir.prepare(&address(node), GROUP, 0, &mut self.random) {
+        match self.nodes[node].replica_dir.prepare(
+            &address(node),
+            GROUP,
+            self.plan.partition,
+            &mut self.random,
+        ) {
             Ok(identity) => {
                 self.note(node, format_args!("is prepared as member {}", identity.member));
                 self.nodes[node].stage = Stage::Waiting(identity);

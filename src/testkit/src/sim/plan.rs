@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_protocol::{ProtocolKind, raft};
-use synod_types::Limits;
+use synod_types::{FeatureLevel, Limits};
 
 use super::operations::LONG_KEY;
 use super::random::SeededRandom;
@@ -118,6 +118,12 @@ faults! {
     ClientPause = "client pause",
     /// A client sends more reads than a replica accepts, and takes no replies.
     ReadFlood = "read flood",
+    /// The limit of the state is lowered to about its size.
+    FullPartition = "full partition",
+    /// Caches exceed their limits. Reports count the evicted entries.
+    Eviction = "eviction",
+    /// At the end, all replicas are lost except for one that lags behind, and the partition is recovered from it.
+    LostMajority = "lost majority",
 }
 
 /// The configuration of a run.
@@ -126,6 +132,11 @@ pub(super) struct Plan {
     pub(super) protocol: ProtocolKind,
     /// 0 means a majority.
     pub(super) accept_quorum: u32,
+    /// The feature level at which the partition stays. Without one, it has or reaches the latest level.
+    pub(super) level: Option<FeatureLevel>,
+    /// The number of the partition, and how many its group has.
+    pub(super) partition: u32,
+    pub(super) partitions: u32,
     pub(super) replicas: usize,
     /// Number of additional nodes without an initial replica.
     pub(super) spares: usize,
@@ -165,6 +176,9 @@ impl Plan {
         Self {
             protocol: ProtocolKind::Raft,
             accept_quorum: 0,
+            level: None,
+            partition: 0,
+            partitions: 1,
             replicas: random.pick(&[1, 2, 3, 3, 3, 3, 4, 5]).unwrap_or(3),
             spares: if has(Fault::Membership) { 2 } else { 0 },
             clients: random.between(2, 5) as usize,
@@ -202,7 +216,12 @@ impl Plan {
 /// Chooses some fault types; in some runs almost none.
 fn choose_faults(random: &mut SeededRandom) -> BTreeSet<Fault> {
     let one_in = random.between(1, 6);
-    let chosen = Fault::ALL.iter().copied().filter(|_| random.below(6) < one_in);
+    // Most runs have the latest feature level from the start, and space for all writes.
+    let is_rare = |fault| matches!(fault, Fault::Upgrade | Fault::FullPartition | Fault::LostMajority);
+    let chosen = Fault::ALL
+        .iter()
+        .copied()
+        .filter(|fault| random.below(if is_rare(*fault) { 18 } else { 6 }) < one_in);
     chosen.collect()
 }
 

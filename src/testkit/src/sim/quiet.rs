@@ -9,7 +9,7 @@ use synod_proto::{election, lock, map, value};
 use synod_storage::state::{KeyRange, Table};
 use synod_types::PrimitiveKind;
 
-use super::invariants::{Check, Violation};
+use super::invariants::{Check, Violation, eviction};
 use super::operations::reads_of_all;
 use super::workload::{EXPIRES, primitives};
 use super::world::World;
@@ -114,7 +114,7 @@ impl World {
         if machine.sessions_open() > 0 {
             return Ok(Some(format!("{} sessions are open", machine.sessions_open())));
         }
-        if let Some(what) = self.waiting_timer()? {
+        if let Some(what) = self.waiting_timer()?.or(eviction::crowded(machine)?) {
             return Ok(Some(what));
         }
         for (kind, id, name) in primitives() {

@@ -291,10 +291,13 @@ impl ScriptedRun {
     }
 }
 
-fn plan(scenario: Scenario) -> Plan {
+pub(super) fn plan(scenario: Scenario) -> Plan {
     Plan {
         protocol: scenario.protocol,
         accept_quorum: 0,
+        level: None,
+        partition: 0,
+        partitions: 1,
         replicas: scenario.replicas,
         spares: scenario.spares,
         clients: 4,

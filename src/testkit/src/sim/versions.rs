@@ -42,9 +42,9 @@ impl World {
         }
     }
 
-    /// Whether the partition has the highest feature level.
+    /// Whether the partition has the feature level that it must reach.
     pub(super) fn is_upgraded(&self) -> bool {
-        self.feature_level() == Features::simulated(true).supported()
+        self.feature_level() == self.plan.level.unwrap_or(FeatureLevel::LATEST)
     }
 
     /// Whether a node failed because its version is too old for the partition. The node can be the first one that applies

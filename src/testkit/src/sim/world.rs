@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_primitives::Placement;
+use synod_primitives::{Placement, UnfinishedTransaction};
 use synod_proto::session::v1::reply;
 use synod_proto::types::v1::Member;
 use synod_protocol::{Configuration as ReplicationConfiguration, Message, ProtocolKind};
@@ -73,6 +73,7 @@ pub(super) enum Heal {
     Links,
     Pace { node: usize },
     Space { node: usize },
+    StateLimit,
 }
 
 /// A message to a client. Replies come with the last change in the state of the replica, for the checkers.
@@ -109,6 +110,10 @@ pub(super) struct World {
     pub(super) library_clients: Vec<LibraryClient>,
     pub(super) streams: BTreeMap<ClientId, Stream>,
     pub(super) last_stream: ClientId,
+    /// The direct requests, and their replies until they are taken.
+    pub(super) direct_replies: BTreeMap<ClientId, Option<reply::Body>>,
+    /// The transactions that leaders have asked to end.
+    pub(super) unfinished: Vec<UnfinishedTransaction>,
     /// When the last late duplicate of a request arrives.
     pub(super) last_duplicate_at: Monotonic,
     /// Number of reads sent by the persistent readers.
@@ -153,7 +158,7 @@ impl World {
             .collect();
         let mut members = Vec::new();
         for (node, new_member) in nodes.iter_mut().enumerate().take(plan.replicas) {
-            let prepared = new_member.replica_dir.prepare(&address(node), GROUP, 0, &mut random);
+            let prepared = new_member.replica_dir.prepare(&address(node), GROUP, plan.partition, &mut random);
             let identity = prepared.map_err(|error| Violation::new("bootstrap", error.to_string()))?;
             members.push(member(node, identity.member.get()));
         }
@@ -165,7 +170,12 @@ impl World {
             numbers.map(|client| LibraryClient::new(client, &plan.limits, random.split())).collect();
         let network = Network::new(random.split());
         let capacity = Capacity::new(plan.replica.clone());
-        let checker = InvariantChecker::new(&bootstrap_configuration, clock_bound(&plan), capacity)?;
+        let checker = InvariantChecker::new(
+            &bootstrap_configuration,
+            clock_bound(&plan),
+            capacity,
+            plan.level.is_some(),
+        )?;
         let desired = (0..plan.replicas).collect();
         let ids = bootstrap_configuration.members.iter().map(|member| MemberId(member.id));
         let register = (plan.protocol == ProtocolKind::Log).then(|| Register::new(ids));
@@ -182,6 +192,8 @@ impl World {
             library_clients,
             streams: BTreeMap::new(),
             last_stream: 0,
+            direct_replies: BTreeMap::new(),
+            unfinished: Vec::new(),
             last_duplicate_at: Monotonic::default(),
             reads_sent: 0,
             checker,
@@ -284,14 +296,15 @@ pub(super) fn node_at(address: &str) -> Option<usize> {
 }
 
 fn bootstrap_configuration(plan: &Plan, members: Vec<Member>) -> Result<BootstrapConfiguration, Violation> {
-    let slots = SlotTable::new(1).map_err(|error| Violation::new("bootstrap", error.to_string()))?;
+    let slots =
+        SlotTable::new(plan.partitions).map_err(|error| Violation::new("bootstrap", error.to_string()))?;
     Ok(BootstrapConfiguration {
         configuration: Configuration {
             group: GROUP.to_owned(),
             limits: plan.limits.clone(),
-            placement: Placement { partition: PartitionId(0), slots },
+            placement: Placement { partition: PartitionId(plan.partition), slots },
             bootstrapped_at: LogTime(1_000_000),
-            feature_level: Features::simulated(!plan.has(Fault::Upgrade)).supported(),
+            feature_level: plan.level.unwrap_or(Features::simulated(!plan.has(Fault::Upgrade)).supported()),
         },
         members,
         accept_quorum: plan.accept_quorum,

@@ -14,7 +14,7 @@ use crate::linearizability::{Completion, Operation, wire};
 use crate::oracle::expiry::{self, Refresh};
 use crate::oracle::session::{Answered, Kind};
 use crate::sim::history::SessionEnd;
-use crate::sim::invariants::{Check, Violation, fences};
+use crate::sim::invariants::{Check, Violation, fences, state_limit};
 use crate::sim::plan::Fault;
 use crate::sim::workload::ClientRequest;
 use crate::sim::world::{Event, Incoming, World, clock_bound};
@@ -242,12 +242,14 @@ impl World {
         // The reply to a retry has only the code of an error, so the log provides the reason.
         let log = &self.checker.committed_log;
         let executed = pending.request_id.and_then(|(session, sequence)| log.outcome(session, sequence));
-        let is_outdated = executed.map_or(answer, |it| it.result.as_ref()).is_err_and(fences::is_outdated);
+        let result = executed.map_or(answer, |it| it.result.as_ref());
+        let has_no_effect =
+            result.is_err_and(|error| fences::is_outdated(error) || state_limit::is_full(error));
         let output = pending.input.as_ref().map(|input| {
             let output = |result| wire::answer(input, result).map_err(|error| error.to_string());
             match Completion::of(answer.cloned(), retried) {
-                // The invariant checks the token. Without the write in the history, the model detects any effect.
-                _ if is_outdated => Err(String::new()),
+                // Invariants check the reason. Without the write in the history, the model detects any effect.
+                _ if has_no_effect => Err(String::new()),
                 // Only final errors get here, so the model decides whether the limit was reached.
                 _ if is_exhausted => output(Err(ErrorCode::ResourceExhausted)).map(Some),
                 Completion::Returned(result) => output(result).map(Some),

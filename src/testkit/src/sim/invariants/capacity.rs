@@ -12,7 +12,7 @@ use synod_replica::{ClientId, Effect, Input, Options, Tag, payload_bytes};
 use synod_types::{ErrorCode, Index, MemberId, SessionId};
 
 use super::super::committed_log::{Committed, CommittedLog};
-use super::{Check, Violation};
+use super::{Check, Violation, state_limit};
 
 /// Maximum size of a stored result, in addition to the result itself.
 const RESULT_OVERHEAD_BYTES: u64 = 160;
@@ -67,6 +67,8 @@ impl Usage {
 pub(in crate::sim) fn check_committed(log: &CommittedLog, committed: &Committed<'_>) -> Check {
     let (machine, outcomes) = (log.machine(), &committed.effects.outcomes);
     let limits = &machine.configuration().limits;
+    let sets_limits =
+        committed.proposals.iter().any(|it| matches!(it.body, Some(ProposalBody::SetLimits(_))));
     for (proposal, outcome) in committed.proposals.iter().zip(outcomes) {
         let is_rejected =
             matches!(&outcome.result, Err(error) if error.code() == ErrorCode::ResourceExhausted);
@@ -77,6 +79,8 @@ pub(in crate::sim) fn check_committed(log: &CommittedLog, committed: &Committed<
             Some(ProposalBody::OpenSession(_)) => {
                 (machine.sessions_open() + committed.effects.closed.len() as u64, limits.sessions)
             }
+            // In a full partition, a session can have only one result.
+            Some(ProposalBody::Command(_)) if sets_limits || state_limit::is_low(limits) => continue,
             Some(ProposalBody::Command(_)) => {
                 let earlier = log.results_after(SessionId(proposal.session_id), proposal.acknowledged);
                 let of_session = committed.proposals.iter().zip(outcomes);

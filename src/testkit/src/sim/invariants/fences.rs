@@ -15,6 +15,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, FenceGuard, MoveResponse};
 use synod_types::{Error, ErrorCode, Index, PrimitiveId, PrimitiveKind};
 
+use super::state_limit::is_full;
 use super::{Check, Violation};
 use crate::sim::committed_log::Committed;
 use crate::sim::workload::APPLICATION;
@@ -70,6 +71,8 @@ impl Fences {
             }
             // The size is checked before the guard.
             Err(error) if error.message().starts_with("request too large") => return Ok(()),
+            // At the first feature level, so is the space.
+            Err(error) if is_full(error) => return Ok(()),
             Err(_) if has_greater(source) => return Err("outdated token not reported"),
             Err(_) => return Ok(()),
         };

@@ -12,6 +12,7 @@ use synod_proto::etcd::etcdserverpb as etcd;
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::etcd::mvccpb::event::EventType;
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, RangeRequest, RangeResponse, Revision};
+use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Query;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::query::Operation;
@@ -32,6 +33,8 @@ pub(in crate::sim) struct KeyspaceWatcher {
     /// The keys according to the events.
     keys: Keys,
     delivered: BTreeMap<i64, Revision>,
+    /// Whether the partition might have been nearly full. The compacted revision then loses its previous values.
+    was_full: bool,
 }
 
 fn violation(what: impl ToString) -> Violation {
@@ -55,12 +58,14 @@ impl KeyspaceWatcher {
             compacted: 0,
             keys: Keys::new(),
             delivered: BTreeMap::new(),
+            was_full: false,
         };
         keyspaces.map(new).collect()
     }
 
     /// Checks the state after an entry.
     pub(in crate::sim) fn check(&mut self, machine: &Machine, committed: &Committed<'_>) -> Check {
+        self.was_full |= committed.proposals.iter().any(|it| matches!(it.body, Some(Body::SetLimits(_))));
         let ChangesResponse { revision, compacted_revision: compacted, .. } =
             self.page(machine, i64::MAX, "", "")?;
         if (revision, compacted) == (self.revision, self.compacted) {
@@ -78,10 +83,10 @@ impl KeyspaceWatcher {
         let mut changes = self.changes(machine, first - 1, "", "")?;
         let revisions: Vec<_> = changes.iter().map(|change| change.revision).collect();
         equal("ordered, unique and reliable", revisions, (first..=revision).collect())?;
+        self.compacted = compacted;
         for change in &changes {
             self.deliver(machine, change)?;
         }
-        self.compacted = compacted;
         changes.retain_mut(|change| {
             change.events.retain(|event| event.kv.as_ref().is_some_and(|kv| kv.key.starts_with(b"a")));
             !change.events.is_empty()
@@ -90,12 +95,18 @@ impl KeyspaceWatcher {
     }
 
     fn deliver(&mut self, machine: &Machine, change: &Revision) -> Check {
+        let is_trimmed = self.was_full && change.revision == self.compacted;
         if change.revision <= self.revision {
-            return equal("resumable and bookmarkable", Some(change), self.delivered.get(&change.revision));
+            let mut delivered = self.delivered.get(&change.revision).cloned();
+            let events = delivered.iter_mut().flat_map(|delivered| &mut delivered.events).zip(&change.events);
+            for (earlier, _) in events.filter(|(_, event)| is_trimmed && event.prev_kv.is_none()) {
+                earlier.prev_kv = None;
+            }
+            return equal("resumable and bookmarkable", Some(change), delivered.as_ref());
         }
         let keys = self.keys_at(machine, change.revision)?;
         // Otherwise, one entry has written and compacted revisions, and a watcher must read the keys again.
-        if change.revision == self.revision + 1 {
+        if change.revision == self.revision + 1 && !is_trimmed {
             replay(&mut self.keys, change)?;
             equal("atomic and reliable", &self.keys, &keys)?;
         }

@@ -17,6 +17,9 @@
 //! | [`lease`] | a replica that serves reads from its lease is the only leader |
 //! | [`exactly_once`] | a request of a session is executed once, and all replies to it are equal |
 //! | [`capacity`] | limits hold, and nothing else rejects a request |
+//! | [`state_limit`] | no command grows the state above its limit, and a full partition accepts those that add nothing |
+//! | [`work`] | the work of an entry is bounded |
+//! | [`eviction`] | caches hold their limits, and evict no more than they must |
 //! | [`ended_watches`] | a watch ends only if it has missed changes |
 //! | [`keyspace_watches`] | the changes of a keyspace have the watch guarantees of etcd |
 //! | [`holders`] | locks and elections have compatible holders, according to their events |
@@ -34,6 +37,7 @@ pub(super) mod durability;
 pub(super) mod durable_commit;
 pub(super) mod election_safety;
 pub(super) mod ended_watches;
+pub(super) mod eviction;
 pub(super) mod exactly_once;
 pub(super) mod failed_sync;
 pub(super) mod fences;
@@ -46,7 +50,9 @@ pub(super) mod log_matching;
 pub(super) mod monotonic;
 pub(super) mod quorums;
 pub(super) mod state_hash;
+pub(super) mod state_limit;
 pub(super) mod timers;
+pub(super) mod work;
 
 use synod_storage::state::Fault;
 

@@ -39,6 +39,7 @@ use synod_types::{Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};
+use crate::sim::direct::Target;
 use crate::sim::kinds::{Profile, profile};
 use crate::sim::workload::APPLICATION;
 
@@ -222,7 +223,8 @@ impl Contents {
             (Some(_), _) => None,
             (None, _) => operation.kind(),
         };
-        self.models.extend(new.and_then(|kind| Some((primitive, (kind, model_of(kind)?)))));
+        let new = new.and_then(|kind| Some((primitive, (kind, model_of(kind)?))));
+        self.models.extend(new.filter(|(_, (kind, _))| !Target::has_id(*kind, primitive)));
         let Some((kind, model)) = self.models.get_mut(&primitive) else { return Ok(()) };
         let about = |what: String| format!("{operation:?}: {what}");
         if let Some((accepted, current)) =

@@ -1,0 +1,78 @@
+//! Runs that concentrate on one subject, at a chosen feature level.
+
+use std::collections::BTreeSet;
+
+use synod_types::{FeatureLevel, Limits};
+
+use super::invariants::Violation;
+use super::plan::{Fault, Plan};
+use super::random::SeededRandom;
+use super::transactions::Group;
+use super::world::World;
+use super::{Report, Scenario, expensive, scripted};
+
+/// The subject of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Focus {
+    /// The usual workload, on a partition that is full most of the time.
+    FullPartition,
+    /// A small command that needs much work. Even and odd seeds use different ones.
+    ExpensiveCommand,
+    /// Map transactions over 2 or 3 partitions, during random faults. [`Report::answers`] counts the acknowledged ones.
+    Transactions,
+}
+
+/// Runs a simulation whose partitions stay at this feature level. The invariants are those of the latest level, so a run at an
+/// earlier one shows the faults that were fixed since.
+pub fn run_focused(focus: Focus, level: FeatureLevel, seed: u64) -> Report {
+    let random = SeededRandom::new(seed);
+    let report = match focus {
+        Focus::FullPartition => full_partition(level, random),
+        Focus::ExpensiveCommand => expensive_command(level, seed, random),
+        Focus::Transactions => transactions(level, random),
+    };
+    Report {
+        seed,
+        ..report.unwrap_or_else(|violation| Report { violation: Some(violation), ..Report::default() })
+    }
+}
+
+fn full_partition(level: FeatureLevel, mut random: SeededRandom) -> Result<Report, Violation> {
+    let faults = BTreeSet::from([Fault::FullPartition, Fault::Kill]);
+    let plan = Plan { faults, level: Some(level), ..Plan::of(&mut random) };
+    let mut world = World::of(plan, random, false)?;
+    let undecided = world.run_to_end()? as u64;
+    Ok(Report { undecided, ..world.report() })
+}
+
+fn expensive_command(level: FeatureLevel, seed: u64, random: SeededRandom) -> Result<Report, Violation> {
+    let plan = Plan {
+        clients: 0,
+        level: Some(level),
+        limits: Limits { request_bytes: expensive::REQUEST_BYTES, ..Limits::default() },
+        segment_bytes: 4 * expensive::REQUEST_BYTES,
+        ..scripted::plan(Scenario { snapshot_log_bytes: 256 << 10, ..Scenario::default() })
+    };
+    let mut world = World::of(plan, random, false)?;
+    world.begin()?;
+    world.execute_expensive_command(seed)?;
+    world.recover()?;
+    Ok(world.report())
+}
+
+fn transactions(level: FeatureLevel, mut random: SeededRandom) -> Result<Report, Violation> {
+    let partitions = random.between(2, 3) as u32;
+    let mut worlds = Vec::new();
+    for partition in 0..partitions {
+        let mut plan =
+            Plan { clients: 0, level: Some(level), partition, partitions, ..Plan::of(&mut random) };
+        // The keys of caches belong to a group with one partition.
+        plan.faults.retain(|fault| !matches!(fault, Fault::Eviction | Fault::Upgrade));
+        worlds.push(World::of(plan, random.split(), false)?);
+    }
+    let mut group = Group::new(worlds, random);
+    group.run()?;
+    let first = group.worlds.first().map(World::report).unwrap_or_default();
+    Ok(Report { answers: group.committed(), ..first })
+}
