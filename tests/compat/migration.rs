@@ -160,7 +160,7 @@ fn conversion_keeps_data_and_holders_until_they_expire() {
         for _ in 0..3 {
             let (time_ms, proposals) =
                 (machine.applied().time.get() + 10_000_000, std::mem::take(&mut proposals));
-            let batch = Batch { time_ms, proposals, timers_max: 1_000, leader_change: false };
+            let batch = Batch { time_ms, proposals, timers_max: 1_000, ..Batch::default() };
             machine.apply(&next_entry(&machine, batch.encode_to_vec())).unwrap();
         }
         assert_eq!((fences(machine.store()), machine.next_deadline()), (vec![], None));

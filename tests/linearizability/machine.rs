@@ -159,6 +159,7 @@ impl Machine {
             position,
             now,
             leader_since: LogTime(0),
+            wall_offset_ms: None,
             level: synod_types::FeatureLevel::LATEST,
             meter,
             session,

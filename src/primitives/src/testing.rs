@@ -30,6 +30,7 @@ pub(crate) struct Machine {
     pub(crate) index: Index,
     pub(crate) now: LogTime,
     pub(crate) leader_since: LogTime,
+    pub(crate) wall_offset_ms: Option<i64>,
     pub(crate) session: SessionId,
     /// The next command was sent when this was the index, and delayed in the network.
     pub(crate) delayed: Option<Index>,
@@ -64,6 +65,7 @@ impl Machine {
             index: Index(0),
             now: LogTime(1_000_000),
             leader_since: LogTime(0),
+            wall_offset_ms: None,
             session: SessionId(0),
             delayed: None,
             acknowledged: Index(0),
@@ -88,6 +90,7 @@ impl Machine {
             position: self.position,
             now: self.now,
             leader_since: self.leader_since,
+            wall_offset_ms: self.wall_offset_ms,
             session: self.session,
             sequence: Sequence(self.delayed.unwrap_or(self.index).get()),
             acknowledged: Sequence(self.acknowledged.get()),

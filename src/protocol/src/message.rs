@@ -51,6 +51,8 @@ pub struct Message {
     pub promise: Duration,
     /// In a heartbeat and its response: compares the states of the members. Not part of `eraftpb::Message`.
     pub state_check: Option<StateCheck>,
+    /// The wall clock of the sender, in milliseconds since 1970. No protocol uses it. Not part of `eraftpb::Message`.
+    pub wall_ms: Option<u64>,
 }
 
 /// The message types. The numbers are those of the `raft` crate and are sent to other members.

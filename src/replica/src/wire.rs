@@ -42,6 +42,7 @@ fn replication_to_wire(message: Message) -> peer::Replication {
             log_index: check.entry.get(),
             hash: check.hash.map(|hash| hash.to_be_bytes().to_vec().into()).unwrap_or_default(),
         }),
+        wall_ms: message.wall_ms,
     }
 }
 
@@ -83,6 +84,7 @@ pub fn message_from_wire(message: peer::Message) -> Result<Message, Error> {
             entry: LogIndex(check.log_index),
             hash: check.hash.first_chunk().copied().map(u128::from_be_bytes),
         }),
+        wall_ms: body.wall_ms,
     })
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 use crate::ids::number;
 
 number! {
-    /// The timestamp of a log entry, in milliseconds. It is the only time that state machines use.
+    /// The timestamp of a log entry, in milliseconds. State machines measure all durations with it.
     ///
     /// It starts at the wall-clock time of the bootstrap and then advances with the monotonic clock of the leader. A
-    /// new leader adds the time since it received the last entry. Log time never goes back and never jumps with a
-    /// wall clock, so a TTL never ends early. It stops while no replica runs, so a TTL can end late.
+    /// new leader adds the time since it received the last entry. Log time never goes back, and does not follow a
+    /// wall clock that is set. From feature level 2 on, it skips the time in which no replica ran, and all leases restart.
     LogTime, u64
 }
 
@@ -71,7 +71,7 @@ pub trait Clock: Send + Sync {
     /// The monotonic clock. It must also advance while the host is suspended.
     fn now(&self) -> Monotonic;
 
-    /// The wall clock, in milliseconds since 1970. A partition uses it only once, for its bootstrap.
+    /// The wall clock, in milliseconds since 1970. For timestamps, and for the time in which no replica ran.
     fn wall_ms(&self) -> u64;
 }
 

@@ -29,6 +29,7 @@ fn environment<'a>(limits: &'a Limits, placement: &'a Placement, index: Index) -
         position: Position(index.get()),
         now: LogTime(1_000_000),
         leader_since: LogTime(0),
+        wall_offset_ms: None,
         level: synod_types::FeatureLevel::LATEST,
         meter: &METER,
         session: SessionId(1),

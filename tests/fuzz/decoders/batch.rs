@@ -80,15 +80,16 @@ fn batches(work: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let open = Body::OpenSession(OpenSession { timeout_ms: 5_000, client: "fuzz".into() });
     let mut proposals = vec![Proposal { body: Some(open), ..Proposal::default() }];
     proposals.extend(create.iter().cloned().enumerate().map(command));
-    let first = Batch { time_ms: 1_000, leader_change: true, proposals, timers_max: 1_000 };
+    let first =
+        Batch { time_ms: 1_000, leader_change: true, proposals, timers_max: 1_000, wall_offset_ms: None };
     let skipped = create.len();
     let rest = work.into_iter().enumerate().map(|(number, bytes)| command((number + skipped, bytes)));
-    let second = Batch { time_ms: 2_000, leader_change: false, proposals: rest.collect(), timers_max: 1_000 };
+    let second = Batch { time_ms: 2_000, proposals: rest.collect(), timers_max: 1_000, ..Batch::default() };
     let close = Proposal {
         session_id: 1,
         body: Some(Body::CloseSession(CloseSession { expired: true })),
         ..Proposal::default()
     };
-    let third = Batch { time_ms: 90_000, leader_change: false, proposals: vec![close], timers_max: 1_000 };
+    let third = Batch { time_ms: 90_000, proposals: vec![close], timers_max: 1_000, ..Batch::default() };
     [first, second, third].iter().map(Batch::encode_to_vec).collect()
 }

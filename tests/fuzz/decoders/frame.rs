@@ -59,6 +59,7 @@ impl Replicated {
             position: Position(self.index),
             now: LogTime(1_000 + self.index),
             leader_since: LogTime(0),
+            wall_offset_ms: None,
             level: synod_types::FeatureLevel::LATEST,
             meter: &self.meter,
             session: SessionId(1),

@@ -226,6 +226,7 @@ struct Worker {
 impl Worker {
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
+        self.replica.set_wall_clock(begin, SystemClock.wall_ms());
         self.context.metrics.step_started(mail.len());
         mail.drain(..).for_each(|item| self.process(item));
         let writes = self.replica.flush_writes(SystemClock.now());

@@ -75,6 +75,7 @@ impl Numbers {
             priority: self.next() as i64 - (1 << 40),
             accept_quorum: 0,
             promise_ms: self.below(1_000) as u64,
+            wall_ms: None,
             state_check: (self.below(4) == 0).then(|| StateCheck {
                 log_index: self.near(index),
                 hash: Bytes::from(vec![1; self.below(20)]),

@@ -90,6 +90,8 @@ pub struct Environment<'a> {
     pub now: LogTime,
     /// The time of the last leader change, which can be the time of this entry. Leases count from this time or later.
     pub leader_since: LogTime,
+    /// Wall time minus log time, if a leader has measured it.
+    pub wall_offset_ms: Option<i64>,
     /// The session that sent the command; 0 if there is none.
     pub session: SessionId,
     /// The sequence number of the command in its session.
@@ -104,6 +106,11 @@ impl Environment<'_> {
     /// Whether commands and timers must have the results that they have in release `2179b389`.
     pub const fn is_first_level(&self) -> bool {
         self.level.get() <= FeatureLevel::FIRST.get()
+    }
+
+    /// The wall time at [`Environment::now`], in milliseconds since 1970. Only for timestamps that users see: it can go back.
+    pub fn wall_ms(&self) -> u64 {
+        self.now.get().saturating_add_signed(self.wall_offset_ms.unwrap_or(0))
     }
 }
 

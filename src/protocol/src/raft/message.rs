@@ -58,6 +58,7 @@ impl Message {
             priority: message.priority,
             promise: Duration::ZERO,
             state_check: None,
+            wall_ms: None,
         }
     }
 

@@ -20,6 +20,7 @@ pub(crate) const CALL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 pub(crate) struct ActiveClock {
     last: Option<Monotonic>,
     active: Duration,
+    paused: Duration,
 }
 
 impl ActiveClock {
@@ -27,12 +28,18 @@ impl ActiveClock {
     pub(crate) fn advance(&mut self, now: Monotonic) {
         let passed = self.last.map_or(Duration::ZERO, |last| now.since(last));
         self.active += passed.min(PAUSE);
+        self.paused += passed.saturating_sub(PAUSE);
         self.last = Some(now);
     }
 
     /// How long the process has been running.
     pub(crate) const fn now(&self) -> Duration {
         self.active
+    }
+
+    /// The time that this clock has not counted.
+    pub(crate) const fn paused(&self) -> Duration {
+        self.paused
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod eviction;
 pub(crate) mod expiry;
 #[cfg(test)]
 mod expiry_model;
+pub(crate) mod wall_time;
 
 use std::time::Duration;
 
@@ -13,10 +14,11 @@ use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{CloseSession, Proposal};
 use synod_protocol::Protocol;
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, LogIndex, LogTime, MemberId, Monotonic, SessionId, Term};
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, LogTime, MemberId, Monotonic, SessionId, Term};
 
 use crate::leader::eviction::{Eviction, Uses};
-use crate::leader::expiry::Expiry;
+use crate::leader::expiry::{ActiveClock, Expiry};
+use crate::leader::wall_time::WallTime;
 use crate::machine::Machine;
 use crate::writes::proposals::{Proposals, Waiter};
 
@@ -37,6 +39,10 @@ pub(crate) struct Leading {
     base: (LogTime, Duration),
     /// Whether the entry that announce the leader change has been proposed.
     announced: bool,
+    /// Wall time minus log time, after the entries that were proposed.
+    wall_offset_ms: Option<i64>,
+    /// The pauses of the process until the leader change was announced, or wall time was last corrected.
+    paused: Duration,
     /// The last entry that was proposed to fire a timer, until it is applied.
     tick: Option<LogIndex>,
     /// Earliest time for the next proposal of its own, after one was rejected.
@@ -47,10 +53,19 @@ pub(crate) struct Leading {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NextEntry {
     pub(crate) time: LogTime,
-    /// Whether it announces the leader change.
+    /// Whether it announces the leader change, or skips a pause. Both restart all leases.
     pub(crate) announces: bool,
     /// Whether it fires a timer.
     pub(crate) ticks: bool,
+    /// The new difference between wall time and log time.
+    pub(crate) wall_offset_ms: Option<i64>,
+}
+
+impl NextEntry {
+    /// Whether the entry must be proposed even without writes.
+    pub(crate) const fn is_due(&self) -> bool {
+        self.announces || self.ticks || self.wall_offset_ms.is_some()
+    }
 }
 
 impl Leading {
@@ -75,6 +90,8 @@ impl Leading {
             eviction: Eviction::default(),
             base,
             announced: false,
+            wall_offset_ms: machine.applied().wall_offset_ms,
+            paused: Duration::ZERO,
             tick: None,
             not_before: now,
         })
@@ -104,14 +121,33 @@ impl Leading {
         if self.not_before <= now { self.eviction.evict(now, machine, uses, proposals) } else { Ok(()) }
     }
 
-    pub(crate) fn next_entry(&self, active: Duration, machine: &Machine) -> NextEntry {
-        let time = self.log_time(active);
+    pub(crate) fn next_entry(
+        &self,
+        clock: &ActiveClock,
+        wall: Option<WallTime>,
+        machine: &Machine,
+    ) -> NextEntry {
+        let counted = self.log_time(clock.now());
+        // A new leader cannot know for how long no replica ran.
+        let uncounted =
+            if self.announced { clock.paused().saturating_sub(self.paused) } else { Duration::MAX };
+        let correction = wall
+            .filter(|_| machine.configuration().feature_level > FeatureLevel::FIRST)
+            .and_then(|wall| wall.correct(counted, self.wall_offset_ms, uncounted));
+        let time = correction.map_or(counted, |correction| correction.time);
         let ticks = self.tick.is_none() && machine.next_deadline().is_some_and(|due| due <= time);
-        NextEntry { time, announces: !self.announced, ticks }
+        let wall_offset_ms = correction.map(|correction| correction.offset_ms);
+        NextEntry { time, announces: !self.announced || time > counted, ticks, wall_offset_ms }
     }
 
     /// Records that the protocol accepted an entry.
-    pub(crate) fn proposed(&mut self, index: LogIndex, entry: NextEntry) {
+    pub(crate) fn proposed(&mut self, index: LogIndex, entry: NextEntry, clock: &ActiveClock) {
+        if entry.wall_offset_ms.is_some() {
+            (self.base, self.wall_offset_ms) = ((entry.time, clock.now()), entry.wall_offset_ms);
+        }
+        if entry.announces || entry.wall_offset_ms.is_some() {
+            self.paused = clock.paused();
+        }
         self.announced = true;
         self.tick = self.tick.or(entry.ticks.then_some(index));
     }

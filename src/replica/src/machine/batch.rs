@@ -42,6 +42,7 @@ impl Machine {
     pub(super) fn apply_batch(&mut self, decoded: DecodedBatch, effects: &mut Effects) -> Result<(), Fault> {
         let DecodedBatch { batch, commands } = decoded;
         let applied = &mut self.context.applied;
+        applied.wall_offset_ms = batch.wall_offset_ms.or(applied.wall_offset_ms);
         let time = applied.time.max(LogTime(batch.time_ms));
         if batch.leader_change {
             applied.leader_since = time;

@@ -119,6 +119,8 @@ pub struct Applied {
     pub time: LogTime,
     /// The log time of the last leader change.
     pub leader_since: LogTime,
+    /// Wall time minus log time, if a leader has measured it.
+    pub wall_offset_ms: Option<i64>,
 }
 
 impl Applied {
@@ -131,6 +133,7 @@ impl Applied {
             position: Position(stored.position),
             time: LogTime(stored.time_ms),
             leader_since: LogTime(stored.leader_since_ms),
+            wall_offset_ms: stored.wall_offset_ms,
         })
     }
 
@@ -142,6 +145,7 @@ impl Applied {
             position: self.position.get(),
             time_ms: self.time.get(),
             leader_since_ms: self.leader_since.get(),
+            wall_offset_ms: self.wall_offset_ms,
         };
         store.put(Table::Meta, APPLIED, &encode(&stored)).map(|_| ())
     }
@@ -278,6 +282,7 @@ impl BootstrapConfiguration {
             position: Position(FIRST_POSITION.get().saturating_add(first_number)),
             time: bootstrapped_at,
             leader_since: bootstrapped_at,
+            wall_offset_ms: None,
         };
         applied.save(store)?;
         store.commit()

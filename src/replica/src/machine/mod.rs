@@ -95,6 +95,7 @@ impl Context {
             position: self.applied.position,
             now: self.applied.time,
             leader_since: self.applied.leader_since,
+            wall_offset_ms: self.applied.wall_offset_ms,
             session,
             sequence: Sequence(0),
             acknowledged: Sequence(0),

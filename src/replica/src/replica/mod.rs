@@ -19,6 +19,7 @@ use crate::event::{ClientId, Effect, Input, Options};
 use crate::leader::Leading;
 use crate::leader::eviction::Uses;
 use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
+use crate::leader::wall_time::{Reading, WallClocks};
 use crate::legacy::LegacyClients;
 use crate::machine::Machine;
 use crate::machine::state_check::{StateChecks, StateReport};
@@ -56,6 +57,7 @@ pub struct Replica {
     effects: Vec<Effect>,
     now: Monotonic,
     clock: ActiveClock,
+    wall_clocks: WallClocks,
     /// Log time of the last entry with a timestamp, and the active clock when the entry was applied.
     last_timestamp: (LogTime, Duration),
     leadership: Leadership,
@@ -144,6 +146,7 @@ impl Replica {
             now,
             last_timestamp: (machine.applied().time, clock.now()),
             clock,
+            wall_clocks: WallClocks::default(),
             leadership: Leadership::default(),
             deferred: VecDeque::new(),
             step_work: 0,
@@ -200,6 +203,12 @@ impl Replica {
             }
             Input::DiskFailed(error) => self.fail(error),
         }
+    }
+
+    /// Reports what the wall clock shows at `now`, in milliseconds since 1970. Call it before each step. Without wall clocks,
+    /// log time stops while no replica runs.
+    pub fn set_wall_clock(&mut self, now: Monotonic, wall_ms: u64) {
+        self.wall_clocks.set_own(Reading { wall_ms, at: now });
     }
 
     /// Lets a client name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so
@@ -362,9 +371,14 @@ impl Replica {
     }
 
     fn step(&mut self, message: Message) {
+        let (from, reading) =
+            (message.from, message.wall_ms.map(|wall_ms| Reading { wall_ms, at: self.now }));
         let report = StateReport::of(&message);
         match self.protocol.step(self.now, message) {
             Ok(()) => {
+                if let Some(reading) = reading {
+                    self.wall_clocks.record(from, reading, self.clock.now(), self.machine.members());
+                }
                 if let Some(report) = report
                     && let Err(error) =
                         self.checks.compare(&report, self.protocol.leadership(), &self.machine)
@@ -467,22 +481,23 @@ impl Replica {
         }
     }
 
-    /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due or the leader change must be
-    /// announced.
+    /// Proposes the queued writes. Without any, proposes an empty batch if a timer is due, the leader change must be
+    /// announced, or wall time must be corrected.
     fn propose(&mut self) {
         while self.can_propose()
             && let Some(leading) = &mut self.leading
         {
-            let entry = leading.next_entry(self.clock.now(), &self.machine);
-            if !entry.announces && !entry.ticks && !self.proposals.has_queued() {
+            let wall = self.wall_clocks.agreed(self.now, self.machine.members());
+            let entry = leading.next_entry(&self.clock, wall, &self.machine);
+            if !entry.is_due() && !self.proposals.has_queued() {
                 return;
             }
-            let (batch, waiters) = self.proposals.next_batch(entry.time, entry.announces, &self.options);
+            let (batch, waiters) = self.proposals.next_batch(entry, &self.options);
             let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {
                     self.proposals.proposed(index, self.protocol.leadership().term, bytes, waiters);
-                    leading.proposed(index, entry);
+                    leading.proposed(index, entry, &self.clock);
                 }
                 Err(rejected) => {
                     leading.rejected(self.now, self.clock.now(), &waiters);
@@ -537,6 +552,7 @@ impl Replica {
         let Output { send, send_snapshot, snapshot_needed, persist, restored, committed, reads } = output;
         for (to, mut message) in send {
             self.checks.add_to(&mut message, self.leading.is_some(), &self.machine);
+            message.wall_ms = self.wall_clocks.own_ms(self.now);
             self.effects.push(Effect::Send(to, message));
         }
         self.effects.extend(send_snapshot.into_iter().map(|(to, message)| Effect::SendSnapshot(to, message)));

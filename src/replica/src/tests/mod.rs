@@ -13,6 +13,7 @@ mod sessions;
 mod snapshots;
 mod state_check;
 mod transactions;
+mod wall_time;
 mod watches;
 mod work;
 mod writes;

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use prost::Message as _;
 use synod_proto::log::v1::{Batch, Proposal};
-use synod_types::{LogIndex, LogTime, PrimitiveId, SessionId, Term};
+use synod_types::{LogIndex, PrimitiveId, SessionId, Term};
 
 use crate::event::{ClientId, Options, Tag};
+use crate::leader::NextEntry;
 use crate::legacy::LegacyWrite;
 
 /// The requester that waits for the outcome of a proposal.
@@ -81,14 +82,14 @@ impl Proposals {
     }
 
     /// Takes a batch from the queue: as many writes as fit, but at least one.
-    pub(crate) fn next_batch(
-        &mut self,
-        time: LogTime,
-        leader_change: bool,
-        options: &Options,
-    ) -> (Bytes, Vec<Waiter>) {
-        let timers_max = options.timers_per_entry_max;
-        let mut batch = Batch { time_ms: time.get(), leader_change, proposals: Vec::new(), timers_max };
+    pub(crate) fn next_batch(&mut self, entry: NextEntry, options: &Options) -> (Bytes, Vec<Waiter>) {
+        let mut batch = Batch {
+            time_ms: entry.time.get(),
+            leader_change: entry.announces,
+            proposals: Vec::new(),
+            timers_max: options.timers_per_entry_max,
+            wall_offset_ms: entry.wall_offset_ms,
+        };
         let (bytes_max, mut bytes, mut waiters) = (options.batch_bytes_max, batch.encoded_len(), Vec::new());
         while let Some((proposal, waiter, proposal_bytes)) = self
             .queued

@@ -86,6 +86,7 @@ impl Random {
             priority: self.next() as i64,
             promise: ms(self.next() % 300),
             state_check: None,
+            wall_ms: None,
         }
     }
 }

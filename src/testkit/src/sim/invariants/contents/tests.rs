@@ -27,6 +27,7 @@ fn run_on(target: (PrimitiveKind, PrimitiveId, String), has_options: bool, hides
         position: Position(index),
         now: LogTime(10 * index),
         leader_since: LogTime(0),
+        wall_offset_ms: None,
         level: synod_types::FeatureLevel::LATEST,
         meter: &meter,
         session: SessionId(1),
