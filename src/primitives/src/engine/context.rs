@@ -121,6 +121,8 @@ pub(crate) struct View<'a> {
     pub(crate) primitive: PrimitiveId,
     /// The TTL of writes that have none.
     default_ttl_ms: Option<u64>,
+    /// The maximum size of all entries of a cache on this partition. 0: no limit.
+    pub(crate) cache_bytes: u64,
 }
 
 impl View<'_> {
@@ -231,7 +233,7 @@ impl<'a> View<'a> {
         environment: Environment<'a>,
         primitive: PrimitiveId,
     ) -> Self {
-        Self { store, environment, primitive, default_ttl_ms: None }
+        Self { store, environment, primitive, default_ttl_ms: None, cache_bytes: 0 }
     }
 
     /// Read access to the records of `contents`; see [`crate::records::contents`].
@@ -341,7 +343,8 @@ impl<'a> Context<'a> {
     /// Read access to the same primitive.
     pub(crate) fn view(&self) -> View<'_> {
         let default_ttl_ms = self.cache.as_ref().and_then(|cache| cache.default_ttl_ms());
-        View { default_ttl_ms, ..View::new(&*self.store, self.environment, self.records) }
+        let cache_bytes = self.cache.as_ref().map_or(0, |cache| cache.max_bytes());
+        View { default_ttl_ms, cache_bytes, ..View::new(&*self.store, self.environment, self.records) }
     }
 
     /// Sets a record.

@@ -12,7 +12,7 @@ use synod_types::LogTime;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
 use crate::engine::timers::StoredTimer;
-use crate::features::cache::{CacheEntries, CacheEntry};
+use crate::features::cache::{self, CacheEntries, CacheEntry};
 use crate::records::deadlines;
 use crate::records::keys::{Record, Timer};
 use crate::records::page::{Page, first_key};
@@ -134,7 +134,11 @@ pub(crate) fn change<R>(
         contents.delete(Record::Item, key)?;
     }
     if contents.cache().is_some() {
-        contents.resize_entry(key, before, exists.then(|| collection.entry_bytes(key)));
+        let after = exists.then(|| collection.entry_bytes(key));
+        if after > before {
+            cache::check_fit(&contents.view(), after.unwrap_or(0))?;
+        }
+        contents.resize_entry(key, before, after);
     }
     match (existed, exists) {
         (false, true) => header.keys += 1,

@@ -25,9 +25,9 @@ pub(crate) use stats::stats;
 use prost::Message as _;
 use synod_proto::primitive::v1::Eviction;
 use synod_storage::state::{Blob, Fault, StateRead, StateStore, Table};
-use synod_types::PrimitiveId;
+use synod_types::{ErrorCode, PrimitiveId};
 
-use crate::engine::context::{Outcome, decode};
+use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::records::keys;
 
@@ -108,6 +108,19 @@ const fn exceeds(size: u64, max: u64) -> bool {
     max != 0 && size > max
 }
 
+/// Rejects an entry with `Invalid` if it alone exceeds the limit of a cache: all others would be evicted, and then this one.
+pub(crate) fn check_fit(view: &View<'_>, entry_bytes: u64) -> Outcome<()> {
+    let max = view.cache_bytes;
+    if !exceeds(entry_bytes, max) || view.environment.is_first_level() {
+        return Ok(());
+    }
+    let message = format!(
+        "the entry would have {entry_bytes} bytes, but the cache holds at most {max} on each partition: store less under \
+         this key, or raise max_bytes"
+    );
+    Err(Failure::rejected(ErrorCode::Invalid, message))
+}
+
 impl Cache {
     pub(crate) fn read(store: &dyn StateRead, primitive: PrimitiveId) -> Outcome<Option<Self>> {
         let stored = store.get(Table::Registry, &keys::registry_cache(primitive))?;
@@ -131,6 +144,11 @@ impl Cache {
     /// The TTL of writes that have none.
     pub(crate) fn default_ttl_ms(&self) -> Option<u64> {
         Some(self.limits.default_ttl_ms).filter(|ttl_ms| *ttl_ms != 0)
+    }
+
+    /// The maximum size of all entries on this partition. 0: no limit.
+    pub(crate) const fn max_bytes(&self) -> u64 {
+        self.limits.max_bytes
     }
 
     /// Counts a change of an entry, from its size before to its size afterward. An entry that does not exist has no size.

@@ -12,7 +12,7 @@ use synod_proto::primitive::v1::{
 };
 use synod_proto::samples::Samples;
 use synod_proto::{hash, map};
-use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind, SlotTable};
+use synod_types::{ErrorCode, FeatureLevel, PrimitiveId, PrimitiveKind, SlotTable};
 
 use super::*;
 use crate::testing::{Machine, described};
@@ -205,6 +205,44 @@ proptest! {
             let found = found.unwrap().entries;
             let bytes = found.iter().map(|entry| entry.bytes).sum::<u64>();
             prop_assert_eq!(state.size(), (found.len() as u64, bytes));
+        }
+    }
+}
+
+#[test]
+fn entry_that_can_never_fit_is_rejected_by_every_write() {
+    use map::v1::transact_request::{Operation as Numbered, operation::Operation as Part};
+    let (key, value) = (|| "k".to_owned(), || bytes::Bytes::from(vec![0; 100]));
+    let put = map::v1::PutRequest { key: key(), value: value(), ..Default::default() };
+    let operations = vec![Numbered { operation: Some(Part::Put(put.clone())), number: 0 }];
+    let fields = vec![hash::v1::Field { name: "g".into(), value: value().slice(..95), version: 0 }];
+    for write in [
+        Operation::MapPut(put),
+        Operation::MapInsert(map::v1::InsertRequest {
+            key: "new".into(),
+            value: value(),
+            ..Default::default()
+        }),
+        Operation::MapUpdate(map::v1::UpdateRequest { key: key(), value: value(), ..Default::default() }),
+        Operation::MapIncrement(map::v1::IncrementRequest { key: key().repeat(100), ..Default::default() }),
+        Operation::MapTransact(map::v1::TransactRequest { operations: operations.clone(), primitive: None }),
+        Operation::MapPrepare(map::v1::PrepareRequest { operations, timeout_ms: 100, transaction: None }),
+        // The field fits alone, but not with the other one of its key.
+        Operation::HashSet(hash::v1::SetRequest { key: key(), fields, ..Default::default() }),
+        Operation::HashIncrement(hash::v1::IncrementRequest {
+            key: key(),
+            name: key().repeat(95),
+            ..Default::default()
+        }),
+    ] {
+        for (level, result) in
+            [(FeatureLevel::LATEST, Err(ErrorCode::Invalid)), (FeatureLevel::FIRST, Ok(()))]
+        {
+            let mut cache = Tested::new(write.kind().unwrap());
+            cache.machine.level = level;
+            cache.configure(Some(Eviction { max_bytes: 100, ..entries(0) })).unwrap();
+            cache.put("k");
+            assert_eq!(cache.machine.apply::<()>(cache.id, write.clone()), result, "{write:?}");
         }
     }
 }

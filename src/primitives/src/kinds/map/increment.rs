@@ -7,6 +7,7 @@ use super::Write;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::features::cache;
 use crate::records::number;
 
 impl Apply for IncrementRequest {
@@ -24,6 +25,7 @@ impl Apply for IncrementRequest {
             None => context.view().ttl_ms(None),
         };
         let write = Write { value: value.to_string().into(), ttl_ms };
+        cache::check_fit(&context.view(), (self.key.len() + write.value.len()) as u64)?;
         let version = context.version();
         super::write(context, version, self.key, write, found)?;
         Ok(IncrementResponse { value, version: version.get() })

@@ -11,7 +11,7 @@ use crate::engine::context::{Context, Failure, Outcome, View};
 /// Rejects with `AlreadyExists` if the key exists.
 pub(super) fn plan(request: InsertRequest, view: &View<'_>) -> Outcome<Plan> {
     bounds::key(&view.environment, "key", &request.key)?;
-    bounds::value(view.limits(), &request.value)?;
+    super::check_value(view, &request.key, &request.value)?;
     bounds::ttl(request.ttl_ms)?;
     if let Some(found) = super::read(view, &request.key)? {
         let message = format!("the key already exists, with version {}", found.version);

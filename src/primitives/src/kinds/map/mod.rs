@@ -119,6 +119,12 @@ const fn entry_bytes(key: &str, item: &Item) -> u64 {
     (key.len() + item.value.len()) as u64
 }
 
+/// Rejects a value that is too large for a map, or for its cache.
+fn check_value(view: &View<'_>, key: &str, value: &Bytes) -> Outcome<()> {
+    crate::engine::bounds::value(view.limits(), value)?;
+    cache::check_fit(view, (key.len() + value.len()) as u64)
+}
+
 /// The entry of a key, for a write. Rejects with `Locked` if a transaction has locked the key.
 fn read(view: &View<'_>, key: &str) -> Outcome<Option<Item>> {
     let found = purge::read(view, key.as_bytes())?;

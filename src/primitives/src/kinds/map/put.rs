@@ -8,11 +8,11 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome, View};
 use crate::records::item::Item;
 
-/// Rejects with `Conflict` if the entry does not have the expected version. A put without a TTL changes nothing if the
-/// entry already has this value and no TTL.
+/// Rejects with `Conflict` if the entry does not have the expected version. With `skip_if_equal`, and at the first
+/// feature level, a put without a TTL changes nothing if the entry already has this value and no TTL.
 pub(super) fn plan(request: PutRequest, view: &View<'_>) -> Outcome<Plan> {
     bounds::key(&view.environment, "key", &request.key)?;
-    bounds::value(view.limits(), &request.value)?;
+    super::check_value(view, &request.key, &request.value)?;
     bounds::ttl(request.ttl_ms)?;
     let found = super::read(view, &request.key)?;
     Item::expect_version(found.as_ref(), request.expected_version)?;

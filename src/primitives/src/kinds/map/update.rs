@@ -11,7 +11,7 @@ use crate::records::item::Item;
 /// Rejects with `NotFound` if the key does not exist, and with `Conflict` if the entry has another version.
 pub(super) fn plan(request: UpdateRequest, view: &View<'_>) -> Outcome<Plan> {
     bounds::key(&view.environment, "key", &request.key)?;
-    bounds::value(view.limits(), &request.value)?;
+    super::check_value(view, &request.key, &request.value)?;
     bounds::ttl(request.ttl_ms)?;
     let found = super::read(view, &request.key)?.ok_or_else(super::no_entry)?;
     Item::expect_version(Some(&found), request.expected_version)?;

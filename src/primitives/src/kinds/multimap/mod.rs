@@ -129,6 +129,13 @@ impl StateMachine for MultiMap {
         collection::read(view, key, |_, found| Ok(found.version))
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, key: &str) -> Outcome<()> {
+        collection::change(context, key.as_bytes(), |contents, collection| {
+            collection.version = contents.version().get();
+            Ok(())
+        })
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         clear(context).map(drop)
     }
