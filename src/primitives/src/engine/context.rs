@@ -479,6 +479,16 @@ impl Context<'_> {
         contents::discard_chunks(self.store, &self.environment, prefix)
     }
 
+    /// Lets uploads remove the chunks of a content if they need their space.
+    pub(crate) fn mark_chunks_unused(&mut self, content: u64) -> Result<(), Fault> {
+        contents::mark_unused(self.store, &self.environment, &keys::chunks_of(self.records, content))
+    }
+
+    /// Removes unused chunks until the partition has space for a chunk of `added_bytes`.
+    pub(crate) fn free_chunks(&mut self, added_bytes: usize) -> Result<(), Fault> {
+        contents::free_chunks(self.store, self.environment.limits, added_bytes as u64)
+    }
+
     /// Removes the chunks of all contents.
     pub(crate) fn discard_all_chunks(&mut self) -> Result<(), Fault> {
         contents::discard_chunks(self.store, &self.environment, self.records.get().to_be_bytes().to_vec())

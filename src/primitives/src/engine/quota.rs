@@ -132,8 +132,8 @@ pub(crate) fn check_disk_space(
         return Ok(());
     }
     let message = format!(
-        "the objects of the partition have {bytes} bytes, and {added_bytes} more exceed the limit of {max}: delete objects and \
-         wait 5 minutes, or raise spec.limits.objectBytes"
+        "the objects of the partition have {bytes} bytes, and {added_bytes} more exceed the limit of {max}: delete objects, \
+         or raise spec.limits.objectBytes"
     );
     Err(Error::new(ErrorCode::ResourceExhausted, message))
 }

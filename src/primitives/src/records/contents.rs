@@ -5,14 +5,16 @@
 //! records are then removed in steps: the first [`AT_ONCE`] by the command itself, the others by timers. Nothing refers to
 //! them any more, so they can be removed in any order, also after the primitive was deleted.
 //!
+//! Chunks that are waiting for their removal are [listed](mark_unused), so that an upload can [have their space](free_chunks) at once.
+//!
 //! An index is never equal to the ID of a primitive, whose highest bit is set.
 
 use synod_storage::state::{Fault, KeyRange, StateStore, Table};
-use synod_types::PrimitiveId;
+use synod_types::{Limits, PrimitiveId};
 
 use crate::engine::context::Environment;
 use crate::engine::timers::{self, Due};
-use crate::records::keys::Timer;
+use crate::records::keys::{self, Record, Timer};
 
 /// What can be discarded, and in which steps. All replicas must use the same numbers.
 struct Steps {
@@ -31,6 +33,55 @@ const RECORDS: Steps = Steps { table: Table::Data, continues: PrimitiveId(1), at
 const CHUNKS: Steps = Steps { table: Table::Chunks, continues: PrimitiveId(2), at_once: 16, pause_ms: 10 };
 
 const ARCHIVE: Steps = Steps { table: Table::Archive, continues: PrimitiveId(3), ..RECORDS };
+
+/// How many chunks, and how many bytes of them, one command can remove to get their space. All replicas must use the same
+/// numbers.
+const FREED_MAX: usize = 512;
+const FREED_BYTES_MAX: u64 = 2 << 20;
+
+/// What a new chunk adds to the state at most: a small one stays in memory, as does the record of its upload.
+const STATE_BYTES: u64 = 8 << 10;
+
+/// The key that lists unused chunks. They belong to the partition, so to no primitive.
+fn unused(prefix: &[u8]) -> Vec<u8> {
+    keys::data(PrimitiveId(0), Record::Unused, prefix)
+}
+
+/// Lists the chunks with a prefix as unused, until they are [discarded](discard_chunks).
+pub(crate) fn mark_unused(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    prefix: &[u8],
+) -> Result<(), Fault> {
+    if environment.is_first_level() {
+        Ok(())
+    } else {
+        store.put(Table::Data, &unused(prefix), &[1]).map(drop)
+    }
+}
+
+/// Removes unused chunks of any primitive until the partition has space for a chunk of `added_bytes`.
+pub(crate) fn free_chunks(
+    store: &mut dyn StateStore,
+    limits: &Limits,
+    added_bytes: u64,
+) -> Result<(), Fault> {
+    let disk_bytes = store.disk_bytes();
+    for _ in 0..FREED_MAX {
+        let needs_disk = store.disk_bytes() + added_bytes > limits.object_bytes;
+        let needs_state = store.bytes() + STATE_BYTES > limits.state_bytes;
+        if !(needs_disk || needs_state) || disk_bytes - store.disk_bytes() >= FREED_BYTES_MAX {
+            break;
+        }
+        let Some(mark) = store.keys(Table::Data, KeyRange::prefix(unused(b""))).next() else { break };
+        let chunk = store.keys(Table::Chunks, KeyRange::prefix(keys::subkey(&mark))).next();
+        match chunk {
+            Some(chunk) => store.delete(Table::Chunks, &chunk)?,
+            None => store.delete(Table::Data, &mark)?,
+        };
+    }
+    Ok(())
+}
 
 /// Removes the records of the table `Data` whose keys start with `prefix`. Sets a timer if there are more than one step can
 /// remove.
@@ -86,7 +137,15 @@ fn step(
     for key in &discarded {
         store.delete(steps.table, key)?;
     }
-    if discarded.len() < steps.at_once {
+    let is_done = discarded.len() < steps.at_once;
+    if steps.table == Table::Chunks {
+        if is_done {
+            discard(store, environment, unused(&prefix))?;
+        } else {
+            mark_unused(store, environment, &prefix)?;
+        }
+    }
+    if is_done {
         return Ok(());
     }
     let timer = Timer { deadline: environment.now.plus_ms(steps.pause_ms), index: environment.index };
@@ -109,7 +168,11 @@ mod tests {
         let environment = machine.environment();
         discard_chunks(&mut machine.store, &environment, Vec::new()).unwrap();
         assert_eq!(machine.advance_ms(9), 0);
-        assert_eq!((machine.advance_ms(1), machine.store.len()), (1, 9));
+        assert_eq!(
+            (machine.advance_ms(1), machine.store.len()),
+            (1, 10),
+            "8 chunks, their mark and the timer"
+        );
         assert_eq!(machine.advance_ms(10), 1);
         assert!(machine.is_empty());
     }

@@ -34,7 +34,7 @@
 //! | map | `Decision` | index(8) | {participants, timer} |
 //! | set | `Header` | none | 1, elements (u64, little-endian) |
 //! | set | `Item` | element | item, without bytes |
-//! | lock, semaphore | `Header` | none, while in use | {last fence, holders, whether they are readers, waiters, timer of the lock delay?, permits} |
+//! | lock, semaphore | `Header` | none, while in use | {last fence, holders, whether they are readers, waiters, timer of the lock delay?, permits, its length ms} |
 //! | lock, semaphore | `Holder` | fence(8) | {requests, session, user}; a request is {request ID, reads, lease?, metadata, delay ms, permits, whether it outlives its session} |
 //! | lock, semaphore | `Queue` | index(8) | {request ID, session, reads, lease ms?, timer of the wait?, metadata, delay ms, permits, limit, user, whether it outlives its session} |
 //! | lock, semaphore | `Request` | request ID | {held: fence, or waiting: index} |
@@ -45,7 +45,7 @@
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
 //! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version} |
 //! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end, fence guard?} |
-//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals} |
+//! | stream | `Header` | none, while in use | {contents, last sequence, messages, bytes, subjects, consumers, waiting, timers, first unchecked sequence, contents of the messages, removals, timer of the cleanup?} |
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
@@ -63,6 +63,7 @@
 //! | list | `Node` | tree(8) 0(8) node(8) | 1, for a node that a trim has detached |
 //! | counter, list, bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
+//! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //!
 //! In the contents of a primitive:
@@ -72,7 +73,7 @@
 //! | multimap, hash | `Item` | key | {tree, deadline ms of the key?, timer?, version of a multimap} |
 //! | indexed-map | `Item` | index(8) | {key, value, version, timer?} |
 //! | indexed-map | `Request` | key | index(8) |
-//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?} |
+//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?, maximum of deliveries} |
 //! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
@@ -82,10 +83,13 @@
 //! | keyspace | `User` | name | {hash of the password, index of its last change, roles}; a role is {name, ID} |
 //! | keyspace | `User` | none | {key that signs tokens, ID of the role "root"} |
 //! | keyspace | `Role` | name | {ID, permissions}; a permission is an `authpb.Permission` |
-//! | stream | `Item` | sequence(8) | `synod.stream.v1.Message` without the sequence number |
+//! | stream | `Item` | sequence(8) | `synod.stream.v1.Message` without the sequence number; field 15 is its log time, if that is not its time |
 //! | stream | `Subject` | subject `\0` sequence(8) | {messages of the subject, if this is the last one} |
-//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals} |
+//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals, timer of failures?, first unchecked `Holder`, whether it keeps removed messages} |
 //! | stream | `Holder` | consumer(8) deadline ms(8) sequence(8) | {deliveries, acknowledgment wait ms} |
+//! | stream | `Delivered` | sequence(8) consumer(8) | {deadline ms, name of the consumer} |
+//! | stream | `Removed` | first sequence(8) | {last sequence} |
+//! | stream | `Retired` | consumer(8) | 1 |
 //! | stream | `Interest` | sequence(8) consumer(8) | 1 |
 //! | stream | `Request` | message ID | {sequence, time ms} |
 //! | stream | `Change` | sequence(8) | 1, message ID |
@@ -110,11 +114,12 @@
 //! - map and set: the key or element; none to continue a clear
 //! - map: 255 partition(4) index(8) reports(1) for a transaction
 //! - lock: `l` request ID for a lease, `w` index(8) for a wait, `d` for the lock delay
-//! - queue: index(8) for a wait, `c` to continue to deliver
+//! - queue: index(8) for a wait, `c` to continue to deliver, `l` and a subkey of `Item` to apply a lower maximum of deliveries
 //! - keyspace: `c` to continue a compaction, `a` to compact by age
 //! - list: `c` to continue a trim
 //! - stream: consumer(8) index(8) for a wait; `d` or `e` and the name of a consumer for its next delivery or its expiry; `s`
-//!   consumer(8) to continue to deliver; `r` to remove messages; `f` to forget message IDs
+//!   consumer(8) to continue to deliver; `r` to remove messages; `f` to forget message IDs; `x` and the name of a
+//!   consumer for its failures; `c` to continue the cleanup
 //! - all: none for the alarm
 //! - caches: byte 255 to continue to count
 //!
@@ -166,6 +171,14 @@ pub enum Record {
     User = 18,
     /// The roles of the users of a keyspace, by name.
     Role = 19,
+    /// The pending messages of the consumers of a stream, by sequence number.
+    Delivered = 24,
+    /// The messages that a stream has removed, and that consumers might still have pending.
+    Removed = 25,
+    /// The deleted consumers of a stream that still have pending messages.
+    Retired = 26,
+    /// The chunks that belong to no object and no upload.
+    Unused = 27,
 }
 
 /// A key of `Registry` by primitive ID.

@@ -20,7 +20,7 @@ use crate::handle::Handle;
 ///
 /// The stream ends with an error if the content does not have the size and the SHA-256 of the object. So the content is complete
 /// only when the stream has ended without an error. If the object is replaced or deleted, its content stays readable for 5
-/// minutes. After that, the stream returns [`ErrorCode::Conflict`].
+/// minutes, unless an upload needs its space. After that, the stream returns [`ErrorCode::Conflict`].
 pub struct Object {
     info: Info,
     content: BoxStream<'static, Result<Bytes>>,

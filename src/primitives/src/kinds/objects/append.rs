@@ -34,6 +34,7 @@ impl Apply for AppendRequest {
             let message = format!("chunk {} of the upload is missing: append it first", upload.chunks);
             return Err(Failure::rejected(ErrorCode::NotFound, message));
         }
+        transition.context.free_chunks(self.data.len())?;
         transition.context.check_disk_space(self.data.len())?;
         upload.digest = digest::update(&upload.digest, &self.data)?;
         transition.contents().put_chunk(upload.content, self.number, &self.data)?;

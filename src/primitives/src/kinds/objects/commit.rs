@@ -9,7 +9,7 @@ use super::transition::Transition;
 use super::{check_upload_id, digest};
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
-use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::features::options::SharedOptions;
 
 /// Maximum size of the metadata of an object.
@@ -24,13 +24,11 @@ impl Apply for CommitRequest {
         bounds::text("metadata", &self.metadata, METADATA_BYTES_MAX)?;
         bounds::ttl(self.ttl_ms)?;
         let options = SharedOptions::read(context)?;
-        let (version, modified_ms) = (context.version().get(), context.now().get());
+        let (version, modified_ms) = (context.version().get(), context.environment.wall_ms());
         let mut transition = Transition::start(context)?;
         let found = transition.upload(&self.upload_id)?;
         if found.is_none()
-            && let Some(object) = transition.object(&self.name)?
-            && object.upload_id == self.upload_id
-            && is_expected(&self, object.chunks, object.size, &object.sha256)
+            && let Some(object) = committed(&transition.contents().view(), &self)?
         {
             return Ok(CommitResponse { object: Some(object.described(self.name)) });
         }
@@ -41,6 +39,9 @@ impl Apply for CommitRequest {
         }
         let current = transition.object(&self.name)?.map_or(0, |object| object.version);
         if let Some(expected) = self.expected_version.filter(|expected| *expected != current) {
+            if let Some(object) = discard_repetition(transition, &self, found)? {
+                return Ok(CommitResponse { object: Some(object.described(self.name)) });
+            }
             let message = format!("expected version {expected}, but found version {current}");
             return Err(Failure::rejected(ErrorCode::Conflict, message));
         }
@@ -67,6 +68,37 @@ impl Apply for CommitRequest {
         transition.finish()?;
         Ok(CommitResponse { object })
     }
+}
+
+/// The object that an earlier commit of the same upload has stored, unless the upload has started again.
+pub(super) fn committed(contents: &View<'_>, request: &CommitRequest) -> Outcome<Option<Stored>> {
+    let is_same = |object: &Stored| {
+        object.upload_id == request.upload_id
+            && is_expected(request, object.chunks, object.size, &object.sha256)
+    };
+    let object = Stored::read(contents, &request.name)?.filter(is_same);
+    Ok(if Upload::read(contents, &request.upload_id)?.is_none() { object } else { None })
+}
+
+/// Removes an upload that repeats the one of the stored object, and returns this object. A client that has missed the response
+/// of its commit finds no upload to resume, and sends everything again.
+fn discard_repetition(
+    mut transition: Transition<'_, '_>,
+    request: &CommitRequest,
+    upload: Option<Upload>,
+) -> Outcome<Option<Stored>> {
+    let (Some(upload), Some(object)) = (upload, transition.object(&request.name)?) else { return Ok(None) };
+    let sha256 = digest::finish(&upload.digest)?;
+    let is_same = (&object.upload_id, &object.metadata, &object.sha256)
+        == (&request.upload_id, &request.metadata, &sha256)
+        && is_expected(request, upload.chunks, upload.size, &sha256);
+    if !is_same || transition.context.environment.is_first_level() {
+        return Ok(None);
+    }
+    transition.contents().discard_chunks(upload.content)?;
+    transition.remove_upload(&request.upload_id, &upload)?;
+    transition.finish()?;
+    Ok(Some(object))
 }
 
 /// Whether this is the content that the request expects.

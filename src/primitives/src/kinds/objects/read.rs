@@ -36,10 +36,8 @@ impl Execute for ReadRequest {
     fn execute(&self, view: &View<'_>) -> Outcome<ReadResponse> {
         let chunk = contents(view)?.chunk(self.content, self.number)?;
         let data = chunk.ok_or_else(|| {
-            let message = format!(
-                "chunk {} not found: the object was replaced or deleted more than 5 minutes ago",
-                self.number
-            );
+            let message =
+                format!("chunk {} not found: the object was replaced or deleted; read it again", self.number);
             Failure::rejected(ErrorCode::NotFound, message)
         })?;
         Ok(ReadResponse { data: Bytes::from_owner(data) })

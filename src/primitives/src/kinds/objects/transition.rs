@@ -84,6 +84,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         }
         if object.chunks > 0 {
             self.header.replaced += 1;
+            self.contents().mark_chunks_unused(object.content)?;
             self.set_deadline(CONTENT, &object.content.to_be_bytes(), READERS_MS)?;
         }
         Ok(true)
