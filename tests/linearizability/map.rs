@@ -11,7 +11,7 @@ use crate::assertions::{accept, answered, millis, ms, open, reject};
 
 type Op = Operation<Input, Answer<Output>>;
 
-const MODEL: MapModel = MapModel { clock: ClockBound::EXACT };
+const MODEL: MapModel = MapModel { clock: ClockBound::EXACT, can_be_first_level: false };
 const SHARD: Shard = Shard { primitive: PrimitiveId(1), partition: PartitionId(0) };
 
 fn done(from: u64, to: u64, action: Action, answer: Answer<Output>) -> Op {
@@ -74,14 +74,16 @@ fn keys_are_checked_separately() {
 }
 
 #[test]
-fn identical_put_changes_nothing_without_ttl() {
+fn identical_put_keeps_the_version_only_at_the_first_level_and_without_ttl() {
     let first = || put(0, 1, "k", "a", written(5, None));
-    accept(&MODEL, &[first(), put(2, 3, "k", "a", written(5, Some(versioned("a", 5))))]);
-    reject(&MODEL, &[first(), put(2, 3, "k", "a", written(6, Some(versioned("a", 5))))], 1);
+    let first_level = MapModel { can_be_first_level: true, ..MODEL };
+    accept(&first_level, &[first(), put(2, 3, "k", "a", written(5, Some(versioned("a", 5))))]);
+    reject(&MODEL, &[first(), put(2, 3, "k", "a", written(5, Some(versioned("a", 5))))], 1);
+    accept(&MODEL, &[first(), put(2, 3, "k", "a", written(6, Some(versioned("a", 5))))]);
     let with_ttl = EntryAction::Put { value: "a".into(), ttl: Some(millis(1)), expected: 0 };
     let again = |version| one(2, 3, "k", with_ttl.clone(), Ok(written(version, Some(versioned("a", 5)))));
     accept(&MODEL, &[first(), again(6)]);
-    reject(&MODEL, &[first(), again(5)], 1);
+    reject(&first_level, &[first(), again(5)], 1);
 }
 
 #[test]

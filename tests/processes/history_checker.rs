@@ -23,7 +23,12 @@ pub(crate) struct Acknowledged {
 
 /// Checks the recorded history of all writers. Every counter must have been read at the end.
 pub(crate) fn check_history(history: &[Op]) -> Acknowledged {
-    let report = check(&PrimitivesModel::new(ClockBound::default()), history, Budget::default()).unwrap();
+    let report = check(
+        &PrimitivesModel::new(ClockBound::default()).with_first_level(true),
+        history,
+        Budget::default(),
+    )
+    .unwrap();
     assert!(report.is_linearizable(), "{report}");
     println!(
         "{} operations, {} of unknown outcome, are linearizable: {} partitions, {} steps",

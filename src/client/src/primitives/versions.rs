@@ -12,7 +12,8 @@ macro_rules! versioned {
     ($handle:ident $(, $query:ident)?) => {
         impl $handle {
             /// Writes through this handle fail with [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict) unless the
-            /// data has this [version](Self::version). 0: there must be no data.
+            /// data has this [version](Self::version). 0: there must be no data. A write that succeeds gives existing data a new
+            /// version, also if it changes nothing else.
             #[must_use]
             pub const fn if_version(mut self, version: synod_types::Version) -> Self {
                 self.handle.if_version = Some(version.get());

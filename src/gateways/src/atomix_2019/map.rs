@@ -61,7 +61,12 @@ impl Call {
     /// Sets an entry. `expected` 0: any version, or no entry.
     async fn put(&mut self, put: synod::PutRequest) -> Result<Outcome, Status> {
         let key = put.key.clone();
-        let written = self.write(put, |services, request| Map::put(services, request)).await;
+        let plain = synod::PutRequest { skip_if_equal: false, ..put.clone() };
+        let mut written = self.write(put, |services, request| Map::put(services, request)).await;
+        // The first feature level does not know the field, and always skips an equal value.
+        if written.as_ref().is_err_and(|status| code(status) == ErrorCode::NotSupported) {
+            written = self.write(plain, |services, request| Map::put(services, request)).await;
+        }
         let Some(written) = unless(written, &[ErrorCode::Conflict])? else { return self.failed(&key).await };
         let synod::PutResponse { version, previous } = written.into_inner();
         let is_unchanged = previous.as_ref().is_some_and(|previous| previous.version == version);
@@ -156,7 +161,7 @@ service! { MapService for Map;
             call.insert(synod::InsertRequest { primitive, key, value, ttl_ms }).await?
         } else {
             let expected_version = version.max(0).unsigned_abs();
-            call.put(synod::PutRequest { primitive, key, value, ttl_ms, expected_version }).await?
+            call.put(synod::PutRequest { primitive, key, value, ttl_ms, expected_version, skip_if_equal: true }).await?
         };
         let (previous_value, previous_version) = fields(previous);
         Ok(Response::new(PutResponse { header, status: status.into(), previous_value, previous_version }))
@@ -171,7 +176,7 @@ service! { MapService for Map;
                 break call.failed(&key).await?;
             };
             let (primitive, key, value) = (Some(call.reference()), key.clone(), new_value.clone());
-            let put = synod::PutRequest { primitive, key, value, ttl_ms, expected_version };
+            let put = synod::PutRequest { primitive, key, value, ttl_ms, expected_version, skip_if_equal: true };
             let outcome = call.put(put).await?;
             if condition.is_decided(&outcome) {
                 break outcome;

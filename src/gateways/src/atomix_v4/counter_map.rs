@@ -102,7 +102,7 @@ impl CounterMap for Gateway {
 
     async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
         let SetRequest { id, key, value } = request.into_inner();
-        let written = self.numbers(id).put(key, value.to_string()).await.map_err(status)?;
+        let written = self.numbers(id).put(key, value.to_string()).skip_if_equal().await.map_err(status)?;
         let prev_value = written.previous.map(|previous| number(&previous.value)).transpose()?;
         Ok(Response::new(SetResponse { prev_value: prev_value.unwrap_or_default() }))
     }

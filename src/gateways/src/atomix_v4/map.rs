@@ -66,7 +66,7 @@ fn watched(step: Watched<Found, Change>) -> Option<EntriesResponse> {
 fn operate(transaction: Transaction, operation: Operation) -> Result<Transaction, Status> {
     let (transaction, ttl, version) = match operation.operation {
         Some(What::Put(commit_request::Put { key, value, ttl, prev_version })) => {
-            (transaction.put(key, value), ttl, prev_version)
+            (transaction.put(key, value).skip_if_equal(), ttl, prev_version)
         }
         Some(What::Insert(commit_request::Insert { key, value, ttl })) => {
             (transaction.insert(key, value), ttl, 0)
@@ -123,7 +123,7 @@ impl Map for Gateway {
 
     async fn put(&self, request: Request<PutRequest>) -> Answer<PutResponse> {
         let PutRequest { id, key, value, ttl: time, prev_version } = request.into_inner();
-        let mut put = self.map(id).put(key, value);
+        let mut put = self.map(id).put(key, value).skip_if_equal();
         if let Some(ttl) = ttl(time)? {
             put = put.ttl(ttl);
         }

@@ -62,6 +62,16 @@ pub(crate) trait StateMachine: Sync {
         Err(crate::features::versions::unversioned())
     }
 
+    /// Gives existing data the version of this command, and changes nothing else. By default, every command does that itself.
+    fn renew_version(&self, _: &mut Context<'_>, _key: &str) -> Outcome<()> {
+        Ok(())
+    }
+
+    /// Whether a command repeats the one that wrote the current version, and so changes nothing. By default, this is unknown.
+    fn is_retry(&self, _: &View<'_>, _: &Command) -> Outcome<bool> {
+        Ok(false)
+    }
+
     /// How to move a value to another primitive, or `None` if there is no value. See [`crate::features::moves`].
     fn plan_move(&self, _: &View<'_>, _: &MoveRequest) -> Outcome<Option<Move>> {
         Err(not_supported())

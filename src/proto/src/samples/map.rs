@@ -49,7 +49,9 @@ impl Samples {
         let (value, ttl_ms) = self.value(random);
         let (primitive, expected_version) = (None, self.known(random));
         match random.below(7) {
-            0 | 1 => What::Put(wire::PutRequest { primitive, key, value, ttl_ms, expected_version }),
+            0 | 1 => {
+                What::Put(wire::PutRequest { key, value, ttl_ms, expected_version, ..Default::default() })
+            }
             2 => What::Insert(wire::InsertRequest { primitive, key, value, ttl_ms }),
             3 | 4 => What::Update(wire::UpdateRequest { primitive, key, value, ttl_ms, expected_version }),
             5 => What::Remove(wire::RemoveRequest { primitive, key, expected_version }),

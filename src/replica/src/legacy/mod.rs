@@ -9,6 +9,7 @@
 //! | a read of a missing primitive returns `UnknownPrimitive` | `must_exist` is set |
 //! | a watch of a missing primitive delivers the events after its creation | the watch is redirected then |
 //! | adding an existing element to a set keeps its TTL | the command expects version 0 |
+//! | a put of an equal value changes nothing | `skip_if_equal` is set, from feature level 2 on |
 //! | the list of primitives has no pages | one reply, or an error |
 //! | there is no `Locked` | `Unavailable`, which it retries, or `Timeout` if the result is final |
 //!
@@ -33,6 +34,7 @@ use prost::Message as _;
 use synod_primitives::{description_of, descriptions, is_registered};
 use synod_proto::decode_request;
 use synod_proto::map::v1::LocksResponse;
+use synod_proto::map::v1::transact_request::operation::Operation as Part;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
 use synod_proto::primitive::v1::{Command, Create, Describe, DescribeResponse, Description, Query};
@@ -41,7 +43,9 @@ use synod_proto::set::v1::AddResponse;
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
 use synod_transactions::locks_of_command;
-use synod_types::{Error, ErrorCode, Position, PrimitiveId, PrimitiveKind, Sequence, SessionId};
+use synod_types::{
+    Error, ErrorCode, FeatureLevel, Position, PrimitiveId, PrimitiveKind, Sequence, SessionId,
+};
 
 use self::ids::Alias;
 use crate::event::ClientId;
@@ -130,6 +134,9 @@ impl LegacyClients {
                 check_unlocked(machine, &command)?;
                 if is_set_add {
                     command.expected_version = Some(0);
+                }
+                if machine.configuration().feature_level > FeatureLevel::FIRST {
+                    skip_equal_values(&mut command);
                 }
                 propose.command = command.encode_to_vec().into();
             }
@@ -381,6 +388,21 @@ fn list(machine: &Machine, is_wanted: impl Fn(&Description) -> bool) -> Result<V
         }
     }
     Ok(primitives)
+}
+
+/// Lets the puts of a command change nothing if the entry has their value.
+fn skip_equal_values(command: &mut Command) {
+    match &mut command.operation {
+        Some(Write::MapPut(put)) => put.skip_if_equal = true,
+        Some(Write::MapTransact(transact)) => {
+            for operation in &mut transact.operations {
+                if let Some(Part::Put(put)) = &mut operation.operation {
+                    put.skip_if_equal = true;
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Rejects a write to a key that a transaction has locked, before it uses up its sequence number.

@@ -34,7 +34,11 @@ use super::Machine;
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
 /// What each level after the first one added, in the order of the levels.
-const ADDED: &[Feature] = &[];
+const ADDED: &[Feature] = &[
+    Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 301, 6], value: None },
+    Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 306, 2, 1, 6], value: None },
+    Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 308, 2, 1, 6], value: None },
+];
 
 /// Something that a feature level added to the log.
 #[derive(Debug, PartialEq, Eq)]

@@ -111,7 +111,7 @@ async fn write(group: &Group, kind: PrimitiveKind, name: &str, item: Item) -> Re
     let Item { key, value, .. } = item;
     match kind {
         PrimitiveKind::Map => {
-            group.map(name).put(key, value).await?;
+            group.map(name).put(key, value).skip_if_equal().await?;
         }
         PrimitiveKind::Set => {
             group.set(name).add(key).await?;

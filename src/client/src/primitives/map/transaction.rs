@@ -108,6 +108,15 @@ impl Transaction {
         self
     }
 
+    /// Lets the preceding put change nothing if the entry has its value, as [`Put::skip_if_equal`](super::Put::skip_if_equal).
+    pub fn skip_if_equal(mut self) -> Self {
+        match self.operations.last_mut() {
+            Some(What::Put(put)) => put.skip_if_equal = true,
+            _ => self.set_problem("skip_if_equal must follow a put"),
+        }
+        self
+    }
+
     /// Removes the entry of the preceding put, insert or update after this time: 1 millisecond to 10 years [default:
     /// never].
     pub fn ttl(mut self, ttl: Duration) -> Self {
@@ -128,6 +137,23 @@ impl Transaction {
     /// on a partition. Its message starts with the number of the operation. [`ErrorCode::Conflict`] if a key is used twice.
     /// [`ErrorCode::Locked`] if another transaction has used a key for the whole request timeout. See also [`Error`].
     pub async fn commit(self) -> Result<Vec<TransactionResult>> {
+        let skips = self.operations.iter().any(|what| matches!(what, What::Put(put) if put.skip_if_equal));
+        let copy = skips.then(|| self.clone());
+        match (self.execute().await, copy) {
+            // The first feature level does not know the field, and always skips an equal value.
+            (Err(error), Some(mut plain)) if error.code() == ErrorCode::NotSupported => {
+                for what in &mut plain.operations {
+                    if let What::Put(put) = what {
+                        put.skip_if_equal = false;
+                    }
+                }
+                plain.execute().await
+            }
+            (results, _) => results,
+        }
+    }
+
+    async fn execute(self) -> Result<Vec<TransactionResult>> {
         if let Some(problem) = self.problem {
             return Err(problem);
         }

@@ -5,7 +5,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use synod_proto::map::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
-use synod_types::Version;
+use synod_types::{ErrorCode, Version};
 
 use super::written;
 use crate::error::Result;
@@ -17,8 +17,7 @@ ttl!("entry": Put, Insert, Update);
 
 /// A pending [`Map::put`](super::Map::put). Awaiting it sends the write.
 ///
-/// Storing the same bytes again changes nothing if neither the entry nor the put has a TTL: the entry keeps its version,
-/// and there is no event.
+/// Storing the same bytes again creates a new version and an event, too. See [`Put::skip_if_equal`].
 #[derive(Clone, Debug)]
 #[must_use = "nothing is written until it is awaited"]
 pub struct Put {
@@ -33,9 +32,16 @@ impl Put {
     }
 
     /// Writes only if the entry has this version. Otherwise fails with
-    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict), also if the key does not exist.
+    /// [`ErrorCode::Conflict`], also if the key does not exist.
     pub const fn if_version(mut self, version: Version) -> Self {
         self.expected = Some(version);
+        self
+    }
+
+    /// Changes nothing if the entry has this value, and neither the entry nor the put has a TTL: the entry keeps its version,
+    /// and there is no event. So several such puts with the same [`Put::if_version`] can succeed.
+    pub const fn skip_if_equal(mut self) -> Self {
+        self.request.skip_if_equal = true;
         self
     }
 }
@@ -48,8 +54,16 @@ impl IntoFuture for Put {
         async move {
             let expected_version = expected(self.expected)?;
             let partition = self.handle.partition_of(&self.request.key);
-            let put = Write::MapPut(wire::PutRequest { expected_version, ..self.request });
-            let response: wire::PutResponse = self.handle.write(partition, put).await?;
+            let put = wire::PutRequest { expected_version, ..self.request };
+            let plain = put.skip_if_equal.then(|| wire::PutRequest { skip_if_equal: false, ..put.clone() });
+            let response: wire::PutResponse =
+                match (self.handle.write(partition, Write::MapPut(put)).await, plain) {
+                    // The first feature level does not know the field, and always skips an equal value.
+                    (Err(error), Some(plain)) if error.code() == ErrorCode::NotSupported => {
+                        self.handle.write(partition, Write::MapPut(plain)).await?
+                    }
+                    (response, _) => response?,
+                };
             Ok(written(response.version, response.previous))
         }
         .boxed()
@@ -100,7 +114,7 @@ impl Update {
     }
 
     /// Writes only if the entry has this version. Otherwise fails with
-    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict).
+    /// [`ErrorCode::Conflict`].
     pub const fn if_version(mut self, version: Version) -> Self {
         self.expected = Some(version);
         self
@@ -138,8 +152,8 @@ impl Remove {
     }
 
     /// Removes the entry only if it has this version. Otherwise fails with
-    /// [`ErrorCode::Conflict`](synod_types::ErrorCode::Conflict), or with
-    /// [`ErrorCode::NotFound`](synod_types::ErrorCode::NotFound) if the key does not exist.
+    /// [`ErrorCode::Conflict`], or with
+    /// [`ErrorCode::NotFound`] if the key does not exist.
     pub const fn if_version(mut self, version: Version) -> Self {
         self.expected = Some(version);
         self

@@ -31,6 +31,8 @@ async fn map_writes_have_the_conditions_and_errors_of_atomix() {
     let second = map.put(put("a", "2", first.version)).await.unwrap().into_inner();
     let previous = second.prev_value.unwrap();
     assert_eq!((previous.value, previous.version), ("1".into(), first.version));
+    let equal = map.put(put("a", "2", second.version)).await.unwrap().into_inner();
+    assert_eq!(equal.version, second.version, "an equal value keeps the version");
 
     let insert = |key: &str| InsertRequest { id: id("users"), key: key.into(), value: "3".into(), ttl: None };
     assert_eq!(code(map.insert(insert("a")).await), Code::AlreadyExists);
@@ -130,6 +132,14 @@ async fn transaction_over_several_partitions_is_executed_completely_or_not_at_al
     assert_eq!(server.group.map("users").len().await.unwrap(), 4);
     let nothing = CommitRequest { id: id("users"), operations: Vec::new() };
     assert!(map.commit(nothing).await.unwrap().into_inner().results.is_empty());
+    let equal = |key: &str| {
+        operation(What::Put(commit_request::Put { key: key.into(), value: "2".into(), ..Default::default() }))
+    };
+    let puts = CommitRequest { id: id("users"), operations: ["a", "b", "c", "d"].map(equal).into() };
+    for result in map.commit(puts).await.unwrap().into_inner().results {
+        let Some(Done::Put(put)) = result.result else { panic!("not the result of a put") };
+        assert_eq!(put.version, put.prev_value.unwrap().version, "an equal value keeps the version");
+    }
 }
 
 #[tokio::test]

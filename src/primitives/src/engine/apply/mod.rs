@@ -83,10 +83,11 @@ fn dispatch(
     if let Some(guard) = &guard {
         fences::check(&*store, &environment, primitive, guard)?;
     }
-    if let (Some(expected), Some(operation)) = (expected_version, &operation) {
-        versions::check(&View::new(&*store, environment, primitive), operation, expected)?;
+    let mut expected = None;
+    if let (Some(version), Some(operation)) = (expected_version, &operation) {
+        expected = versions::check(&View::new(&*store, environment, primitive), operation, version)?;
     }
-    match operation.ok_or_else(not_supported)? {
+    let response = match operation.ok_or_else(not_supported)? {
         Operation::Create(create) => {
             let created =
                 registry::create(store, &environment, primitive, create, Lifetime::UntilDeleted, changes)?;
@@ -106,7 +107,11 @@ fn dispatch(
             move_value(store, environment, source, (first_use, guard), &request, changes)
         }
         command => run(store, environment, primitive, (first_use, guard), command, changes),
+    }?;
+    if let Some(expected) = expected {
+        expected.outdate(&mut Context::new(store, environment, primitive, changes))?;
     }
+    Ok(response)
 }
 
 /// Executes a command of one primitive type. Creates the primitive before if it does not exist and this is allowed.

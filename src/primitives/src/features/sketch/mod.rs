@@ -82,12 +82,17 @@ pub(crate) fn version(view: &View<'_>) -> Outcome<u64> {
     Ok(view.read(Record::Version, b"", "version of a sketch")?.unwrap_or(0))
 }
 
+/// Sets the version to that of this command.
+pub(crate) fn renew_version(context: &mut Context<'_>) -> Outcome<()> {
+    Ok(context.write(Record::Version, b"", &context.version().get())?)
+}
+
 /// Updates the version after a change, and emits the event.
 pub(crate) fn changed(context: &mut Context<'_>, deleted: bool, event: Event) -> Outcome<()> {
     if deleted {
         context.delete(Record::Version, b"")?;
     } else {
-        context.write(Record::Version, b"", &context.version().get())?;
+        renew_version(context)?;
     }
     context.emit("", event);
     Ok(())

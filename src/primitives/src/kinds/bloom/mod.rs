@@ -82,6 +82,10 @@ impl StateMachine for Bloom {
         sketch::version(view)
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
+        sketch::renew_version(context)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let contents = Filter::read(&context.view())?.contents;
         if sketch::delete(context, contents)? {

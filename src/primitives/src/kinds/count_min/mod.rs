@@ -80,6 +80,10 @@ impl StateMachine for CountMin {
         sketch::version(view)
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
+        sketch::renew_version(context)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let contents = Table::read(&context.view())?.contents;
         if sketch::delete(context, contents)? {

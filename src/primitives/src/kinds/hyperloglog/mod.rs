@@ -125,6 +125,10 @@ impl StateMachine for HyperLogLog {
         sketch::version(view)
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
+        sketch::renew_version(context)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         sketch::disarm(context)?;
         context.delete(Record::Header, b"")?;

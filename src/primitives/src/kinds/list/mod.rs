@@ -140,6 +140,10 @@ impl StateMachine for List {
         Ok(Values::read(view)?.version)
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
+        Values::read(&context.view())?.write(context).map(drop)
+    }
+
     fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
         let values = Values::read(view)?.values;
         let position = if request.from_back { values.len().saturating_sub(1) } else { 0 };

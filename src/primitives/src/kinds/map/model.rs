@@ -102,9 +102,7 @@ impl Model {
             WriteKind::Check if expected != version => return Err(ErrorCode::Conflict),
             _ => {}
         }
-        let same = found.is_some_and(|entry| entry.value == write.value && entry.deadline.is_none());
         match write.kind {
-            WriteKind::Put if same && write.ttl_ms.is_none() => {}
             WriteKind::Put | WriteKind::Insert | WriteKind::Update => {
                 let entry = Entry {
                     value: write.value,
@@ -143,7 +141,9 @@ fn part(model: &Model, write: &Write) -> Part {
     let (ttl_ms, expected_version) = (write.ttl_ms, model.expected_version(write));
     let primitive = None;
     match write.kind {
-        WriteKind::Put => Part::Put(wire::PutRequest { primitive, key, value, ttl_ms, expected_version }),
+        WriteKind::Put => {
+            Part::Put(wire::PutRequest { key, value, ttl_ms, expected_version, ..Default::default() })
+        }
         WriteKind::Insert => Part::Insert(wire::InsertRequest { primitive, key, value, ttl_ms }),
         WriteKind::Update => {
             Part::Update(wire::UpdateRequest { primitive, key, value, ttl_ms, expected_version })

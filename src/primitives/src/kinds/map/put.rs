@@ -16,10 +16,11 @@ pub(super) fn plan(request: PutRequest, view: &View<'_>) -> Outcome<Plan> {
     bounds::ttl(request.ttl_ms)?;
     let found = super::read(view, &request.key)?;
     Item::expect_version(found.as_ref(), request.expected_version)?;
-    let PutRequest { key, value, ttl_ms, .. } = request;
+    let PutRequest { key, value, ttl_ms, skip_if_equal, .. } = request;
+    let can_skip = skip_if_equal || view.environment.is_first_level();
     let ttl_ms = view.ttl_ms(ttl_ms);
     let is_same = |item: &Item| item.value == value && item.deadline.is_none() && ttl_ms.is_none();
-    let step = if found.as_ref().is_some_and(is_same) {
+    let step = if can_skip && found.as_ref().is_some_and(is_same) {
         Step::Keep(found)
     } else {
         Step::Write(Write { value, ttl_ms }, found)
@@ -59,8 +60,19 @@ mod tests {
     }
 
     #[test]
-    fn put_of_equal_value_without_ttl_changes_nothing() {
+    fn put_of_equal_value_writes_a_new_version_and_emits_an_event() {
         let mut map = Map::new();
+        let version = map.put("k", b"a", None).unwrap().version;
+        map.machine.take_events();
+        let again = map.put("k", b"a", None).unwrap();
+        assert_eq!((again.version > version, again.previous), (true, Some(versioned(b"a", version))));
+        assert_eq!(map.machine.take_events().len(), 1);
+    }
+
+    #[test]
+    fn put_of_equal_value_without_ttl_changes_nothing_at_the_first_level() {
+        let mut map = Map::new();
+        map.machine.level = synod_types::FeatureLevel::FIRST;
         let version = map.put("k", b"a", None).unwrap().version;
         map.machine.take_events();
         let hash = map.machine.hash();

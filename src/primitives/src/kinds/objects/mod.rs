@@ -6,7 +6,8 @@
 //! - Chunks are appended in order, so an upload is complete up to its last chunk.
 //! - The chunks of a *content* never change. A new object has a new content, so a reader never gets a mixture.
 //! - The state contains the SHA-256 of all appended chunks, so that the commit can check it without reading them.
-//! - The content of a replaced or deleted object stays for [`READERS_MS`], for clients that read it.
+//! - The content of a replaced or deleted object stays for [`READERS_MS`], for clients that read it, unless an upload needs
+//!   its space.
 //! - An upload without progress is removed after [`ABANDONED_MS`].
 //!
 //! Records: `Header`, counts, while in use. In the [contents](crate::records::contents): `Item`, an object by name; `Request`, an upload
@@ -117,6 +118,11 @@ impl StateMachine for Objects {
             return Err(crate::features::versions::unversioned());
         }
         Ok(Stored::read(&view.within(Header::read(view)?.contents), name)?.map_or(0, |object| object.version))
+    }
+
+    fn is_retry(&self, view: &View<'_>, command: &Command) -> Outcome<bool> {
+        let Command::ObjectsCommit(request) = command else { return Ok(false) };
+        Ok(commit::committed(&view.within(Header::read(view)?.contents), request)?.is_some())
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

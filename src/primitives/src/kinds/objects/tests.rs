@@ -292,3 +292,68 @@ fn commit_checks_the_expected_version_and_stores_metadata() {
     }
     assert_eq!(objects.info("a").unwrap().metadata, "current");
 }
+
+#[test]
+fn upload_gets_the_space_of_replaced_and_deleted_objects_of_any_primitive() {
+    let chunk: &str = "x".repeat(4_096).leak();
+    let mut objects = Objects::new();
+    objects.machine.limits.object_bytes = 6 * 4_096;
+    let first = objects.put("a", &[chunk; 2]);
+    (0..2).for_each(|_| drop(objects.put("a", &[chunk; 2])));
+    assert!(objects.read(&first).is_ok(), "it stays readable while there is space");
+    (0..5).for_each(|_| drop(objects.put("a", &[chunk; 2])));
+    assert_eq!(objects.read(&first), Err(ErrorCode::NotFound));
+    objects.delete("a");
+    objects.id = objects.machine.create_on_first_use(PrimitiveKind::Objects, "other");
+    let whole = objects.put("b", &[chunk; 6]);
+    assert_eq!(objects.append("more", 0, chunk), Err(ErrorCode::ResourceExhausted));
+    assert_eq!(objects.read(&whole), Ok(chunk.repeat(6)));
+    objects.delete("b");
+    objects.machine.advance_ms(READERS_MS);
+    assert!(objects.machine.is_empty());
+}
+
+#[test]
+fn upload_gets_the_space_of_chunks_that_are_being_removed() {
+    let chunk: &str = "x".repeat(4_096).leak();
+    let mut objects = Objects::new();
+    objects.machine.limits.object_bytes = 40 * 4_096;
+    objects.put("a", &[chunk; 40]);
+    objects.machine.apply::<PrimitiveDeleted>(objects.id, Operation::Delete(Delete {})).unwrap();
+    let again = objects.put("a", &[chunk; 40]);
+    objects.machine.advance_ms(100);
+    assert_eq!(objects.read(&again), Ok(chunk.repeat(40)));
+}
+
+#[test]
+fn retry_of_a_conditional_upload_returns_its_object() {
+    let mut objects = Objects::new();
+    objects.machine.wall_offset_ms = Some(7);
+    let commit = |objects: &mut Objects, (own, shared)| {
+        let (name, upload_id) = ("a".into(), "u".into());
+        let request = CommitRequest {
+            name,
+            upload_id,
+            chunks: 1,
+            size: 1,
+            expected_version: own,
+            ..Default::default()
+        };
+        let command = synod_proto::primitive::v1::Command {
+            primitive: objects.id.get(),
+            expected_version: shared,
+            operation: Some(Operation::ObjectsCommit(request)),
+            ..Default::default()
+        };
+        objects.machine.apply_encoded(command).map_err(|error| error.code())
+    };
+    objects.append("u", 0, "x").unwrap();
+    let first = commit(&mut objects, (Some(0), None)).unwrap();
+    assert_eq!(objects.info("a").unwrap().modified_ms, objects.machine.now.get() + 7);
+    let hash = objects.machine.hash();
+    assert_eq!(commit(&mut objects, (None, Some(0))), Ok(first.clone()));
+    objects.append("u", 0, "x").unwrap();
+    assert_eq!((commit(&mut objects, (Some(0), None)), objects.machine.hash()), (Ok(first), hash));
+    objects.append("u", 0, "y").unwrap();
+    assert_eq!(commit(&mut objects, (Some(0), None)), Err(ErrorCode::Conflict));
+}

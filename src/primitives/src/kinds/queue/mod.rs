@@ -117,6 +117,10 @@ impl StateMachine for Queue {
         Ok(Header::read(view)?.version)
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
+        Header { version: context.version().get(), ..Header::read(&context.view())? }.write(context)
+    }
+
     fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
         let next = Stored::next(&view.within(Header::read(view)?.contents), request.from_back)?;
         Ok(next.map(|Stored { value, priority, deadline_ms, .. }| Move {

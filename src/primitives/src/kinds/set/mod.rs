@@ -112,6 +112,14 @@ impl StateMachine for Set {
         Ok(read(view, element)?.map_or(0, |item| item.version.get()))
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, element: &str) -> Outcome<()> {
+        // A command has already replaced an element with a TTL.
+        if let Some(found) = read(&context.view(), element)?.filter(|found| found.deadline.is_none()) {
+            Item::write(context, element.as_bytes(), Bytes::new(), None, Some(&found))?;
+        }
+        Ok(())
+    }
+
     fn scan(&self, _: &View<'_>, scan: &Scan) -> Outcome<Listing> {
         match scan {
             Scan::SetList(request) => Ok(Listing::of(request)),

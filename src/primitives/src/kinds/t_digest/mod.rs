@@ -97,6 +97,10 @@ impl StateMachine for TDigest {
         sketch::version(view)
     }
 
+    fn renew_version(&self, context: &mut Context<'_>, _: &str) -> Outcome<()> {
+        sketch::renew_version(context)
+    }
+
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         sketch::disarm(context)?;
         let had_data = Header::read(&context.view())?.has_data(&context.view())?;

@@ -32,8 +32,8 @@ pub enum EntryAction {
         /// The TTL, if any.
         ttl: Option<Duration>,
     },
-    /// Writes the item if it has the expected version: `put` of a map. Without a TTL, writing an identical value
-    /// changes nothing if the item has no TTL either.
+    /// Writes the item if it has the expected version: `put` of a map. At the first feature level, writing an
+    /// identical value without a TTL changes nothing if the item has no TTL either.
     Put {
         /// The new value.
         value: Bytes,
@@ -167,6 +167,8 @@ pub struct Entry {
 pub(super) struct When {
     pub(super) clock: ClockBound,
     pub(super) invoked_at: Monotonic,
+    /// Whether the partition can still have the first feature level.
+    pub(super) can_be_first_level: bool,
 }
 
 impl Entry {
@@ -335,8 +337,8 @@ impl Entry {
             _ => self.showing_all(previous)?,
         };
         let keeps = matches!(action, EntryAction::Put { ttl: None, .. }) && before.keeps(value);
-        if keeps {
-            return (previous?.version == version).then_some(before);
+        if keeps && when.can_be_first_level && previous?.version == version {
+            return Some(before);
         }
         before.write(action, value, Known::Exactly(version), when)
     }
@@ -361,8 +363,11 @@ impl Entry {
             }
             EntryAction::Put { value, ttl, expected } => {
                 let before = self.having(*expected)?;
-                let keeps = ttl.is_none() && before.keeps(value);
-                if keeps { Some(before) } else { before.write_unknown(action, value, when) }
+                if when.can_be_first_level && ttl.is_none() && before.keeps(value) {
+                    // The version stays, or grows.
+                    return before.write(action, value, Known::AtLeast(before.floor), when);
+                }
+                before.write_unknown(action, value, when)
             }
         }
     }

@@ -58,6 +58,8 @@ pub type Entries = BTreeMap<String, Entry>;
 pub struct MapModel {
     /// The accuracy of the clock that measures TTLs.
     pub clock: ClockBound,
+    /// Whether a partition can have the first feature level, at which a put of an identical value changes nothing.
+    pub can_be_first_level: bool,
 }
 
 impl Model for MapModel {
@@ -86,7 +88,11 @@ impl Model for MapModel {
     }
 
     fn step(&self, state: &Entries, call: Call<'_, Input, Answer<Output>>, next: &mut Vec<Entries>) {
-        let when = When { clock: self.clock, invoked_at: call.invoked_at };
+        let when = When {
+            clock: self.clock,
+            invoked_at: call.invoked_at,
+            can_be_first_level: self.can_be_first_level,
+        };
         match &call.input.action {
             Action::One(key, action) => next.extend(one(state, key, action, call, when)),
             Action::Transact(parts) | Action::TransactOver(_, parts) => {

@@ -161,13 +161,20 @@ impl PrimitivesModel {
     pub fn new(clock: ClockBound) -> Self {
         Self {
             value: value::ValueModel { clock },
-            map: map::MapModel { clock },
+            map: map::MapModel { clock, can_be_first_level: false },
             set: set::SetModel { clock },
             lock: lock::LockModel { clock, ..lock::LockModel::default() },
             stream: stream::StreamModel { clock },
             sketch: sketch::SketchModel { clock },
             ..Self::default()
         }
+    }
+
+    /// The models for a system whose partitions can have the first feature level during the history.
+    #[must_use]
+    pub const fn with_first_level(mut self, can_be_first_level: bool) -> Self {
+        self.map.can_be_first_level = can_be_first_level;
+        self
     }
 
     /// The models for a system with this limit of waiting requests and candidates.

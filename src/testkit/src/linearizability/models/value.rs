@@ -37,7 +37,7 @@ impl Model for ValueModel {
     }
 
     fn step(&self, state: &Entry, call: Call<'_, Input, Answer<EntryAnswer>>, next: &mut Vec<Entry>) {
-        let when = When { clock: self.clock, invoked_at: call.invoked_at };
+        let when = When { clock: self.clock, invoked_at: call.invoked_at, can_be_first_level: false };
         next.extend(state.possible_by(call.latest).filter_map(|entry| match call.output {
             Some(answer) => entry.answered(&call.input.action, answer, when),
             None => entry.unanswered(&call.input.action, when),

@@ -54,6 +54,10 @@ impl Model for HyperLogLog {
         Some(self.version)
     }
 
+    fn renew_version(&mut self, _: &str, version: u64) {
+        self.version = version;
+    }
+
     fn compare(&mut self, state: &State<'_>) -> Verdict {
         same("version", state.version(Read::HyperloglogVersion, "")?, self.version)?;
         let wire::CountResponse { count } = state.read(Read::HyperloglogCount(Default::default()))?;

@@ -102,6 +102,10 @@ impl Model for List {
         Some(self.version())
     }
 
+    fn renew_version(&mut self, _: &str, version: u64) {
+        self.changed_at = version;
+    }
+
     fn move_out(
         &mut self,
         request: &MoveRequest,

@@ -35,7 +35,7 @@ use synod_proto::primitive::v1::{
     Command, MoveRequest, MoveResponse, Query, VersionRequest, VersionResponse,
 };
 use synod_storage::state::StateRead;
-use synod_types::{Index, PrimitiveId, PrimitiveKind};
+use synod_types::{FeatureLevel, Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};
@@ -54,6 +54,14 @@ trait Model {
     /// The version of a key or of the whole primitive, if the model knows it.
     fn version_of(&self, _key: &str) -> Option<u64> {
         None
+    }
+
+    /// Sets the version of existing data, because a command has required the previous one.
+    fn renew_version(&mut self, _key: &str, _version: u64) {}
+
+    /// Whether a command has only repeated an earlier one, so that it needs no version.
+    fn is_retry(&self, _: &Write, _: &Done) -> bool {
+        false
     }
 
     /// Removes the value that a move has returned. Returns the earliest time at which its own TTL can end.
@@ -172,6 +180,8 @@ pub(in crate::sim) struct Contents {
     /// The primitives with commands or events since the last comparison.
     touched: BTreeSet<u64>,
     last_executed: Index,
+    /// The feature level of the next command, after the first entry.
+    level: Option<FeatureLevel>,
 }
 
 impl Contents {
@@ -181,11 +191,16 @@ impl Contents {
     }
 
     fn follow(&mut self, log: &CommittedLog, committed: &Committed<'_>) -> Verdict {
+        let latest = log.machine().configuration().feature_level;
+        self.level = self.level.filter(|_| committed.changes.is_some()).or(Some(latest));
         // After a gap in the events, the models do not know what has expired.
         let Some(changes) = committed.changes else { return Ok(()) };
         let mut changes = changes.iter().map(|(_, change)| change).peekable();
         let now_ms = log.machine().applied().time.get();
         for (proposal, outcome) in committed.proposals.iter().zip(&committed.effects.outcomes) {
+            if let Some(Body::RaiseFeatureLevel(raise)) = &proposal.body {
+                self.level = self.level.max(Some(FeatureLevel(raise.level)));
+            }
             let Some(Body::Command(command)) = &proposal.body else { continue };
             // An earlier index belongs to a retry.
             if outcome.index <= self.last_executed {
@@ -227,10 +242,16 @@ impl Contents {
         self.models.extend(new.filter(|(_, (kind, _))| !Target::has_id(*kind, primitive)));
         let Some((kind, model)) = self.models.get_mut(&primitive) else { return Ok(()) };
         let about = |what: String| format!("{operation:?}: {what}");
-        if let Some((accepted, current)) =
-            expected_version.zip(model.version_of(&synod_primitives::keys_of(&operation)))
+        let key = synod_primitives::keys_of(&operation);
+        if let Some((accepted, current)) = expected_version.zip(model.version_of(&key))
+            && !model.is_retry(&operation, &done)
         {
             same("accepted version", accepted, current).map_err(about)?;
+        }
+        let outdates =
+            expected_version.is_some_and(|version| version > 0) && self.level != Some(FeatureLevel::FIRST);
+        if outdates {
+            model.renew_version(&key, done.index);
         }
         let (Write::ListMove(request) | Write::QueueMove(request)) = &operation else {
             return model.apply(operation.clone(), &done).map_err(about);

@@ -82,6 +82,10 @@ impl Model for MultiMap {
         Some(self.0.get(key).map_or(0, |key| key.version))
     }
 
+    fn renew_version(&mut self, key: &str, version: u64) {
+        self.0.entry(key.to_owned()).or_default().version = version;
+    }
+
     fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {
         if let Event::Multimap(change) = event
             && matches!(&change.event, Some(event::Event::Replaced(new)) if new.values.is_empty())

@@ -25,11 +25,11 @@ impl Objects {
     fn commit(&mut self, commit: wire::CommitRequest, done: &Done) -> Verdict {
         let object = done.response::<wire::CommitResponse>()?.object.ok_or("no object returned")?;
         same("expected size", (object.chunks, object.size), (commit.chunks, commit.size))?;
+        let chunks = self.uploads.remove(&commit.upload_id).unwrap_or_default();
         if object.version != done.index {
             let stored = self.objects.get(&commit.name).map(|(stored, _)| stored);
             return same("repeated commit", Some(&object), stored);
         }
-        let chunks = self.uploads.remove(&commit.upload_id).unwrap_or_default();
         same("size", (object.chunks, object.size), (chunks.len() as u64, chunks.concat().len() as u64))?;
         let before = self.objects.len() as u64;
         self.deadlines_ms
@@ -63,6 +63,13 @@ impl Model for Objects {
 
     fn version_of(&self, name: &str) -> Option<u64> {
         Some(self.objects.get(name).map_or(0, |(object, _)| object.version))
+    }
+
+    fn is_retry(&self, command: &Write, done: &Done) -> bool {
+        let Write::ObjectsCommit(commit) = command else { return false };
+        let object = done.response::<wire::CommitResponse>().ok().and_then(|response| response.object);
+        !self.uploads.contains_key(&commit.upload_id)
+            && object.is_some_and(|object| object.version != done.index)
     }
 
     fn observe(&mut self, event: &Event, now_ms: u64) -> Verdict {

@@ -175,6 +175,10 @@ impl Model for Queue {
         if self.messages == 0 { Some(0) } else { self.changed_at }
     }
 
+    fn renew_version(&mut self, _: &str, version: u64) {
+        self.changed_at = Some(version);
+    }
+
     fn move_out(&mut self, _: &MoveRequest, value: Option<&Bytes>, done: &Done) -> Verdict<Option<u64>> {
         let earliest = self.deadlines_ms.last().copied();
         value.map_or(Ok(()), |value| self.pop(value, done)).map(|()| earliest)

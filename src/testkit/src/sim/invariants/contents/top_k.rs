@@ -66,6 +66,10 @@ impl Model for TopK {
         Some(self.version)
     }
 
+    fn renew_version(&mut self, _: &str, version: u64) {
+        self.version = version;
+    }
+
     fn compare(&mut self, state: &State<'_>) -> Verdict {
         same("version", state.version(Read::TopKVersion, "")?, self.version)?;
         let wire::ListResponse { items } = state.read(Read::TopKList(Default::default()))?;
