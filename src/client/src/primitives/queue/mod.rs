@@ -51,7 +51,7 @@ handle! {
     Queue, Queue
 }
 
-/// Options of a queue. Changes apply to later requests.
+/// Options of a queue. Changes apply to later requests. A lower maximum of deliveries also applies to ready messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// Maximum number of messages, with delayed and received ones and dead letters. Pushing more fails with

@@ -17,6 +17,7 @@
 
 mod acknowledge;
 mod clear;
+mod dead_letters;
 mod extend;
 mod list;
 mod pop;
@@ -101,8 +102,14 @@ impl StateMachine for Queue {
         Ok(view.get(Record::Header, b"")?.is_some())
     }
 
-    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
-        SharedOptions::check(options)
+    fn configure(
+        &self,
+        context: &mut Context<'_>,
+        previous: Option<&Options>,
+        options: &Options,
+    ) -> Outcome<()> {
+        SharedOptions::check(options)?;
+        dead_letters::configure(context, previous, options)
     }
 
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {

@@ -57,6 +57,9 @@ pub(super) struct Stored {
     /// When the TTL ends.
     #[prost(uint64, optional, tag = "7")]
     pub(super) deadline_ms: Option<u64>,
+    /// The limit of the request that has received the message. 0: as in the options.
+    #[prost(uint32, tag = "8")]
+    pub(super) max_deliveries: u32,
 }
 
 impl Header {

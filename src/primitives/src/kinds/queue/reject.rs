@@ -25,10 +25,7 @@ impl Apply for RejectRequest {
         let rejected = messages.len() as u64;
         transition.report(rejected, EventKind::Returned(Returned { count: rejected }));
         for message in messages {
-            match self.delay_ms {
-                None | Some(0) => transition.add_ready(message)?,
-                Some(delay_ms) => transition.delay(message, delay_ms)?,
-            }
+            transition.put_back(message, self.delay_ms.unwrap_or(0))?;
         }
         transition.finish()?;
         Ok(RejectResponse { rejected })

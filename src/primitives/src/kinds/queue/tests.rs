@@ -355,3 +355,58 @@ fn events_report_dead_letters_and_their_removal() {
         assert_eq!(queue.events(), [expected]);
     }
 }
+
+impl Queue {
+    fn limit_deliveries(&mut self, max_deliveries: u32) {
+        let options = Options { max_deliveries, ..Default::default() };
+        self.machine.configure("q", synod_proto::primitive::v1::options::OfType::Queue(options));
+    }
+}
+
+#[test]
+fn message_is_a_dead_letter_as_soon_as_its_last_delivery_fails() {
+    let failures: [fn(&mut Queue, u64) -> u64; 3] = [
+        |queue, receipt| queue.reject(receipt, None),
+        |queue, receipt| queue.reject(receipt, Some(1_000)),
+        |queue, _| queue.machine.advance_ms(100),
+    ];
+    for (fail, (of_queue, of_request)) in failures.iter().flat_map(|fail| [(fail, (1, 0)), (fail, (9, 1))]) {
+        let mut queue = Queue::new();
+        queue.limit_deliveries(of_queue);
+        queue.push(&["poison"], PushRequest { ttl_ms: Some(500), ..Default::default() });
+        let received = queue.receive(ReceiveRequest { max_deliveries: of_request, ..Default::default() });
+        queue.events();
+        fail(&mut queue, received.messages[0].receipt);
+        assert_eq!(queue.len(), [0, 0, 0, 1, 0]);
+        let dead = EventKind::DeadLettered(event::DeadLettered { count: 1 });
+        assert_eq!(queue.events(), [EventKind::Returned(event::Returned { count: 1 }), dead]);
+        queue.machine.advance_ms(2_000);
+        assert_eq!((queue.pop(1, false).len(), queue.len()), (0, [0, 0, 0, 1, 0]));
+    }
+}
+
+#[test]
+fn lower_maximum_of_deliveries_turns_ready_messages_into_dead_letters_in_steps() {
+    let mut queue = Queue::new();
+    for _ in 0..3 {
+        queue.add(&["failed"; 100]);
+        queue.receive(ReceiveRequest { count: 100, ..Default::default() });
+    }
+    queue.machine.advance_ms(100);
+    queue.add(&["new"]);
+    queue.limit_deliveries(1);
+    assert_eq!(queue.machine.advance_ms(0), 4);
+    assert_eq!(queue.len(), [1, 0, 0, 300, 0]);
+}
+
+#[test]
+fn failed_message_stays_ready_until_the_next_request_at_the_first_level() {
+    let mut queue = Queue::new();
+    queue.machine.level = synod_types::FeatureLevel::FIRST;
+    queue.limit_deliveries(1);
+    queue.add(&["poison"]);
+    let (receipt, ..) = queue.take().unwrap();
+    queue.reject(receipt, None);
+    assert_eq!(queue.len(), [1, 0, 0, 0, 0]);
+    assert_eq!((queue.take(), queue.len()), (None, [0, 0, 0, 1, 0]));
+}

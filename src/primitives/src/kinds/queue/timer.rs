@@ -2,14 +2,20 @@
 
 use synod_proto::queue::v1::event::{DelayEnded, Event as EventKind, Expired, Returned};
 
+use super::dead_letters;
 use super::transition::{CONTINUE, Transition};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::records::deadlines;
 use crate::records::keys::{self, Record, Timer};
 
-/// Runs the action of a timer: `subkey` is the place of a waiting request, or empty for messages, or [`CONTINUE`].
+/// Runs the action of a timer: `subkey` is the place of a waiting request, or empty for messages, or [`CONTINUE`], or
+/// names [unchecked](dead_letters::unchecked) messages.
 pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]) -> Outcome<()> {
     let mut transition = Transition::start(context)?;
+    if let Some(from) = dead_letters::unchecked(subkey) {
+        transition.check_ready(from)?;
+        return transition.finish().map(drop);
+    }
     if !subkey.is_empty() {
         if subkey != CONTINUE
             && let Some(waiter) = transition.waiter(subkey)?
@@ -40,7 +46,7 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
             _ => EventKind::Returned(Returned { count: 1 }),
         };
         transition.report(1, event);
-        transition.add_ready(message)?;
+        transition.put_back(message, 0)?;
     }
     transition.finish().map(drop)
 }

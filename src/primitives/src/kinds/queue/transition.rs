@@ -90,14 +90,14 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.receipts + 1 < RECEIPTS_MAX && !self.context.is_exhausted()
     }
 
-    fn next_receipt(&mut self) -> u64 {
+    pub(super) fn next_receipt(&mut self) -> u64 {
         self.receipts += 1;
         self.context.environment.index.get().wrapping_mul(RECEIPTS_MAX).wrapping_add(self.receipts)
     }
 
     /// Adds a message that can be delivered, or drops it if its TTL has ended.
     pub(super) fn add_ready(&mut self, message: Stored) -> Outcome<()> {
-        let mut message = Stored { visibility_ms: 0, timer: None, ..message };
+        let mut message = Stored { visibility_ms: 0, timer: None, max_deliveries: 0, ..message };
         if let Some(deadline) = message.deadline_ms.map(LogTime) {
             if deadline <= self.context.now() {
                 self.report(1, EventKind::Expired(Expired {}));
@@ -195,6 +195,9 @@ impl<'c, 'a> Transition<'c, 'a> {
                 continue;
             }
             message.deliveries = message.deliveries.saturating_add(1);
+            if !self.context.environment.is_first_level() {
+                message.max_deliveries = max_deliveries;
+            }
             let bytes = message.value.len();
             page.push(message.clone().message(receipt), bytes);
             self.remove_ready(&message)?;
@@ -205,7 +208,7 @@ impl<'c, 'a> Transition<'c, 'a> {
     }
 
     /// Whether a message was delivered as often as the request or the options allow.
-    fn is_exhausted(&self, message: &Stored, mut max_deliveries: u32) -> Outcome<bool> {
+    pub(super) fn is_exhausted(&self, message: &Stored, mut max_deliveries: u32) -> Outcome<bool> {
         if max_deliveries == 0
             && message.deliveries > 0
             && let Some(OfType::Queue(options)) = self.context.options()?

@@ -1,0 +1,88 @@
+//! Dead letters: a message becomes one when its last delivery fails, or when the limit in the options falls below its deliveries.
+//!
+//! At the first feature level, it becomes one only when a request reaches it.
+
+use synod_proto::primitive::v1::options::OfType as Options;
+use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind};
+
+use super::record::{Header, Stored};
+use super::transition::Transition;
+use crate::engine::context::{Context, Outcome, decode};
+use crate::records::keys::Record;
+
+/// What the subkey of the timer that applies a lower limit starts with. The place of the next ready message follows, so it is
+/// longer than the place of a waiting request.
+const CHECK: u8 = b'l';
+
+/// How many ready messages one step examines. All replicas must use the same number.
+const AT_ONCE: usize = 100;
+
+impl Transition<'_, '_> {
+    /// Adds a message that is no longer hidden: to the dead letters if it was delivered too often, otherwise to the queue.
+    pub(super) fn put_back(&mut self, message: Stored, delay_ms: u64) -> Outcome<()> {
+        if !self.context.environment.is_first_level()
+            && self.is_exhausted(&message, message.max_deliveries)?
+        {
+            self.add_dead(message)
+        } else if delay_ms == 0 {
+            self.add_ready(message)
+        } else {
+            self.delay(message, delay_ms)
+        }
+    }
+
+    fn add_dead(&mut self, message: Stored) -> Outcome<()> {
+        let number = self.next_receipt().to_be_bytes();
+        self.header.dead += 1;
+        self.report(1, EventKind::DeadLettered(DeadLettered { count: 1 }));
+        Ok(self.contents().write(
+            Record::Dead,
+            &number,
+            &Stored { visibility_ms: 0, timer: None, ..message },
+        )?)
+    }
+
+    /// Moves the next ready messages from a place on that were delivered too often, and sets a timer for the others.
+    pub(super) fn check_ready(&mut self, from: &[u8]) -> Outcome<()> {
+        let (mut from, mut left) = (from.to_vec(), AT_ONCE);
+        loop {
+            let next = self.contents().view().scan_from(Record::Item, &from).next().transpose()?;
+            let Some((place, stored)) = next else { return Ok(()) };
+            let message: Stored = decode(stored, "message")?;
+            if self.is_exhausted(&message, 0)? {
+                self.remove_ready(&message)?;
+                self.add_dead(message)?;
+            }
+            (from, left) = ([&place[..], b"\0"].concat(), left - 1);
+            if left == 0 || self.context.is_exhausted() {
+                return check_later(self.context, &from);
+            }
+        }
+    }
+}
+
+/// Starts to check the ready messages if new options allow fewer deliveries.
+pub(super) fn configure(
+    context: &mut Context<'_>,
+    previous: Option<&Options>,
+    options: &Options,
+) -> Outcome<()> {
+    let limit = |options: Option<&Options>| match options {
+        Some(Options::Queue(options)) if options.max_deliveries > 0 => options.max_deliveries,
+        _ => u32::MAX,
+    };
+    let is_lower = limit(Some(options)) < limit(previous) && !context.environment.is_first_level();
+    if is_lower && Header::read(&context.view())?.ready > 0 {
+        check_later(context, &[0; 9])?;
+    }
+    Ok(())
+}
+
+fn check_later(context: &mut Context<'_>, from: &[u8]) -> Outcome<()> {
+    Ok(context.set_timer(context.now(), &[&[CHECK], from].concat()).map(drop)?)
+}
+
+/// Where to continue, if this is the subkey of a timer that applies a lower limit.
+pub(super) fn unchecked(subkey: &[u8]) -> Option<&[u8]> {
+    subkey.strip_prefix(&[CHECK]).filter(|from| from.len() > size_of::<u64>())
+}
