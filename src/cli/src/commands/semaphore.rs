@@ -78,7 +78,7 @@ enum Verb {
         /// Fencing token.
         fence: u64,
     },
-    /// Store a limit, which replaces those of later requests.
+    /// Store a limit, which replaces those of later and waiting requests.
     Configure {
         /// Name of the semaphore.
         name: String,

@@ -34,7 +34,7 @@ handle! {
     Semaphore, Semaphore { limit: u64 = 1 }
 }
 
-/// Options of a semaphore. Changes apply to later requests.
+/// Options of a semaphore. Changes apply to later requests, and to those that wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// How many permits can be in use at the same time. Replaces the limits of all handles. 0: each handle has its own limit.

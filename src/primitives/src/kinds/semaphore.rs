@@ -2,7 +2,7 @@
 //!
 //! It is a [lock](crate::kinds::lock) whose requests say how many permits they need, and how many can be in use at once. So it keeps
 //! no state while it is not in use, and each request is granted when its own limit allows it. A limit in the options
-//! replaces that of new requests. Its events are those of a lock.
+//! replaces that of new and waiting requests. Its events are those of a lock.
 
 use bytes::Bytes;
 use synod_proto::lock::v1::{AcquireRequest, Mode};
@@ -16,7 +16,7 @@ use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
-use crate::kinds::lock::Lock;
+use crate::kinds::lock::{self, Lock};
 use crate::records::keys::Timer;
 
 /// Maximum number of permits.
@@ -82,9 +82,10 @@ impl StateMachine for Semaphore {
         Lock.is_in_use(view)
     }
 
-    fn configure(&self, _: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
+    fn configure(&self, context: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
         let Options::Semaphore(options) = options else { return Err(not_supported()) };
-        Ok(bounds::number("limit", options.limit, 0, PERMITS_MAX)?)
+        bounds::number("limit", options.limit, 0, PERMITS_MAX)?;
+        if context.environment.is_first_level() { Ok(()) } else { lock::apply_limit(context, options.limit) }
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
@@ -150,6 +151,30 @@ mod tests {
         assert_eq!(holders(&mut machine, id), [("c".into(), 3), ("d".into(), 1)]);
         machine.end_session(SessionId(7));
         assert!(machine.is_empty());
+    }
+
+    #[test]
+    fn new_limit_applies_to_waiting_requests_at_once() {
+        let mut machine = Machine::new();
+        machine.session = SessionId(7);
+        let limit = |limit| Options::Semaphore(synod_proto::semaphore::v1::Options { limit });
+        let id = machine.configure("s", limit(3));
+        for (request_id, permits, is_granted) in
+            [("a", 3, true), ("b", 1, false), ("c", 3, false), ("d", 1, false)]
+        {
+            assert_eq!(acquire(&mut machine, id, request_id, permits), Ok(is_granted));
+        }
+        machine.configure("s", limit(4));
+        assert_eq!(holders(&mut machine, id), [("a".into(), 3), ("b".into(), 1)]);
+        machine.configure("s", limit(1));
+        release(&mut machine, id, "a");
+        assert_eq!(holders(&mut machine, id), [("b".into(), 1)]);
+        release(&mut machine, id, "b");
+        assert_eq!(
+            holders(&mut machine, id),
+            [("d".into(), 1)],
+            "a request that can never fit blocks no other"
+        );
     }
 
     #[test]

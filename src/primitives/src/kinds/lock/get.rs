@@ -45,7 +45,7 @@ impl Execute for GetRequest {
                 metadata: waiter.metadata,
             });
         }
-        let until = header.delay.map_or(0, |delay| delay.timer().deadline.get());
+        let until = header.delay_end(&view.environment).map_or(0, |end| end.get());
         Ok(GetResponse {
             holders,
             queue,

@@ -33,8 +33,8 @@
 //!
 //! # Time
 //!
-//! A wait ends at the deadline that was set when it began. After a leader change, every lease runs for its full length
-//! again; its timer is set again when it fires too early. If a grant is lost instead of released, the lock stays
+//! A wait ends at the deadline that was set when it began. After a leader change, every lease and the lock delay run
+//! for their full length again; a timer is set again when it fires too early. If a grant is lost instead of released, the lock stays
 //! unavailable for the lock delay that the grant asked for. This includes grants that an administrator ends, and those that
 //! their client gives up as lost.
 //!
@@ -108,6 +108,11 @@ fn emit(context: &mut Context<'_>, request_id: String, event: EventKind) {
 fn not_held(request_id: &str, fence: Fence) -> Failure {
     let message = format!("request \"{request_id}\" does not hold the lock with fencing token {fence}");
     Failure::rejected(ErrorCode::NotHeld, message)
+}
+
+/// Applies a new limit of a semaphore to its waiting requests.
+pub(super) fn apply_limit(context: &mut Context<'_>, limit: u64) -> Outcome<()> {
+    transition::Transition::start(context)?.finish_with_limit(limit)
 }
 
 /// The state machine.

@@ -160,6 +160,8 @@ pub(super) struct Model {
     /// The unary calls that have sent a request without a session.
     pub(super) calls: BTreeMap<String, BTreeSet<u64>>,
     pub(super) unavailable: Option<(u64, u64)>,
+    /// The longest lock delay since the lock became unavailable.
+    pub(super) delay_ms: u64,
     pub(super) events: Vec<(String, Seen)>,
 }
 
@@ -214,7 +216,11 @@ impl Model {
     }
 
     fn lose(&mut self, at: usize, request_id: &str, reason: Reason) {
-        let until = self.now + self.end(at, request_id, Seen::Lost(reason)).delay_ms;
+        let delay_ms = self.end(at, request_id, Seen::Lost(reason)).delay_ms;
+        if reason != Reason::Replaced {
+            self.delay_ms = self.delay_ms.max(delay_ms);
+        }
+        let until = self.now + delay_ms;
         let longer = self.unavailable.is_none_or(|(unavailable, _)| until > unavailable);
         if reason != Reason::Replaced && until > self.now && longer {
             self.unavailable = Some((until, self.index));
@@ -411,7 +417,10 @@ impl Model {
         while let Some((deadline, _, own)) = self.first_timer().filter(|(deadline, ..)| *deadline <= until) {
             self.now = deadline;
             match own {
-                TimerKey::Delay => self.unavailable = None,
+                TimerKey::Delay if self.leader_since + self.delay_ms > deadline => {
+                    self.unavailable = Some((self.leader_since + self.delay_ms, self.index));
+                }
+                TimerKey::Delay => (self.unavailable, self.delay_ms) = (None, 0),
                 TimerKey::Lease(request_id) => {
                     let at = self.holding(&request_id).unwrap();
                     let lease = self.holders[at].share(&request_id).lease.as_mut().unwrap();

@@ -225,7 +225,9 @@ impl Pair {
         );
         let queue = self.model.queue.iter().map(|claim| &claim.request_id);
         assert!(found.queue.iter().map(|waiter| &waiter.request_id).eq(queue));
-        let unavailable_ms = self.model.unavailable.map_or(0, |(until, _)| until - self.model.now);
+        let restarted = self.model.leader_since + self.model.delay_ms;
+        let unavailable_ms =
+            self.model.unavailable.map_or(0, |(until, _)| until.max(restarted) - self.model.now);
         let is_in_use = !self.model.holders.is_empty() || !self.model.queue.is_empty() || unavailable_ms > 0;
         let last_fence = if is_in_use { self.last_fence } else { self.lock.machine.index.get() };
         assert_eq!((found.last_fence, found.unavailable_ms), (last_fence, unavailable_ms));

@@ -27,6 +27,9 @@ pub(super) struct Header {
     /// Only for semaphores: number of permits in use.
     #[prost(uint64, tag = "6")]
     pub(super) permits: u64,
+    /// The length of the lock delay. 0 if it began at the first feature level.
+    #[prost(uint64, tag = "7")]
+    pub(super) delay_ms: u64,
 }
 
 /// A grant. Reentrant requests of its session share it, and it ends with the last of them.
@@ -186,6 +189,13 @@ impl Header {
         } else {
             context.delete(Record::Header, b"")
         }
+    }
+
+    /// The end of the lock delay. It restarts after a leader change like a lease, because log time can have skipped it.
+    pub(super) fn delay_end(&self, environment: &Environment<'_>) -> Option<LogTime> {
+        let deadline = self.delay?.timer().deadline;
+        let restarted = (self.delay_ms > 0).then(|| environment.leader_since.plus_ms(self.delay_ms));
+        Some(deadline.max(restarted.unwrap_or(deadline)))
     }
 
     pub(super) const fn is_in_use(&self) -> bool {

@@ -347,6 +347,19 @@ fn lost_lock_stays_unavailable_for_the_lock_delay() {
 }
 
 #[test]
+fn lock_delay_restarts_when_a_new_leader_skips_time() {
+    let mut lock = Lock::new();
+    lock.hold(1, AcquireRequest { lock_delay_ms: 300, ..write("a") });
+    lock.wait(2, write("b"));
+    lock.machine.end_session(SessionId(1));
+    lock.machine.change_leader_after_ms(3_600_000);
+    lock.machine.advance_ms(299);
+    assert_eq!((lock.holders().len(), lock.get().unavailable_ms), (0, 1));
+    lock.machine.advance_ms(1);
+    assert_eq!(lock.holders(), ["b"]);
+}
+
+#[test]
 fn longest_lock_delay_applies_to_readers_too() {
     for (first_ms, second_ms) in [(300, 100), (100, 300)] {
         let mut lock = Lock::new();

@@ -92,7 +92,13 @@ fn delay_over(context: &mut Context<'_>, timer: Timer) -> Outcome<()> {
         return Ok(());
     }
     let mut transition = Transition::start(context)?;
-    transition.header.delay = None;
+    match header.delay_end(&transition.context.environment).filter(|end| *end > timer.deadline) {
+        Some(end) => {
+            transition.header.delay =
+                Some(transition.context.set_timer(end, &Purpose::Delay.encode())?.into())
+        }
+        None => (transition.header.delay, transition.header.delay_ms) = (None, 0),
+    }
     transition.finish()
 }
 

@@ -1,6 +1,7 @@
 //! State transitions of a lock: grant, queue, release and loss.
 
 use synod_proto::lock::v1::event::{Event as EventKind, GaveUp, Granted, Lost, Queued, Reason, Released};
+use synod_proto::primitive::v1::options::OfType;
 use synod_types::Fence;
 
 use super::record::{Header, Holder, Lease, Request, Share, State, Waiter};
@@ -27,25 +28,37 @@ impl<'c, 'a> Transition<'c, 'a> {
         Ok(Self { context, header })
     }
 
-    pub(super) fn finish(mut self) -> Outcome<()> {
-        while let Some((place, waiter)) = self.next_waiter()? {
+    pub(super) fn finish(self) -> Outcome<()> {
+        let can_have_limit = self.header.waiters > 0 && !self.context.environment.is_first_level();
+        let options = if can_have_limit { self.context.options()? } else { None };
+        self.finish_with_limit(if let Some(OfType::Semaphore(options)) = options { options.limit } else { 0 })
+    }
+
+    /// Ends the transition. The limit in the options of a semaphore replaces those of the waiting requests, unless it is 0.
+    pub(super) fn finish_with_limit(mut self, limit: u64) -> Outcome<()> {
+        while self.header.waiters > 0
+            && let Some((place, mut waiter)) = Waiter::first(&self.context.view())?
+        {
+            if limit > 0 {
+                waiter.limit = limit;
+            }
+            let can_fit = waiter.permits <= waiter.limit;
+            if can_fit && !self.is_free_for(&waiter) {
+                break;
+            }
             if self.context.is_exhausted() {
                 self.context.set_timer(self.context.now(), &Purpose::Grants.encode())?;
                 break;
             }
-            self.dequeue(place, &waiter)?;
-            self.grant(waiter)?;
+            if can_fit {
+                self.dequeue(place, &waiter)?;
+                self.grant(waiter)?;
+            } else {
+                // It would block all later requests.
+                self.give_up(place, waiter, Reason::Forced)?;
+            }
         }
         Ok(self.header.write(self.context)?)
-    }
-
-    /// The first waiter, if it can be granted now.
-    fn next_waiter(&self) -> Outcome<Option<(u64, Waiter)>> {
-        if self.header.waiters == 0 {
-            return Ok(None);
-        }
-        let first = Waiter::first(&self.context.view())?;
-        Ok(first.filter(|(_, waiter)| self.is_free_for(waiter)))
     }
 
     /// Whether one more request can hold the lock together with the current holders, regardless of the queue.
@@ -193,6 +206,9 @@ impl<'c, 'a> Transition<'c, 'a> {
     /// Starts a lock delay, unless the current one ends later.
     fn delay(&mut self, delay_ms: u64) -> Outcome<()> {
         let until = self.context.now().plus_ms(delay_ms);
+        if !self.context.environment.is_first_level() {
+            self.header.delay_ms = self.header.delay_ms.max(delay_ms);
+        }
         if let Some(delay) = self.header.delay {
             if delay.timer().deadline >= until {
                 return Ok(());

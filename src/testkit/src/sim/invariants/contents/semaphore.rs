@@ -20,6 +20,10 @@ struct Semaphore(BTreeMap<String, u64>);
 
 impl Model for Semaphore {
     fn apply(&mut self, command: Write, done: &Done) -> Verdict {
+        // A new limit applies to the requests that wait.
+        if let Some(OfType::Semaphore(options)) = &done.options {
+            self.0.values_mut().for_each(|limit| *limit = options.limit.max(*limit));
+        }
         if let Write::SemaphoreAcquire(acquire) = command {
             let limit = self.0.entry(acquire.request_id).or_default();
             *limit = match &done.options {
