@@ -89,7 +89,8 @@ pub struct ConsumerOptions {
     /// While this many messages are not acknowledged, no new ones are delivered [default: 1,000]. Up to 10,000, or 1,000 with
     /// [`Acknowledgment::All`].
     pub max_pending: Option<u32>,
-    /// Delete the consumer after no client has used it for this time: 100 milliseconds to 24 hours [default: never].
+    /// Delete the consumer after no client has used it for this time: 100 milliseconds to 24 hours [default: never]. It
+    /// also stays until the wait of its last pending message has ended.
     pub expires_after: Option<Duration>,
 }
 

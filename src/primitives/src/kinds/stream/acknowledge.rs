@@ -43,8 +43,12 @@ impl Apply for RejectRequest {
         let deadline = context.now().plus_ms(self.delay_ms.unwrap_or(0));
         change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
             let Some(receipt) = receipt else { return Ok(0) };
-            transition.delete_pending(consumer, &receipt)?;
-            transition.put_pending(consumer, &Receipt { deadline, ..receipt }, 0)?;
+            if consumer.is_last(receipt.deliveries) && !transition.context.environment.is_first_level() {
+                transition.fail(consumer, &receipt)?;
+            } else {
+                transition.delete_pending(consumer, &receipt)?;
+                transition.put_pending(consumer, &Receipt { deadline, ..receipt }, 0)?;
+            }
             Ok(1)
         })
         .map(|rejected| RejectResponse { rejected: rejected.into_iter().sum() })

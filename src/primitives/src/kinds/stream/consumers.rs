@@ -75,12 +75,13 @@ impl Apply for CreateConsumerRequest {
                     );
                     return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
                 }
-                Consumer { options, ..found }
+                // The maximum of deliveries can be lower.
+                Consumer { options, unchecked: Vec::new(), ..found }
             }
             None => transition.new_consumer(self.name, options)?,
         };
         transition.used(&mut consumer);
-        let (timer, expiry) = (consumer.expiry.take(), transition.expiry_of(&consumer));
+        let (timer, expiry) = (consumer.expiry.take(), transition.expiry_of(&consumer)?);
         consumer.expiry = transition.reset_timer(timer, expiry, &timer_of(EXPIRY, &consumer.name))?;
         transition.serve(&mut consumer)?;
         transition.save(consumer)?;
@@ -216,10 +217,27 @@ impl Transition<'_, '_> {
         }
     }
 
-    /// When the consumer is deleted if no client uses it. After a leader change, the full time starts again.
-    fn expiry_of(&self, consumer: &Consumer) -> Option<LogTime> {
-        let used = LogTime(consumer.used_ms).max(self.context.environment.leader_since);
-        consumer.options.inactive_ms.map(|inactive_ms| used.plus_ms(inactive_ms))
+    /// When the consumer is deleted if no client uses it. After a leader change, the full time starts again. A client can
+    /// work on a message until its wait ends.
+    fn expiry_of(&self, consumer: &Consumer) -> Outcome<Option<LogTime>> {
+        let Some(inactive_ms) = consumer.options.inactive_ms else { return Ok(None) };
+        let unused =
+            LogTime(consumer.used_ms).max(self.context.environment.leader_since).plus_ms(inactive_ms);
+        if consumer.pending == 0 || self.context.environment.is_first_level() {
+            return Ok(Some(unused));
+        }
+        let last = self.view().last_before(Record::Holder, &(consumer.number + 1).to_be_bytes())?;
+        let last = last.map_or(Ok(None), |(subkey, _)| self.pending_from(consumer, &subkey))?;
+        Ok(Some(last.map_or(unused, |(_, receipt, pending)| unused.max(self.due(&receipt, &pending)))))
+    }
+
+    /// Sets the timer of the expiry earlier if it waits for a message that is no longer pending.
+    pub(super) fn advance_expiry(&mut self, consumer: &mut Consumer) -> Outcome<()> {
+        let expiry = self.expiry_of(consumer)?.map(|expiry| expiry.max(self.context.now()));
+        if expiry < consumer.expiry.map(|timer| timer.timer().deadline) {
+            consumer.expiry = self.reset_timer(consumer.expiry, expiry, &timer_of(EXPIRY, &consumer.name))?;
+        }
+        Ok(())
     }
 
     /// Deletes a consumer. Its waiting requests end without a message.
@@ -231,9 +249,8 @@ impl Transition<'_, '_> {
         self.cancel_timers(&consumer)?;
         self.header.consumers = self.header.consumers.saturating_sub(1);
         self.interests = None;
-        let mut contents = self.contents();
-        contents.delete(Record::Consumer, consumer.name.as_bytes())?;
-        contents.discard(Record::Holder, &line)?;
+        self.contents().delete(Record::Consumer, consumer.name.as_bytes())?;
+        self.retire(&consumer)?;
         if self.options.retention() == Retention::Interest {
             self.header.unchecked = 1;
             self.remove_superfluous()?;
@@ -243,6 +260,7 @@ impl Transition<'_, '_> {
 
     pub(super) fn cancel_timers(&mut self, consumer: &Consumer) -> Outcome<()> {
         self.reset_timer(consumer.delivery, None, &timer_of(super::DELIVERY, &consumer.name))?;
+        self.reset_timer(consumer.failure, None, &timer_of(super::FAILURE, &consumer.name))?;
         self.reset_timer(consumer.expiry, None, &timer_of(EXPIRY, &consumer.name)).map(drop)
     }
 }
@@ -257,7 +275,7 @@ pub(super) fn expire(transition: &mut Transition<'_, '_>, name: &str, fired: Tim
     if consumer.waiting > 0 {
         transition.used(&mut consumer);
     }
-    match transition.expiry_of(&consumer) {
+    match transition.expiry_of(&consumer)? {
         Some(expiry) if expiry > transition.context.now() => {
             consumer.expiry = transition.reset_timer(None, Some(expiry), &timer_of(EXPIRY, name))?;
             transition.save(consumer)

@@ -1,7 +1,7 @@
 //! Delivery of messages to consumers: first those that were not acknowledged in time, then new ones.
 //!
 //! The subkey of a pending message is the number of its consumer, the time when it can be delivered again, and its sequence
-//! number. So a message needs no timer, and no other record. A timer is needed only while requests wait.
+//! number. So a message needs no timer of its own. A timer delivers only while requests wait.
 
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
 use synod_proto::stream::v1::{Acknowledgment, Delivery, Message};
@@ -10,7 +10,7 @@ use synod_types::LogTime;
 use super::limits::or;
 use super::record::{self, Consumer, Pending, Receipt};
 use super::transition::{REQUEST_COST, Transition};
-use super::{CHANGES, DELIVERY, SERVICE, subject, timer_of};
+use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
 use crate::engine::context::{Failure, Outcome, decode};
 use crate::engine::quota;
 use crate::features::fences;
@@ -89,17 +89,19 @@ impl Transition<'_, '_> {
         wait_ms: u64,
     ) -> Outcome<()> {
         consumer.pending += 1;
+        self.track(consumer, receipt)?;
         let pending = Pending { deliveries: receipt.deliveries, wait_ms };
         Ok(self.contents().write(Record::Holder, &consumer.place(receipt), &pending)?)
     }
 
     pub(super) fn delete_pending(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
         consumer.pending = consumer.pending.saturating_sub(1);
+        self.untrack(consumer.number, receipt.sequence)?;
         Ok(self.contents().delete(Record::Holder, &consumer.place(receipt))?)
     }
 
     /// When a pending message can be delivered again. A leader change restarts every acknowledgment wait.
-    const fn due(&self, receipt: &Receipt, pending: &Pending) -> LogTime {
+    pub(super) const fn due(&self, receipt: &Receipt, pending: &Pending) -> LogTime {
         let restarted = self.context.environment.leader_since.plus_ms(pending.wait_ms);
         if pending.wait_ms > 0 && restarted.get() > receipt.deadline.get() {
             restarted
@@ -131,7 +133,7 @@ impl Transition<'_, '_> {
     /// which can remove a message with each new one, do not cause it.
     ///
     /// If an acknowledgment includes earlier messages, a removed message stays pending while its receipt covers a stored one.
-    fn forget_removed(&mut self, consumer: &mut Consumer) -> Outcome<()> {
+    pub(super) fn forget_removed(&mut self, consumer: &mut Consumer) -> Outcome<()> {
         consumer.removals = self.header.removals;
         let mut from = consumer.number.to_be_bytes().to_vec();
         let (mut removed, mut first_stored) = (Vec::new(), u64::MAX);
@@ -145,9 +147,13 @@ impl Transition<'_, '_> {
             from = [&subkey[..], b"\0"].concat();
         }
         let includes_earlier = consumer.options.acknowledgment() == Acknowledgment::All;
+        consumer.keeps_removed = false;
         for receipt in removed {
             if !includes_earlier || receipt.sequence < first_stored {
                 self.delete_pending(consumer, &receipt)?;
+            } else if !self.context.environment.is_first_level() {
+                consumer.keeps_removed = true;
+                self.untrack(consumer.number, receipt.sequence)?;
             }
         }
         Ok(())
@@ -169,12 +175,8 @@ impl Transition<'_, '_> {
                 continue;
             }
             let message = record::get(&self.log_view(), receipt.sequence)?;
-            let max = consumer.options.max_deliveries;
-            let Some(message) = message.filter(|_| max == 0 || pending.deliveries < max) else {
-                self.delete_pending(consumer, &receipt)?;
-                if record::get(&self.log_view(), receipt.sequence)?.is_some() {
-                    self.report_failure(consumer, receipt.sequence);
-                }
+            let Some(message) = message.filter(|_| !consumer.is_last(pending.deliveries)) else {
+                self.fail(consumer, &receipt)?;
                 continue;
             };
             let (deliveries, bytes) = (pending.deliveries.saturating_add(1), record::size(&message));
@@ -303,6 +305,12 @@ impl Transition<'_, '_> {
         let next = if consumer.waiting > 0 { self.next_delivery(&consumer)? } else { None };
         let subkey = timer_of(DELIVERY, &consumer.name);
         consumer.delivery = self.reset_timer(consumer.delivery, next, &subkey)?;
+        if !self.context.environment.is_first_level() {
+            let next = self.next_check(&consumer)?.map(|(end, _)| end);
+            consumer.failure =
+                self.reset_timer(consumer.failure, next, &timer_of(FAILURE, &consumer.name))?;
+            self.advance_expiry(&mut consumer)?;
+        }
         if let Some(interests) = &mut self.interests
             && let Some((next_sequence, _)) = interests.get_mut(&consumer.number)
         {

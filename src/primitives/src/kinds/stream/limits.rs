@@ -126,11 +126,11 @@ impl Transition<'_, '_> {
                 || (options.max_bytes > 0 && header.bytes > options.max_bytes))
     }
 
-    /// When a message becomes too old.
-    const fn end_of(&self, message: &Message) -> Option<LogTime> {
+    /// When a message that was published at this time becomes too old.
+    const fn end_of(&self, published: LogTime) -> Option<LogTime> {
         match self.options.max_age_ms {
             0 => None,
-            max_age_ms => Some(LogTime(message.time_ms).plus_ms(max_age_ms)),
+            max_age_ms => Some(published.plus_ms(max_age_ms)),
         }
     }
 
@@ -157,9 +157,8 @@ impl Transition<'_, '_> {
         }
         let now = self.context.now();
         let mut next = Some(now).filter(|_| self.header.unchecked > 0);
-        loop {
-            let Some(first) = record::next(&self.log_view(), 0)? else { break };
-            let end = self.end_of(&first);
+        while let Some((first, published)) = record::oldest(&self.log_view())? {
+            let end = self.end_of(published);
             if !self.is_too_large() && end.is_none_or(|end| end > now) {
                 next = next.or(end);
                 break;
@@ -169,7 +168,7 @@ impl Transition<'_, '_> {
                 break;
             }
             left -= 1;
-            self.remove(first.sequence)?;
+            self.remove(first)?;
         }
         let timer = self.header.removal.take();
         self.header.removal = self.reset_timer(timer, next, REMOVAL)?;

@@ -11,13 +11,16 @@
 //!
 //! Records: `Header`, while the stream is in use; `Item`, the options; `Queue` and `Request`, the [waiting](crate::features::waiting)
 //! requests, with the number of the consumer as line. In the [contents](crate::records::contents): `Consumer`, the consumers; `Holder`, the
-//! messages that they have delivered; `Request` and `Change`, see `duplicates.rs`. In the same or other contents: `Item`, the
+//! messages that they have delivered; `Request` and `Change`, see `duplicates.rs`; others in `cleanup.rs`.
+//! In the same or other contents: `Item`, the
 //! messages; `Subject`, the messages of each subject; `Interest`, see `interest.rs`.
 
 mod acknowledge;
+mod cleanup;
 mod consumers;
 mod delivery;
 mod duplicates;
+mod failures;
 mod fetch;
 mod interest;
 mod limits;
@@ -56,6 +59,7 @@ const CHANGES: &str = "\0";
 /// The first byte in the subkeys of timers. Subkeys of waiting requests start with the number of a consumer, so with 0.
 const DELIVERY: u8 = b'd';
 const EXPIRY: u8 = b'e';
+const FAILURE: u8 = b'x';
 const SERVICE: u8 = b's';
 
 /// The subkey of a timer of a consumer.
@@ -163,6 +167,7 @@ impl StateMachine for Stream {
         let header = transition.header;
         transition.reset_timer(header.removal, None, limits::REMOVAL)?;
         transition.reset_timer(header.forgetting, None, duplicates::FORGETTING)?;
+        transition.reset_timer(header.cleanup, None, cleanup::CLEANUP)?;
         context.discard_contents(header.contents)?;
         if header.log != 0 {
             context.discard_contents(header.log)?;
@@ -178,6 +183,8 @@ impl StateMachine for Stream {
         match &*subkey {
             limits::REMOVAL => limits::timer_fired(&mut transition, timer)?,
             duplicates::FORGETTING => duplicates::timer_fired(&mut transition, timer)?,
+            cleanup::CLEANUP => cleanup::timer_fired(&mut transition, timer),
+            [FAILURE, consumer @ ..] => failures::timer_fired(&mut transition, &name(consumer)?, timer)?,
             [DELIVERY, consumer @ ..] => {
                 if let Some(mut consumer) = transition.find_consumer(&name(consumer)?)?
                     && consumer.delivery.map(|delivery| delivery.timer()) == Some(timer)

@@ -25,20 +25,25 @@ impl Apply for PublishRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<PublishResponse> {
         let limits = context.limits();
         bounds::count("messages", self.messages.len(), limits.transaction_operations.min(1_000))?;
-        let time_ms = context.now().get();
+        let time_ms = context.environment.wall_ms();
         let mut transition = Transition::start(context)?;
         let last_sequence = transition.header.last_sequence;
         let mut messages = Vec::with_capacity(self.messages.len());
+        // A retry finds its own messages where it expects earlier ones.
+        let mut is_retry = !self.messages.is_empty();
         for NewMessage { subject, headers, payload, message_id, expected_subject_sequence } in self.messages {
             let message = Message { subject, headers, payload, sequence: 0, time_ms };
             transition.check(limits, &message, &message_id)?;
-            if let Some(expected) = expected_subject_sequence {
+            let is_duplicate = !transition.context.environment.is_first_level()
+                && transition.duplicate_of(&message_id)?.is_some();
+            is_retry &= is_duplicate;
+            if let Some(expected) = expected_subject_sequence.filter(|_| !is_duplicate) {
                 let last = record::last_of(&transition.log_view(), &message.subject)?;
                 check_sequence("last message of the subject", expected, last.map_or(0, |(last, _)| last))?;
             }
             messages.push((message_id, message));
         }
-        if let Some(expected) = self.expected_sequence {
+        if let Some(expected) = self.expected_sequence.filter(|_| !is_retry) {
             check_sequence("last message", expected, last_sequence)?;
         }
         transition.check_space(&messages)?;

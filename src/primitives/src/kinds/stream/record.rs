@@ -1,8 +1,8 @@
 //! Stored records of a stream. The tags are persisted: they and their meaning never change.
 
 use bytes::Bytes;
-use synod_proto::stream::v1::{ConsumerOptions, Message};
-use synod_storage::state::Blob;
+use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
+use synod_storage::state::{Blob, KeyRange, Table};
 use synod_types::LogTime;
 
 use crate::engine::context::{Failure, Outcome, View, decode};
@@ -45,6 +45,25 @@ pub(super) struct Header {
     /// How often `remove` and `purge` have removed messages.
     #[prost(uint64, tag = "12")]
     pub(super) removals: u64,
+    /// Continues to forget pending messages that were removed, or whose consumer was deleted.
+    #[prost(message, optional, tag = "15")]
+    pub(super) cleanup: Option<StoredTimer>,
+}
+
+/// A stored message. It can also be read as a [`Message`], whose tags it has.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Stored {
+    #[prost(string, tag = "1")]
+    subject: String,
+    #[prost(message, repeated, tag = "2")]
+    headers: Vec<wire::Header>,
+    #[prost(bytes = "bytes", tag = "3")]
+    payload: Bytes,
+    #[prost(uint64, tag = "5")]
+    time_ms: u64,
+    /// The log time of the message, if it differs from the wall time.
+    #[prost(uint64, optional, tag = "15")]
+    log_time_ms: Option<u64>,
 }
 
 /// A message of a subject.
@@ -95,6 +114,15 @@ pub(super) struct Consumer {
     /// The removals of the stream when the pending messages were last compared with it.
     #[prost(uint64, tag = "11")]
     pub(super) removals: u64,
+    /// Checks whether the next delivery whose wait ends was the last one of its message.
+    #[prost(message, optional, tag = "12")]
+    pub(super) failure: Option<StoredTimer>,
+    /// The place of the first pending message that this timer has not checked.
+    #[prost(bytes = "vec", tag = "13")]
+    pub(super) unchecked: Vec<u8>,
+    /// Whether removed messages can be pending, because their receipts also acknowledge earlier ones.
+    #[prost(bool, tag = "14")]
+    pub(super) keeps_removed: bool,
 }
 
 /// A message that a consumer has delivered, and that was not acknowledged.
@@ -129,6 +157,19 @@ impl Header {
     /// Whether the stream has or had data. Its sequence numbers never repeat.
     pub(super) const fn is_used(&self) -> bool {
         self.last_sequence > 0 || self.consumers > 0
+    }
+}
+
+impl Stored {
+    /// A message that is published at this log time.
+    pub(super) fn new(Message { subject, headers, payload, time_ms, .. }: Message, now: LogTime) -> Self {
+        Self {
+            subject,
+            headers,
+            payload,
+            time_ms,
+            log_time_ms: Some(now.get()).filter(|now| *now != time_ms),
+        }
     }
 }
 
@@ -183,6 +224,19 @@ pub(super) fn get(contents: &View<'_>, sequence: u64) -> Outcome<Option<Message>
 pub(super) fn next(contents: &View<'_>, from: u64) -> Outcome<Option<Message>> {
     let first = contents.scan_from(Record::Item, &from.to_be_bytes()).next().transpose()?;
     first.map(|(subkey, stored)| message(&subkey, stored)).transpose()
+}
+
+/// Whether a message before a sequence number is stored. Reads no message.
+pub(super) fn has_before(contents: &View<'_>, sequence: u64) -> bool {
+    let key = |sequence: u64| keys::data(contents.primitive, Record::Item, &sequence.to_be_bytes());
+    let range = KeyRange::between(key(0), key(sequence));
+    contents.store.keys(Table::Data, range).next().is_some()
+}
+
+/// The sequence number of the first message, and the log time from which its age counts.
+pub(super) fn oldest(contents: &View<'_>) -> Outcome<Option<(u64, LogTime)>> {
+    let first = contents.numbered::<Stored>(Record::Item, "message").next().transpose()?;
+    Ok(first.map(|(sequence, stored)| (sequence, LogTime(stored.log_time_ms.unwrap_or(stored.time_ms)))))
 }
 
 /// The sequence number of the last message of a subject, and the number of its messages.

@@ -3,7 +3,7 @@
 use synod_proto::stream::v1::{Message, Options, Retention};
 
 use super::interest::Interests;
-use super::record::{self, Header, OfSubject, of_subject};
+use super::record::{self, Header, OfSubject, Stored, of_subject};
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::meter::Meter;
 use crate::records::keys::Record;
@@ -23,6 +23,8 @@ pub(super) struct Transition<'c, 'a> {
     pub(super) budget: usize,
     /// The consumers, if they were needed.
     pub(super) interests: Option<Interests>,
+    /// Whether pending messages must be forgotten at the end.
+    pub(super) needs_cleanup: bool,
 }
 
 /// The options of the stream.
@@ -38,10 +40,13 @@ impl<'c, 'a> Transition<'c, 'a> {
         if header.contents == 0 {
             header.contents = context.environment.index.get();
         }
-        Ok(Self { context, header, stored, options, budget: BUDGET, interests: None })
+        Ok(Self { context, header, stored, options, budget: BUDGET, interests: None, needs_cleanup: false })
     }
 
-    pub(super) fn finish(self) -> Outcome<()> {
+    pub(super) fn finish(mut self) -> Outcome<()> {
+        if self.needs_cleanup {
+            self.clean_up()?;
+        }
         if !self.header.is_used() {
             if self.stored.contents != 0 {
                 self.context.delete(Record::Header, b"")?;
@@ -95,12 +100,13 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.header.messages += 1;
         self.header.bytes += record::size(&message) as u64;
         let mut log = self.log();
-        log.write(Record::Item, &sequence.to_be_bytes(), &message)?;
         log.write(Record::Subject, &of_subject(&message.subject, sequence), &OfSubject { count })?;
+        let stored = Stored::new(message, log.now());
+        log.write(Record::Item, &sequence.to_be_bytes(), &stored)?;
         Ok(sequence)
     }
 
-    /// Removes a message. Returns whether there was one. Consumers that have delivered it notice this later.
+    /// Removes a message. Returns whether there was one. Consumers forget it at the end of the transition.
     pub(super) fn remove(&mut self, sequence: u64) -> Outcome<bool> {
         let view = self.log_view();
         let Some(message) = record::get(&view, sequence)? else { return Ok(false) };
@@ -125,6 +131,7 @@ impl<'c, 'a> Transition<'c, 'a> {
             None => self.header.subjects = self.header.subjects.saturating_sub(1),
         }
         self.forget_interests(sequence)?;
+        self.note_removal(sequence, sequence)?;
         Ok(true)
     }
 
@@ -143,6 +150,7 @@ impl<'c, 'a> Transition<'c, 'a> {
             self.context.discard_contents(self.header.log)?;
         }
         self.header = Header { log: index, messages: 0, bytes: 0, subjects: 0, unchecked: 0, ..self.header };
+        self.note_removal(0, self.header.last_sequence)?;
         Ok(removed)
     }
 }

@@ -555,3 +555,120 @@ proptest! {
         prop_assert_eq!(stream.info().messages, stored);
     }
 }
+
+/// Options with which no wait ends during a test.
+fn patient(max_pending: u32) -> ConsumerOptions {
+    ConsumerOptions { max_pending, acknowledgment_wait_ms: 3_600_000, ..Default::default() }
+}
+
+#[test]
+fn message_that_a_limit_removes_is_no_longer_pending() {
+    for acknowledgment in [Acknowledgment::Explicit, Acknowledgment::All] {
+        for limit in [
+            Options { max_age_ms: 100, ..Default::default() },
+            Options { max_messages: 1, ..Default::default() },
+            Options { max_messages_per_subject: 1, ..Default::default() },
+            Options { max_bytes: 100, ..Default::default() },
+        ] {
+            let mut stream = Stream::with(limit.clone());
+            stream
+                .consumer("c", ConsumerOptions { acknowledgment: acknowledgment.into(), ..patient(1) })
+                .unwrap();
+            stream.publish(&["a"]).unwrap();
+            assert_eq!(stream.fetched("c", 1), [1]);
+            assert!(stream.request("c", 1, Some(1_000)).unwrap().waiting);
+            stream.machine.advance_ms(100);
+            stream.publish(&["a"]).unwrap();
+            stream.machine.advance_ms(0);
+            assert_eq!(stream.events(), [("r2".into(), vec![2])], "{limit:?}");
+            assert_eq!(stream.info_of("c").pending, 1, "{limit:?}");
+        }
+    }
+}
+
+#[test]
+fn removed_message_is_pending_only_while_its_receipt_covers_a_stored_one() {
+    let mut stream = Stream::new();
+    stream
+        .consumer("c", ConsumerOptions { acknowledgment: Acknowledgment::All.into(), ..patient(0) })
+        .unwrap();
+    stream.publish(&["a"; 3]).unwrap();
+    stream.fetch("c", 3);
+    stream.remove(2);
+    assert_eq!(stream.info_of("c").pending, 3);
+    stream.remove(1);
+    assert_eq!(stream.info_of("c").pending, 1);
+}
+
+#[test]
+fn pending_messages_are_forgotten_in_steps_and_leave_no_state() {
+    use synod_storage::state::StateRead as _;
+    let mut stream = Stream::new();
+    stream.consumer("a", patient(0)).unwrap();
+    (0..5).for_each(|_| drop(stream.publish(&["a"; 100]).unwrap()));
+    let fetch_all = |stream: &mut Stream, name| (0..5).for_each(|_| drop(stream.fetch(name, 100)));
+    fetch_all(&mut stream, "a");
+    let records = stream.machine.store.len();
+    stream.consumer("b", patient(0)).unwrap();
+    fetch_all(&mut stream, "b");
+    stream.delete_consumer("b");
+    assert_eq!((stream.machine.advance_ms(0), stream.machine.store.len()), (2, records));
+    stream.purge(PurgeRequest::default());
+    assert_eq!(stream.info_of("a").pending, 300);
+    stream.machine.advance_ms(0);
+    assert_eq!(stream.info_of("a").pending, 0);
+    stream.delete_consumer("a");
+    assert_eq!(stream.machine.store.len(), 3, "the header, and two records of the registry");
+}
+
+#[test]
+fn message_fails_as_soon_as_its_last_delivery_does() {
+    let mut stream = Stream::new();
+    stream.consumer("c", ConsumerOptions { max_deliveries: 2, ..options() }).unwrap();
+    stream.publish(&["a"; 3]).unwrap();
+    stream.fetch("c", 3);
+    stream.machine.advance_ms(100);
+    let last = stream.fetch("c", 2);
+    assert_eq!(stream.reject("c", &last[0], Some(1_000)), 1);
+    assert_eq!(stream.events(), [("c".into(), vec![1])]);
+    stream.machine.change_leader_after_ms(50);
+    stream.machine.advance_ms(99);
+    assert_eq!((stream.info_of("c").pending, stream.events().len()), (2, 0));
+    stream.machine.advance_ms(1);
+    assert_eq!((stream.info_of("c").pending, stream.events()), (1, vec![("c".into(), vec![2])]));
+    stream.consumer("c", ConsumerOptions { max_deliveries: 1, ..options() }).unwrap();
+    stream.machine.advance_ms(0);
+    assert_eq!((stream.info_of("c").pending, stream.events()), (0, vec![("c".into(), vec![3])]));
+}
+
+#[test]
+fn consumer_does_not_expire_while_a_client_can_work_on_its_message() {
+    for (acknowledges, left_ms) in [(true, 100), (false, 3_599_000)] {
+        let mut stream = Stream::new();
+        stream.publish(&["a"]).unwrap();
+        stream.consumer("c", ConsumerOptions { inactive_ms: Some(100), ..patient(0) }).unwrap();
+        let deliveries = stream.fetch("c", 1);
+        stream.machine.advance_ms(1_000);
+        if acknowledges {
+            assert_eq!(stream.acknowledge("c", &deliveries), 1);
+        }
+        stream.machine.advance_ms(left_ms - 1);
+        assert_eq!(stream.info().consumers, 1);
+        stream.machine.advance_ms(1);
+        assert_eq!(stream.info().consumers, 0);
+    }
+}
+
+#[test]
+fn deliveries_of_the_first_level_end_at_the_next_one() {
+    let mut stream = Stream::new();
+    stream.machine.level = synod_types::FeatureLevel::FIRST;
+    stream.consumer("c", ConsumerOptions { max_deliveries: 1, ..options() }).unwrap();
+    stream.publish(&["a"; 2]).unwrap();
+    let deliveries = stream.fetch("c", 2);
+    assert_eq!((stream.machine.advance_ms(100), stream.info_of("c").pending), (0, 2));
+    stream.machine.level = synod_types::FeatureLevel::LATEST;
+    assert_eq!(stream.acknowledge("c", &deliveries[..1]), 1);
+    stream.machine.advance_ms(0);
+    assert_eq!((stream.info_of("c").pending, stream.events()), (0, vec![("c".into(), vec![2])]));
+}

@@ -379,3 +379,36 @@ fn message_larger_than_the_stream_is_rejected_and_removes_nothing() {
     assert_eq!(stream.publish(&["ab"]), Err(ErrorCode::Invalid));
     assert_eq!(stream.list(""), [1]);
 }
+
+#[test]
+fn retry_of_a_conditional_publish_is_a_duplicate() {
+    let mut stream = Stream::new();
+    let new =
+        |id: &str| NewMessage { message_id: id.into(), expected_subject_sequence: Some(0), ..message(id) };
+    assert_eq!(stream.send(vec![new("a"), new("b")], Some(0)), Ok(vec![(1, false), (2, false)]));
+    assert_eq!(stream.send(vec![new("a"), new("b")], Some(0)), Ok(vec![(1, true), (2, true)]));
+    assert_eq!(stream.send(vec![new("a"), new("c")], Some(0)), Err(ErrorCode::Conflict));
+    assert_eq!(stream.send(Vec::new(), Some(0)), Err(ErrorCode::Conflict));
+    stream.machine.level = synod_types::FeatureLevel::FIRST;
+    assert_eq!(stream.send(vec![new("a")], None), Err(ErrorCode::Conflict));
+}
+
+#[test]
+fn message_shows_wall_time_and_ages_in_log_time() {
+    for offset_ms in [-500_000, 500_000] {
+        let mut stream = Stream::with(Options { max_age_ms: 100, ..Default::default() });
+        stream.machine.wall_offset_ms = Some(offset_ms);
+        stream.publish(&["a"]).unwrap();
+        let get = Query::StreamGet(GetRequest { sequence: 1, ..Default::default() });
+        let found: GetResponse = stream.machine.query(stream.id, get).unwrap();
+        assert_eq!(
+            Some(found.message.unwrap().time_ms),
+            stream.machine.now.get().checked_add_signed(offset_ms)
+        );
+        stream.machine.wall_offset_ms = Some(0);
+        stream.machine.advance_ms(99);
+        assert_eq!(stream.list(""), [1]);
+        stream.machine.advance_ms(1);
+        assert!(stream.list("").is_empty());
+    }
+}

@@ -58,6 +58,22 @@ impl Log {
         expected.is_none_or(|expected| expected == self.last) && messages.iter().all(fits)
     }
 
+    /// As [`Log::accepts`], but duplicates need no place, as from feature level 2 on. Without a response, each known ID is one.
+    pub(super) fn accepts_retry(
+        &self,
+        messages: &[NewMessage],
+        expected: Option<u64>,
+        published: Option<&[(u64, bool)]>,
+    ) -> bool {
+        let is_duplicate = |number: usize, new: &NewMessage| {
+            self.ids.contains_key(&new.id)
+                && published.and_then(|all| all.get(number)).is_none_or(|(_, is)| *is)
+        };
+        let others = messages.iter().enumerate().filter(|(number, new)| !is_duplicate(*number, new));
+        let others: Vec<_> = others.map(|(_, new)| new.clone()).collect();
+        self.accepts(&others, expected.filter(|_| !others.is_empty() || messages.is_empty()))
+    }
+
     /// The states after messages were published. IDs that can have been forgotten by `latest` can be published again. New ones
     /// are remembered until `ends`, or longer.
     pub(super) fn publish(

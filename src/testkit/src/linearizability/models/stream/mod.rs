@@ -187,14 +187,15 @@ impl Model for StreamModel {
         match &call.input.action {
             Action::Publish { messages, expected } => {
                 let ends = self.clock.earliest_end(call.invoked_at, WINDOW);
-                if state.accepts(messages, *expected) {
-                    let published = match output {
-                        Some(Output::Published(published)) => Some(&**published),
-                        Some(_) => return,
-                        None => None,
-                    };
+                let published = match output {
+                    Some(Output::Published(published)) => Some(&**published),
+                    Some(_) => return,
+                    None => None,
+                };
+                if state.accepts_retry(messages, *expected, published) {
                     next.extend(state.publish(messages, published, (call.latest, ends)));
-                } else if output.is_none() {
+                }
+                if output.is_none() && !state.accepts(messages, *expected) {
                     next.push(state.clone());
                 }
             }

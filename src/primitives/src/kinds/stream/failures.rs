@@ -1,0 +1,69 @@
+//! Ends a pending message when its last delivery fails, also if no client fetches again.
+//!
+//! A consumer with a maximum of deliveries has a timer that examines each delivery once, when its wait ends. At the first feature
+//! level, only the next fetch does that.
+
+use synod_types::LogTime;
+
+use super::record::{Consumer, Receipt};
+use super::transition::Transition;
+use crate::engine::context::Outcome;
+use crate::engine::timers::StoredTimer;
+use crate::records::keys::{Record, Timer};
+
+/// How many deliveries one step examines. All replicas must use the same number.
+const AT_ONCE: usize = 100;
+
+impl Consumer {
+    /// Whether a message that was delivered this often is not delivered again.
+    pub(super) const fn is_last(&self, deliveries: u32) -> bool {
+        self.options.max_deliveries > 0 && deliveries >= self.options.max_deliveries
+    }
+}
+
+impl Transition<'_, '_> {
+    /// Ends a pending message that is not delivered again. An event names it, unless the stream has removed it.
+    pub(super) fn fail(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
+        self.delete_pending(consumer, receipt)?;
+        if self.log_view().contains(Record::Item, &receipt.sequence.to_be_bytes()) {
+            self.report_failure(consumer, receipt.sequence);
+        }
+        Ok(())
+    }
+
+    /// The next delivery that the timer examines, and when.
+    pub(super) fn next_check(&self, consumer: &Consumer) -> Outcome<Option<(LogTime, Receipt)>> {
+        if consumer.options.max_deliveries == 0 || consumer.pending == 0 {
+            return Ok(None);
+        }
+        let from = [&consumer.number.to_be_bytes()[..], &consumer.unchecked].concat();
+        Ok(self.pending_from(consumer, &from)?.map(|(_, receipt, pending)| {
+            let end = if consumer.is_last(receipt.deliveries) {
+                self.due(&receipt, &pending)
+            } else {
+                receipt.deadline
+            };
+            (end.max(self.context.now()), receipt)
+        }))
+    }
+}
+
+/// Examines the next deliveries whose wait has ended.
+pub(super) fn timer_fired(transition: &mut Transition<'_, '_>, name: &str, fired: Timer) -> Outcome<()> {
+    let found = transition.find_consumer(name)?;
+    let Some(mut consumer) = found.filter(|consumer| consumer.failure.map(StoredTimer::timer) == Some(fired))
+    else {
+        return Ok(());
+    };
+    consumer.failure = None;
+    for _ in 0..AT_ONCE {
+        let due = transition.next_check(&consumer)?.filter(|(end, _)| *end <= transition.context.now());
+        let Some((_, receipt)) = due else { break };
+        if consumer.is_last(receipt.deliveries) {
+            transition.fail(&mut consumer, &receipt)?;
+        } else {
+            consumer.unchecked = [&receipt.place()[..], b"\0"].concat();
+        }
+    }
+    transition.save(consumer)
+}
