@@ -14,7 +14,7 @@ use crate::FIRST_LEVEL;
 const NEXT_LEVEL: FeatureLevel = FeatureLevel::LATEST;
 
 /// A partition at the first level.
-fn partition(features: Features) -> Partition {
+pub(super) fn partition(features: Features) -> Partition {
     let (metadata, options) =
         (bootstrap_configuration(Limits::default()).metadata(), Options { features, ..Options::default() });
     Partition::start(store(FIRST_LEVEL), History::default(), metadata, options)

@@ -411,14 +411,15 @@ fn watch_must_start_again_after_its_replica_has_received_a_snapshot() {
 
 #[test]
 fn put_of_an_equal_value_keeps_the_version_at_every_level() {
-    let mut partition = Partition::with_legacy_client();
+    let mut partition = super::feature_level::partition(Features::default());
+    partition.reconnect();
     let map = partition.create_as_legacy(("default", "m"), PrimitiveKind::Map).unwrap();
     let version = |partition: &mut Partition| {
         map::PutResponse::decode(partition.propose(0, 0, 0, map, put("k", "v")).unwrap()).unwrap().version
     };
     let first = version(&mut partition);
     assert_eq!(version(&mut partition), first);
-    partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(synod_types::FeatureLevel::LATEST)));
+    partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel::LATEST)));
     assert_eq!(version(&mut partition), first);
 }
 

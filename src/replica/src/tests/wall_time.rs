@@ -2,7 +2,6 @@
 
 use synod_proto::peer::v1 as peer;
 use synod_storage::state::KeyRange;
-use synod_types::FeatureLevel;
 
 use super::*;
 
@@ -14,7 +13,6 @@ impl Partition {
     /// A partition of the latest level with entries that expire after 1 and 3 hours, and a lock with a lease of 1 second.
     fn with_deadlines() -> Self {
         let mut partition = Self::new();
-        partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel::LATEST)));
         let map = partition.create(PrimitiveKind::Map, "m");
         for hours in [1, 3] {
             let put = map::PutRequest {
@@ -152,7 +150,7 @@ fn leader_ignores_its_clock_if_another_member_disagrees() {
 
 #[test]
 fn first_level_has_no_wall_time_in_its_log() {
-    let mut partition = Partition::new();
+    let mut partition = super::feature_level::partition(Features::default());
     partition.set_wall_clock(START_MS);
     assert_eq!(partition.replica.machine().applied().wall_offset_ms, None);
 }
