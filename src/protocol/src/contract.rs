@@ -210,7 +210,7 @@ pub struct Status {
     pub leadership: Leadership,
     /// The first entry that is still in memory.
     pub first_index: LogIndex,
-    /// The last entry, durable or not.
+    /// The last entry, durable or not. A backup of a primary reports its last durable entry.
     pub last_index: LogIndex,
     /// The term of the last entry. Of two logs, the one with the later last term is more up-to-date; if the terms are
     /// equal, the longer one is.

@@ -36,6 +36,8 @@ pub(super) struct Campaign {
     is_successor: bool,
     must_ask: bool,
     supporters: BTreeSet<MemberId>,
+    /// The members that have responded in this term, as supporters or not.
+    respondents: BTreeSet<MemberId>,
 }
 
 impl Election {
@@ -87,11 +89,29 @@ impl Paxos {
         if self.election.campaign_at.is_none_or(|at| self.core.now < at) {
             return;
         }
+        if self.resume() {
+            return;
+        }
         match &mut self.election.campaign {
             Some(campaign) if is_candidate => campaign.must_ask = true,
             _ => self.campaign(MessageKind::Poll, false),
         }
         self.plan_retry();
+    }
+
+    /// Leads again in the current term, if an accept quorum has responded to a poll that found too few supporters. Returns whether
+    /// it does. This is as safe as if it had never stepped down: only this member can have changed the log in its term.
+    fn resume(&mut self) -> bool {
+        let quorums = self.write_quorums();
+        let has_quorums = self.election.campaign.as_ref().is_some_and(|poll| {
+            let responds = |voter| voter == self.core.id || poll.respondents.contains(&voter);
+            quorums.iter().all(|quorum| quorum.is_reached(&responds))
+        });
+        let Some(earlier) = self.suspended.take_if(|_| has_quorums) else { return false };
+        self.election = Election::default();
+        self.resumed_after = self.core.entries.last().0;
+        self.core.resume(earlier, quorums);
+        true
     }
 
     /// Schedules the next requests after all voters had their turn.
@@ -108,8 +128,9 @@ impl Paxos {
 
     /// Starts one of the two steps of a campaign.
     pub(super) fn campaign(&mut self, request: MessageKind, is_successor: bool) {
+        let (supporters, respondents) = ([self.core.id].into(), BTreeSet::new());
         self.election.campaign =
-            Some(Campaign { request, is_successor, must_ask: true, supporters: [self.core.id].into() });
+            Some(Campaign { request, is_successor, must_ask: true, supporters, respondents });
     }
 
     /// Sends what the disk and the lease promise permit, and advances a campaign that has enough supporters.
@@ -200,9 +221,11 @@ impl Paxos {
         self.learn_commit(message);
         if let Some(campaign) = &mut self.election.campaign
             && campaign.request == request
-            && !message.reject
         {
-            campaign.supporters.insert(message.from);
+            campaign.respondents.insert(message.from);
+            if !message.reject {
+                campaign.supporters.insert(message.from);
+            }
         }
     }
 

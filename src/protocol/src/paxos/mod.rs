@@ -7,6 +7,8 @@
 //! - **Phase 2**: an entry of the leader's term is committed, with all earlier ones, when an accept quorum has it on disk.
 //! - **Reads** need a lease or a heartbeat round of an accept quorum. Every election needs one of its members. A follower
 //!   delays its vote until its lease promise has expired, and a leader steps down before it votes.
+//! - **A leader without an accept quorum** steps down, so that clients look for another one. If the quorum responds again and
+//!   too few voters elect a new leader, it continues in the same term, which needs no election quorum.
 //! - **Membership changes** need quorums of both the old and the new voters; see the `voters` module.
 //! - **The accept quorum** is part of the [`Membership`], so every member has it from the bootstrap or from a snapshot. It never
 //!   changes. Members with different values ignore each other, and at most one side has enough voters for an election.
@@ -25,7 +27,7 @@ use synod_types::{LogIndex, MemberId, Monotonic, Term};
 use self::election::Election;
 use self::transfer::Transfer;
 use crate::raft::change::proven_commit;
-use crate::replication::Replication;
+use crate::replication::{Primary, Replication};
 use crate::{
     Change, Entry, EntryKind, Leadership, Membership, Message, MessageKind, Options, Output, Protocol,
     ProtocolKind, Rejected, SnapshotMetadata, Start, Status, Token,
@@ -40,6 +42,10 @@ pub struct Paxos {
     /// The number of terms that this member has entered since it last knew a leader.
     leaderless_terms: u32,
     transfer: Option<Transfer>,
+    /// The state with which this member led in the current term, if it has stepped down because it was isolated.
+    suspended: Option<Primary>,
+    /// The end of the log when this member last resumed leading.
+    resumed_after: LogIndex,
 }
 
 impl Paxos {
@@ -57,6 +63,8 @@ impl Paxos {
             election: Election::default(),
             leaderless_terms: 0,
             transfer: None,
+            suspended: None,
+            resumed_after: LogIndex(0),
         };
         paxos.update_voters();
         paxos.lose_leader();
@@ -67,6 +75,7 @@ impl Paxos {
         self.core.enter_term(term);
         self.leaderless_terms = self.leaderless_terms.saturating_add(1);
         self.election = Election::default();
+        self.suspended = None;
         self.lose_leader();
     }
 
@@ -116,6 +125,7 @@ impl Protocol for Paxos {
         if self.core.tick(now) {
             self.transfer = self.transfer.and_then(Transfer::tick);
             if self.is_isolated() {
+                self.suspended = self.core.primary.take();
                 self.lose_leader();
             }
         }
@@ -205,7 +215,8 @@ impl Protocol for Paxos {
         self.core.lease_until()
     }
 
+    /// The entries from before a resumption have the current term, so the caller cannot tell when it has applied all of them.
     fn is_settled_leader(&self) -> bool {
-        self.core.is_settled_leader()
+        self.core.is_settled_leader() && self.core.applied >= self.resumed_after
     }
 }

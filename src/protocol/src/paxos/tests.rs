@@ -311,3 +311,62 @@ fn voters_report_a_promotion_that_blocks_their_majority() {
     assert_eq!(group.leader(), None);
     assert!(status(&group, 2).has_pending_change);
 }
+
+/// A group in which member 1 has stepped down, and only it and the members 2 and 3 run.
+fn with_suspended_leader(before: impl FnOnce(&mut Group)) -> Group {
+    let mut group = started(5, 2);
+    before(&mut group);
+    group.crash(4);
+    group.crash(5);
+    group.partition(&[1]);
+    group.run(3_000 * MS);
+    assert_eq!(group.leader(), None);
+    group
+}
+
+#[test]
+fn leader_continues_in_its_term_when_its_accept_quorum_returns() {
+    let mut group = with_suspended_leader(|group| {
+        group.partition(&[1]);
+        group.propose(1).unwrap();
+    });
+    let before = status(&group, 1);
+    group.partition(&[]);
+    assert!(group.run_until(|group| group.leader() == Some(1)) <= 600 * MS);
+    write(&mut group, 1);
+    assert_eq!(status(&group, 1).leadership.term, before.leadership.term);
+    assert!(group.history.last() > before.last_index && group.read(1));
+    group.run_until(|group| group.members[1].reads.is_empty());
+}
+
+#[test]
+fn leader_that_has_restarted_does_not_continue_in_its_term() {
+    let mut group = with_suspended_leader(|_| {});
+    group.crash(1);
+    group.start(1);
+    group.partition(&[]);
+    group.run(5_000 * MS);
+    assert_eq!(group.leader(), None);
+}
+
+#[test]
+fn leader_that_continues_has_no_lease_from_late_acknowledgments() {
+    let mut group = with_suspended_leader(|_| {});
+    group.route = Box::new(|message| (!message.has_kind(MessageKind::Heartbeat)).then_some(MS));
+    group.run_until(|group| group.leader() == Some(1));
+    write(&mut group, 1);
+    // The first round of the term.
+    let late = Message {
+        protocol: ProtocolKind::Paxos,
+        accept_quorum: 2,
+        kind: MessageKind::HeartbeatResponse as u32,
+        from: MemberId(2),
+        to: MemberId(1),
+        term: status(&group, 1).leadership.term,
+        context: Bytes::copy_from_slice(&1_u64.to_be_bytes()),
+        promise: Options::default().lease,
+        ..Message::default()
+    };
+    group.call(1, |protocol, now| protocol.step(now, late)).unwrap().unwrap();
+    assert_eq!(group.members[1].protocol.as_ref().unwrap().lease_until(), None);
+}

@@ -15,6 +15,10 @@
 //! - **Lease**: every backup promises on each heartbeat not to lead for a while. The primary serves reads while the promises
 //!   of all members last. A backup that becomes the primary waits until its own promise has expired.
 //! - **Restart**: a member leads in each term at most once. After a restart, a primary proposes itself again in a new term.
+//! - **Damaged last write**: after a crash, it looks like an incomplete write, so a member that has restarted can lack a committed
+//!   entry. Until a primary has confirmed its log, it proposes itself only together with all other members. The caller stores such
+//!   a proposal after it has compared their logs.
+//! - **Hung disk**: a member completes a write before it proposes to lead without others, who could then no longer replace it.
 //! - **Lost register**: the caller sends a fence, a configuration without members in a later term. When all voters report it,
 //!   their logs are on disk and no longer change. The most up-to-date one has all committed entries.
 //!
@@ -33,8 +37,8 @@ use synod_types::{LogIndex, MemberId, Monotonic, Term};
 use self::reconfiguration::Reconfiguration;
 use crate::replication::Replication;
 use crate::{
-    Change, Configuration, Entry, EntryKind, Leadership, Membership, Message, Options, Output, Protocol,
-    ProtocolKind, Rejected, SnapshotMetadata, Start, Status, Token,
+    Change, Configuration, Entry, EntryKind, Leadership, Membership, Message, MessageKind, Options, Output,
+    Protocol, ProtocolKind, Rejected, SnapshotMetadata, Start, Status, Token,
 };
 
 /// A member of a group with a primary and backups.
@@ -45,6 +49,8 @@ pub struct Log {
     /// The latest known content of the register.
     configuration: Configuration,
     reconfiguration: Reconfiguration,
+    /// Whether this member has led or has caught up with a primary since its start. Only then is its log known to be whole.
+    is_log_confirmed: bool,
 }
 
 impl Log {
@@ -59,6 +65,7 @@ impl Log {
             core,
             configuration: Configuration::default(),
             reconfiguration: Reconfiguration::default(),
+            is_log_confirmed: false,
         })
     }
 
@@ -83,7 +90,11 @@ impl Protocol for Log {
         if kind.is_from_leader() {
             self.reconfiguration.primary_is_alive();
         }
-        self.core.step(kind, message)
+        self.core.step(kind, message)?;
+        if matches!(kind, MessageKind::Append | MessageKind::Heartbeat) {
+            self.is_log_confirmed |= self.core.has_commit_of_primary();
+        }
+        Ok(())
     }
 
     fn propose(&mut self, data: Bytes) -> Result<LogIndex, Rejected> {
@@ -157,6 +168,10 @@ impl Protocol for Log {
             let is_learner = !status.membership.voters.contains(&progress.member);
             progress.active &= is_learner || self.configuration.members.contains(&progress.member);
         }
+        // The caller compares logs. An entry that is not durable was not acknowledged, and a hung disk never stores it.
+        if let Some(durable) = self.core.last_durable().filter(|_| self.core.primary.is_none()) {
+            (status.last_index, status.last_term) = durable;
+        }
         // A fence counts only when it survives a restart.
         let is_binding = !self.configuration.members.is_empty() || self.core.is_term_durable();
         Status {
@@ -168,6 +183,9 @@ impl Protocol for Log {
 
     fn persisted(&mut self, now: Monotonic, token: Token) {
         self.core.persisted(now, token);
+        if self.is_probing() {
+            self.reconfigure();
+        }
     }
 
     fn applied(&mut self, index: LogIndex) {

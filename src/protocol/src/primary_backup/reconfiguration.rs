@@ -10,7 +10,7 @@ use synod_types::{MemberId, Monotonic, Term};
 
 use super::Log;
 use crate::replication::{Peer, Quorum};
-use crate::{Configuration, Protocol as _, Rejected};
+use crate::{Configuration, Protocol as _, Rejected, Token};
 
 /// Number of ticks without a heartbeat that confirm the suspicion that the primary has crashed.
 const SUSPICION_TICKS: u32 = 2;
@@ -28,12 +28,14 @@ pub(super) struct Reconfiguration {
     leaving: Option<(MemberId, Monotonic)>,
     /// A member that returns. Nothing is committed without it: under load, it would otherwise always lack the last entries.
     returning: Option<MemberId>,
+    /// The write that must be durable before this member proposes to lead without others.
+    probe: Option<Token>,
 }
 
 impl Reconfiguration {
     /// Abandons the plan to take over.
     pub(super) fn primary_is_alive(&mut self) {
-        (self.proposal, self.take_over_at) = (None, None);
+        (self.proposal, self.take_over_at, self.probe) = (None, None, None);
     }
 }
 
@@ -66,7 +68,7 @@ impl Log {
             return;
         }
         self.configuration = configuration.clone();
-        self.reconfiguration.proposal = None;
+        (self.reconfiguration.proposal, self.reconfiguration.probe) = (None, None);
         if configuration.primary != self.core.id {
             self.stop_leading();
         }
@@ -87,6 +89,7 @@ impl Log {
         {
             self.spent_term = self.core.term;
             self.core.lead(vec![self.required_members()]);
+            self.is_log_confirmed = true;
         }
     }
 
@@ -146,7 +149,7 @@ impl Log {
             self.reconfiguration.proposal = proposal;
             return;
         }
-        if self.reconfiguration.proposal.is_some() || self.configuration.epoch == 0 {
+        if self.is_reconfiguring() && !self.waits_needlessly() || self.configuration.epoch == 0 {
             return;
         }
         let returning = self.next_returning();
@@ -155,9 +158,33 @@ impl Log {
             self.update_members();
         }
         let next = if self.core.primary.is_some() { self.next_members() } else { self.next_primary() };
-        if let Some(next) = next {
+        let Some(next) = next else { return };
+        let takes_over = self.core.primary.is_none() && next.members.len() < self.configuration.members.len();
+        if !takes_over || self.disk_works() {
             self.propose_configuration(next);
         }
+    }
+
+    /// Whether a write has completed since this member decided to take over. The first call starts it.
+    fn disk_works(&mut self) -> bool {
+        let probe = *self.reconfiguration.probe.get_or_insert_with(|| self.core.probe_disk());
+        self.core.has_written(probe)
+    }
+
+    pub(super) const fn is_probing(&self) -> bool {
+        self.reconfiguration.probe.is_some()
+    }
+
+    /// Whether this member has stepped down without a restart, and has long proposed itself again with its backups. The register
+    /// waits for their logs, although this one is whole.
+    fn waits_needlessly(&self) -> bool {
+        let (current, id) = (&self.configuration, self.core.id);
+        let is_with_backups =
+            |next: &Configuration| next.primary == id && next.term > current.term && next.members.len() > 1;
+        self.is_log_confirmed
+            && current.primary == id
+            && self.core.backup.silent_ticks >= self.core.options.election_ticks.saturating_mul(2)
+            && self.reconfiguration.proposal.as_ref().is_some_and(is_with_backups)
     }
 
     fn propose_configuration(&mut self, next: Configuration) {
@@ -195,7 +222,10 @@ impl Log {
             return None;
         }
         let next = current.with_primary(self.core.id, self.next_term());
-        Some(if is_own { next } else { next.without(current.primary) })
+        if self.waits_needlessly() {
+            return Some(Configuration { members: vec![self.core.id], ..next });
+        }
+        Some(if is_own || !self.is_log_confirmed { next } else { next.without(current.primary) })
     }
 
     fn next_term(&self) -> Term {

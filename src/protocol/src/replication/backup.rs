@@ -29,6 +29,11 @@ impl Replication {
         self
     }
 
+    /// Whether the log has everything that the current primary has reported as committed, including an entry of its term.
+    pub(crate) fn has_commit_of_primary(&self) -> bool {
+        self.backup.verified >= self.known_commit && self.entries.term(self.known_commit) == Some(self.term)
+    }
+
     /// Whether an append has other entries than those that this member has committed.
     pub(super) fn contradicts_commit(&self, append: &Message) -> bool {
         let mut committed = append.entries.iter().take_while(|entry| entry.index <= self.commit);

@@ -22,6 +22,8 @@ pub(super) struct Disk {
     snapshot: Option<SnapshotMetadata>,
     /// The last hard state that was handed out.
     hard_state: HardState,
+    /// Whether the hard state must be written even if it has not changed.
+    must_probe: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,7 @@ impl Disk {
             unwritten_from: LogIndex(last.get() + 1),
             snapshot: None,
             hard_state,
+            must_probe: false,
         }
     }
 
@@ -54,6 +57,17 @@ impl Disk {
     /// The latest hard state that is durable.
     pub(super) const fn durable_state(&self) -> HardState {
         self.durable_state
+    }
+
+    /// Requests a write that changes nothing, to find out whether the disk works. Returns its token.
+    pub(super) const fn probe(&mut self) -> Token {
+        self.must_probe = true;
+        self.last_token + 1
+    }
+
+    /// Whether the write with this token is durable.
+    pub(super) fn has_written(&self, token: Token) -> bool {
+        token < self.writes.front().map_or(self.last_token + 1, |write| write.token)
     }
 
     /// Records that the entries from `from` on were replaced.
@@ -83,7 +97,9 @@ impl Disk {
         let (last, _) = entries.last();
         let has_new_vote = (hard_state.term, hard_state.vote) != (self.hard_state.term, self.hard_state.vote);
         let writes_commit = writes_commit && hard_state.commit != self.hard_state.commit;
-        if last < self.unwritten_from && self.snapshot.is_none() && !has_new_vote && !writes_commit {
+        let probes = std::mem::take(&mut self.must_probe);
+        if last < self.unwritten_from && self.snapshot.is_none() && !has_new_vote && !writes_commit && !probes
+        {
             return None;
         }
         self.last_token += 1;
@@ -95,7 +111,7 @@ impl Disk {
             token: self.last_token,
             snapshot: self.snapshot.take(),
             entries: new_entries,
-            hard_state: has_changed.then_some(hard_state),
+            hard_state: (has_changed || probes).then_some(hard_state),
         })
     }
 

@@ -17,12 +17,12 @@ mod rounds;
 use synod_types::{LogIndex, MemberId, Monotonic, Term};
 
 pub(crate) use self::peer::Peer;
+pub(crate) use self::primary::Primary;
 pub(crate) use self::quorum::Quorum;
 
 use self::backup::Backup;
 use self::disk::Disk;
 use self::entries::Entries;
-use self::primary::Primary;
 use crate::lease::{LEASE_MAX, Promise};
 use crate::{
     Entry, HardState, Leadership, Membership, Message, MessageKind, Options, Output, Progress, ProtocolKind,
@@ -138,6 +138,21 @@ impl Replication {
     pub(crate) fn is_term_durable(&self) -> bool {
         let durable = self.disk.durable_state();
         (durable.term, durable.vote) == (self.term, self.vote)
+    }
+
+    /// Starts a write that shows whether the disk works. Returns its token for [`Replication::has_written`].
+    pub(crate) const fn probe_disk(&mut self) -> Token {
+        self.disk.probe()
+    }
+
+    pub(crate) fn has_written(&self, token: Token) -> bool {
+        self.disk.has_written(token)
+    }
+
+    /// The last durable entry and its term. `None` while a received snapshot replaces the log.
+    pub(crate) fn last_durable(&self) -> Option<(LogIndex, Term)> {
+        let durable = self.disk.durable();
+        Some((durable, self.entries.term(durable)?))
     }
 
     /// Processes an admitted message of the current term. Elections are left to the protocol.

@@ -17,7 +17,7 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// The state of a primary.
 #[derive(Debug)]
 pub(crate) struct Primary {
-    /// The first entry of this term.
+    /// The first entry since this member started to lead.
     pub(super) first: LogIndex,
     /// All other members, in a quorum or not.
     pub(crate) peers: BTreeMap<MemberId, Peer>,
@@ -49,13 +49,17 @@ impl Primary {
 impl Replication {
     /// Starts to lead in the current term. Its first entry commits all earlier ones.
     pub(crate) fn lead(&mut self, quorums: Vec<Quorum>) {
+        self.lead_with(Rounds::default(), quorums);
+    }
+
+    fn lead_with(&mut self, rounds: Rounds, quorums: Vec<Quorum>) {
         self.leader = Some(self.id);
         let (last, _) = self.entries.last();
         self.primary = Some(Primary {
             first: last.next(),
             peers: BTreeMap::new(),
             quorums,
-            rounds: Rounds::default(),
+            rounds,
             pace: Pace::default(),
             uncommitted_bytes: 0,
             commit_sent: self.commit,
@@ -64,6 +68,14 @@ impl Replication {
         self.update_peers();
         self.push_entry(EntryKind::Normal, Bytes::new());
         self.begin_round();
+    }
+
+    /// Leads again in the term in which this member was `earlier`, without a restart in between. The rounds continue: a late
+    /// acknowledgment must not match a new round, and a lease that was given up must not return.
+    pub(crate) fn resume(&mut self, earlier: Primary, quorums: Vec<Quorum>) {
+        let mut lease = earlier.rounds.lease;
+        lease.revoke();
+        self.lead_with(Rounds::after(lease), quorums);
     }
 
     /// Replaces the quorums of the primary.

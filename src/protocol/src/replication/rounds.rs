@@ -37,6 +37,11 @@ struct Round {
 }
 
 impl Rounds {
+    /// No rounds and no reads. The numbers continue after those of `lease`.
+    pub(super) fn after(lease: Lease) -> Self {
+        Self { lease, ..Self::default() }
+    }
+
     /// Starts a round and returns its number. `commit` is `None` if the round can confirm no reads yet.
     pub(super) fn begin(&mut self, now: Monotonic, lease: Duration, commit: Option<LogIndex>) -> u64 {
         if self.open.len() >= KEPT_MAX {

@@ -271,3 +271,58 @@ fn backup_stops_if_the_primary_has_lost_committed_entries() {
     let rejected = group.get(2).log.step(now, append(1, 3));
     assert!(matches!(rejected, Err(Rejected::Fatal(_))), "{rejected:?}");
 }
+
+#[test]
+fn restarted_backup_proposes_to_keep_the_primary_until_its_log_is_confirmed() {
+    for (is_confirmed, members) in [(false, vec![id(1), id(2)]), (true, vec![id(2)])] {
+        let mut group = Group::new(&[1, 2]);
+        group.run(ms(200));
+        group.restart(2);
+        if is_confirmed {
+            group.run(ms(200));
+        }
+        group.crash(1);
+        group.wire.clear();
+        group.run_until("a new configuration", |group| group.register.primary == id(2));
+        assert_eq!(group.register.members, members);
+        group.run_until("a new primary", |group| group.primary() == Some(2));
+    }
+}
+
+#[test]
+fn backup_with_a_hung_disk_does_not_take_over_from_a_primary_that_restarts() {
+    for has_unwritten_entry in [false, true] {
+        let mut group = Group::new(&[1, 2]);
+        group.run(ms(200));
+        let durable = group.get(2).log.status().last_index;
+        group.get(2).disk_stalls = true;
+        if has_unwritten_entry {
+            group.propose(1, "not acknowledged").unwrap();
+        }
+        let disk = group.crash(1);
+        group.run(ms(3_000));
+        assert_eq!(group.register.primary, id(1));
+        assert_eq!(group.get(2).log.status().last_index, durable, "the register would wait for a longer log");
+        group.start(id(1), disk);
+        group.run_until("the primary leads again", |group| group.primary() == Some(1));
+    }
+}
+
+#[test]
+fn only_a_primary_that_has_not_restarted_proposes_to_continue_without_its_backups() {
+    for (restarts, members) in [(false, vec![id(1)]), (true, vec![id(1), id(2)])] {
+        let mut group = Group::new(&[1, 2]);
+        group.run(ms(200));
+        group.crash(2);
+        group.register_is_reachable = false;
+        if restarts {
+            group.restart(1);
+            let (now, register) = (group.now, group.register.clone());
+            group.get(1).log.configured(now, &register);
+        } else {
+            group.get(1).log.stop_leading();
+        }
+        group.run(ms(5_000));
+        assert_eq!(group.get(1).log.proposal().unwrap().members, members);
+    }
+}
