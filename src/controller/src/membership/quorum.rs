@@ -3,6 +3,7 @@
 use synod_types::{MemberId, Quorums, Term};
 
 use super::observation::{Member, Observation, Replica, Running};
+use super::register::{Awaited, awaited_by};
 
 /// Maximum number of committed entries that a member can lack and still count as caught up. Nodes use the same limit
 /// before they promote a learner.
@@ -12,7 +13,10 @@ pub const CAUGHT_UP_ENTRIES: u64 = 1_000;
 /// knows.
 pub fn has_quorum(observation: &Observation) -> bool {
     if let Some(known) = observation.configuration() {
-        let can_lead = |(_, running): (_, &Running)| known.members.contains(&running.member.get());
+        let can_lead = |(_, running): (_, &Running)| {
+            known.members.contains(&running.member.get())
+                && !matches!(awaited_by(running, known, observation), Some(Awaited::Response(_)))
+        };
         return observation.running().any(can_lead) || all_voters(observation).is_some();
     }
     observation.newest().is_some_and(|newest| can_elect(observation, newest))

@@ -24,7 +24,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use synod_api::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_types::PartitionId;
+use synod_types::{FeatureLevel, PartitionId};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -172,35 +172,70 @@ fn proposed(stored: &Configuration, observation: &Observation) -> Option<Configu
             other.member != replica.member && other.term.get() == stored.term && other.commit > replica.last
         });
         let is_complete =
-            (is_of_primary || !lacks_writes) && backup_ahead(replica, stored, observation).is_none();
+            (is_of_primary || !lacks_writes) && awaited_by(replica, stored, observation).is_none();
         (is_valid && is_complete).then_some((is_of_primary, proposal))
     });
     proposals.max_by_key(|(is_of_primary, _)| *is_of_primary).map(|(_, proposal)| proposal.clone())
 }
 
-/// The backup with the most up-to-date log, if a replica that does not lead is behind it and must leave the next term to it.
-///
-/// After a crash, damage to the last write looks like an incomplete write, so a member can lack acknowledged entries. As the
-/// primary, it would replace them on all backups. The most up-to-date backup takes over when no primary sends heartbeats.
-/// It cannot while its disk hangs. The wait has no time limit, because time does not show which entries were acknowledged.
-fn backup_ahead<'a>(
-    replica: &Running,
-    stored: &Configuration,
-    observation: &'a Observation,
-) -> Option<&'a Node> {
-    let is_backup = |member: u64| member != stored.primary && stored.members.contains(&member);
-    let backups = observation.running().filter(|(_, it)| is_backup(it.member.get()));
-    let (node, backup) = backups.max_by_key(|(_, it)| (it.last_term, it.last))?;
-    let is_ahead = (backup.last_term, backup.last) > (replica.last_term, replica.last);
-    // The log of a leader can grow between two responses.
-    (is_ahead && replica.role != Role::Leader).then_some(node)
+/// The node because of which the register does not accept the proposal of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Awaited<'a> {
+    /// Its log is more up-to-date, so it must take over.
+    Takeover(&'a str),
+    /// It has not reported the end of its log.
+    Response(&'a str),
 }
 
-/// The backup because of which the register does not accept the proposal of another replica.
-pub(super) fn awaited_backup(observation: &Observation) -> Option<&Node> {
+/// What the proposal of a replica that does not lead waits for.
+///
+/// After a crash, damage to the last write looks like an incomplete write, so a member can lack acknowledged entries. As the
+/// primary, it would replace them on all backups. A member that cannot rule this out proposes to lead with all members. It
+/// waits for each of them that has data, without a time limit: time does not show which entries were acknowledged.
+pub(super) fn awaited_by<'a>(
+    replica: &'a Running,
+    stored: &Configuration,
+    observation: &'a Observation,
+) -> Option<Awaited<'a>> {
+    // The log of a leader can grow between two responses.
+    let proposal = replica.proposal.as_deref().filter(|_| replica.role != Role::Leader)?;
+    let is_in_doubt = proposal.primary == replica.member.get()
+        && proposal.term > stored.term
+        && proposal.members.len() == stored.members.len();
+    // In release `2179b389`, a backup proposes to lead without the primary even after a restart.
+    if !is_in_doubt && replica.supported_feature_level > FeatureLevel::FIRST {
+        return None;
+    }
+    let counts = |member: &u64| *member != replica.member.get() && (is_in_doubt || *member != stored.primary);
+    let others: Vec<_> = stored.members.iter().copied().filter(counts).collect();
+    let running = observation.running().filter(|(_, it)| others.contains(&it.member.get()));
+    if let Some((node, most)) = running.max_by_key(|(_, it)| (it.last_term, it.last))
+        && (most.last_term, most.last) > (replica.last_term, replica.last)
+    {
+        return Some(Awaited::Takeover(&node.name));
+    }
+    let silent = others.iter().filter(|_| is_in_doubt).find_map(|it| silent_node(*it, replica, observation));
+    silent.map(Awaited::Response)
+}
+
+/// The node of a member that might have data, but has not reported the final end of its log.
+fn silent_node<'a>(member: u64, proposer: &'a Running, observation: &'a Observation) -> Option<&'a str> {
+    if let Some((node, running)) = observation.running().find(|(_, it)| it.member.get() == member) {
+        // A response that names a leader can be older than the last acknowledged write.
+        return running.leader.map(|_| node.name.as_str());
+    }
+    let Some(known) = proposer.members.iter().find(|known| known.id.get() == member) else {
+        // Only a rebuilt configuration can contain one.
+        return Some("a removed member");
+    };
+    let replica = observation.node(&known.node).map(|node| &node.replica);
+    matches!(replica, None | Some(Replica::Unreachable | Replica::Stalled { .. })).then_some(&known.node)
+}
+
+/// What the register waits for before it accepts a proposal.
+pub(super) fn awaited(observation: &Observation) -> Option<Awaited<'_>> {
     let known = observation.configuration()?;
-    let mut proposers = observation.running().filter(|(_, it)| it.proposal.is_some());
-    proposers.find_map(|(_, it)| backup_ahead(it, known, observation))
+    observation.running().find_map(|(_, it)| awaited_by(it, known, observation))
 }
 
 /// A fence after everything that the register has ever contained. `None` unless every voter responds, because any of them

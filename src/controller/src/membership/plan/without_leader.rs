@@ -6,7 +6,7 @@ use super::{Action, Step, act, all_failed, all_stalled, names, wait, waiting};
 use crate::membership::bootstrap_configuration::BootstrapConfiguration;
 use crate::membership::observation::{Node, Observation, Replica};
 use crate::membership::quorum::{change_might_block, has_quorum};
-use crate::membership::register::awaited_backup;
+use crate::membership::register::{Awaited, awaited};
 use crate::message::join_names;
 
 /// What to do when a majority has lost its data.
@@ -156,11 +156,21 @@ impl WithoutLeader<'_> {
     /// With protocol `Log`: checks whether a replica that can become the primary is available.
     pub(super) fn primary(&self) -> Option<Step> {
         self.observation.configuration()?;
-        if let Some(Node { name, .. }) = awaited_backup(self.observation) {
-            return wait(format!(
-                "electing a leader: waiting for {name}, which has the most up-to-date log; if it does not take over, \
-                 check its disk"
-            ));
+        match awaited(self.observation) {
+            Some(Awaited::Takeover(name)) => {
+                return wait(format!(
+                    "electing a leader: waiting for {name}, which has the most up-to-date log; if it does not take \
+                     over, check its disk"
+                ));
+            }
+            Some(Awaited::Response(name)) => {
+                return wait(format!(
+                    "a replica that has restarted might have lost its last write, and must compare its log with all \
+                     others before it leads: {}",
+                    self.waiting_for(&[name])
+                ));
+            }
+            None => {}
         }
         if has_quorum(self.observation) {
             return wait("electing a leader");

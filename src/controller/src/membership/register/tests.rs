@@ -1,6 +1,6 @@
 //! Tests of the changes of the register, in the notation of [scenarios](crate::membership::scenario).
 
-use synod_types::{LogIndex, Term};
+use synod_types::{LogIndex, MemberId, Term};
 
 use super::*;
 use crate::membership::scenario::{configuration, observation, summary};
@@ -227,4 +227,55 @@ fn restarted_primary_waits_for_a_backup_with_a_longer_log_and_the_status_names_i
     );
     assert_eq!(next(&stored, &equal), [again]);
     assert_eq!(summary(plan(&equal[0], None)), "wait: electing a leader");
+}
+
+/// The first node proposes a configuration, and runs this version.
+fn proposing(nodes: &str, members: &str, proposal: &Configuration) -> [Observation; 1] {
+    let mut seen = observation(nodes, members);
+    for node in &mut seen.nodes {
+        if let Replica::Running(running) = &mut node.replica {
+            running.last = running.commit;
+        }
+    }
+    let Replica::Running(first) = &mut seen.nodes[0].replica else { panic!("the first node runs") };
+    first.proposal = Some(Box::new(proposal.clone()));
+    first.supported_feature_level = FeatureLevel::LATEST;
+    [seen]
+}
+
+#[test]
+fn restarted_member_waits_for_every_other_member_that_has_data() {
+    let stored = [configuration(5, 2, &[1, 2])];
+    for (own, primary, other, its_id) in [("a=backup:1", 1, "b", 2), ("b=backup:2", 2, "a", 1)] {
+        let proposal = Configuration { primary, ..configuration(6, 3, &[1, 2]) };
+        let seen = |state: &str| proposing(&format!("{own} {state}"), "a1 b2", &proposal);
+        for state in [String::new(), format!("{other}=down"), format!("{other}=stalled:{its_id}")] {
+            let seen = seen(&state);
+            assert_eq!(next(&stored, &seen), stored, "{own} {state}");
+            assert!(!has_quorum(&seen[0]), "{own} {state}");
+            let status = summary(plan(&seen[0], None));
+            assert!(status.contains(&format!("before it leads: waiting for {other}")), "{status}");
+        }
+        for state in ["uninitialized", "waiting:9", &format!("failed:{its_id}"), &format!("backup:{its_id}")]
+        {
+            assert_eq!(next(&stored, &seen(&format!("{other}={state}")))[0], proposal, "{own} {state}");
+        }
+        let changed = |change: fn(&mut Running)| {
+            let mut seen = seen(&format!("{other}=backup:{its_id}"));
+            let Replica::Running(running) = &mut seen[0].nodes[1].replica else { panic!("{other} runs") };
+            change(running);
+            next(&stored, &seen)
+        };
+        assert_eq!(changed(|it| it.last = it.last.next()), stored, "the other log is longer");
+        assert_eq!(changed(|it| it.leader = Some(MemberId(1))), stored, "the response can be outdated");
+    }
+}
+
+#[test]
+fn backup_that_has_not_restarted_does_not_wait_for_a_longer_log() {
+    let (stored, takeover) = ([configuration(5, 2, &[1, 2, 3])], configuration(6, 3, &[2, 3]));
+    let mut seen = proposing("b=backup:2 c=backup:3 a=down", "a1 b2 c3", &takeover);
+    let Replica::Running(other) = &mut seen[0].nodes[1].replica else { panic!("c runs") };
+    other.last = other.last.next();
+    assert_eq!(next(&stored, &seen), [takeover]);
 }
