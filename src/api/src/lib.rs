@@ -27,8 +27,8 @@ pub use partition_group::{
     AccessType, Atomix2019Spec, AuditLevel, Configuration, DataLoss, Durability, EtcdSpec, LimitsSpec,
     MEMBERS_MAX, MemberRole, MemberStatus, NetworkPolicyMode, PARTITIONS_MAX, PartitionGroup,
     PartitionGroupSpec, PartitionGroupStatus, PartitionPhase, PartitionStatus, PodSpec, ProtocolOptions,
-    ProtocolSpec, ProtocolType, REPLICAS_MAX, RecoverySpec, SecuritySpec, StatusSummary, StorageSpec,
-    TlsSpec, TlsType, UpdatePolicy, UpdateType, VolumePolicy,
+    ProtocolSpec, ProtocolType, REPLICAS_MAX, ReadConfirmation, RecoverySpec, SecuritySpec, StatusSummary,
+    StorageSpec, TlsSpec, TlsType, UpdatePolicy, UpdateType, VolumePolicy,
 };
 pub use primitive::*;
 pub use problem::{Location, Problem};

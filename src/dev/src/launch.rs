@@ -46,6 +46,9 @@ impl Launch {
         add("--wal-segment-bytes", WAL_SEGMENT_BYTES.to_string().into());
         add("--audit", spec.security.audit.as_str().into());
         add("--protocol", spec.protocol.protocol.as_str().into());
+        if let Some(reads) = spec.protocol.reads {
+            add("--reads", reads.as_str().into());
+        }
         if let Some(etcd) = &spec.etcd {
             add("--etcd-listen", listen(node.ports.etcd).into());
             add("--etcd-keyspace", etcd.keyspace.clone().into());

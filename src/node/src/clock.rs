@@ -6,7 +6,7 @@ use rustix::time::{ClockId, clock_gettime};
 use synod_types::{Clock, Monotonic, Random};
 
 /// The system clocks. The monotonic clock (`CLOCK_BOOTTIME`) includes time in which the host is suspended, so that
-/// leases have expired when a laptop wakes up.
+/// leases have expired when a laptop wakes up. It might exclude time in which a hypervisor pauses the host.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 

@@ -4,7 +4,8 @@
 //! it receives the heartbeat. Its acknowledgment contains the length of the promise. If a majority acknowledges a
 //! heartbeat round, no other leader can be elected for the shortest promised time after the round was sent, because
 //! each promise starts later than that. The leader uses only nine tenths of this time. So the clock rates of two
-//! members can differ by one tenth.
+//! members can differ by one tenth. A clock that stops, as in a paused virtual machine, breaks this assumption. With a
+//! lease of 0, reads rely on no clock.
 //!
 //! A leader never relies on its own [`Options::lease`] for the promise of another member. So members can have
 //! different options, for example while a rolling update changes the heartbeat interval.

@@ -110,6 +110,12 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "PROTOCOL", env = "SYNOD_PROTOCOL", default_value = "raft")]
     protocol: Protocol,
 
+    /// How the leader confirms linearizable reads
+    ///
+    /// Nodes of a group can have different values. The leader uses a lease only if it and its quorum allow that.
+    #[arg(long, value_name = "MODE", env = "SYNOD_READS", value_enum, default_value_t = DEFAULT_READS)]
+    reads: Reads,
+
     /// Interval between heartbeats, 10 to 5000 ms [default: 50]
     ///
     /// Nodes of a group can have different values, for example during a rolling update.
@@ -160,6 +166,17 @@ enum Protocol {
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
+enum Reads {
+    /// By its clock, without a round trip; a pause of its virtual machine can cause stale reads
+    Lease,
+    /// By a round trip to a quorum, which relies on no clock
+    Quorum,
+}
+
+/// Also applies to groups without `spec.protocol.reads`.
+const DEFAULT_READS: Reads = Reads::Lease;
+
+#[derive(Clone, Copy, clap::ValueEnum)]
 enum Audit {
     /// None
     None,
@@ -192,7 +209,11 @@ impl Arguments {
             );
         }
         let election_ticks = usize::try_from(ticks)?;
-        Ok(raft::Options { tick, election_ticks, lease: tick * LEASE_HEARTBEATS, ..default })
+        let lease = match self.reads {
+            Reads::Lease => tick * LEASE_HEARTBEATS,
+            Reads::Quorum => Duration::ZERO,
+        };
+        Ok(raft::Options { tick, election_ticks, lease, ..default })
     }
 }
 
@@ -295,10 +316,20 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Args as _;
-    use synod_api::ProtocolOptions;
+    use clap::{Args as _, FromArgMatches as _};
+    use synod_api::{ProtocolOptions, ReadConfirmation};
 
     use super::*;
+
+    #[test]
+    fn reads_of_the_custom_resource_select_the_lease() {
+        for (reads, lease_ms) in [(ReadConfirmation::Lease, 200), (ReadConfirmation::Quorum, 0)] {
+            let words = ["node", "--name", "a", "--data-dir", "data", "--reads", reads.as_str()];
+            let matches = Arguments::augment_args(clap::Command::new("node")).try_get_matches_from(words);
+            let arguments = Arguments::from_arg_matches(&matches.unwrap()).unwrap();
+            assert_eq!(arguments.raft().unwrap().lease, Duration::from_millis(lease_ms));
+        }
+    }
 
     /// The defaults of the custom resource, of this command and of its help are the same.
     #[test]

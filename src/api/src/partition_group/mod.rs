@@ -22,7 +22,7 @@ pub use configuration::Configuration;
 pub use etcd::EtcdSpec;
 pub use limits::LimitsSpec;
 pub use pod::PodSpec;
-pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType};
+pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType, ReadConfirmation};
 pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
 pub use spec::PartitionGroup;

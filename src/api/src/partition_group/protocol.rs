@@ -34,6 +34,10 @@ pub struct ProtocolSpec {
     #[schemars(range(min = 2, max = 4))]
     pub accept_quorum: Option<u32>,
 
+    /// How a leader confirms linearizable reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reads: Option<ReadConfirmation>,
+
     /// Options of Raft. Only allowed with type `Raft`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub raft: Option<ProtocolOptions>,
@@ -77,6 +81,28 @@ impl ProtocolType {
             Self::Raft => "raft",
             Self::Log => "log",
             Self::Paxos => "paxos",
+        }
+    }
+}
+
+/// How the leader confirms that a linearizable read is current. `Lease`: by its clock, without a round trip; a pause of
+/// its virtual machine can cause stale reads. `Quorum`: by a round trip, which relies on no clock. Defaults to Lease. Can
+/// change on a running group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum ReadConfirmation {
+    /// By a lease, which its clock measures.
+    Lease,
+    /// By a round trip to a quorum.
+    Quorum,
+}
+
+impl ReadConfirmation {
+    /// The value for `synod node --reads`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Lease => "lease",
+            Self::Quorum => "quorum",
         }
     }
 }

@@ -3,8 +3,8 @@
 //! The crate provides elections with pre-vote and check-quorum, replication, learners, joint consensus, leadership
 //! transfer, and the acknowledgment count of read rounds. This module adds:
 //!
-//! - `lease`: leader leases, for reads without a round trip. They measure real time instead of ticks, so pauses are
-//!   safe.
+//! - `lease`: leader leases, for reads without a round trip. They measure real time instead of ticks, so a pause of the
+//!   process is safe. A pause that stops the clock is not.
 //! - Early campaigns: if the connection to the leader breaks, a follower campaigns as soon as its lease promise
 //!   expires, instead of after an election timeout. The voters take turns. Pre-vote makes a false alarm harmless.
 //!   Members also campaign early when they start, so a group that starts as a whole elects a leader at once.

@@ -6,6 +6,7 @@ mod faults;
 mod group;
 mod history;
 mod member;
+mod quorum_reads;
 
 pub(crate) use self::group::{Group, MS};
 use crate::ProtocolKind;

@@ -198,6 +198,7 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
     if spec.protocol.protocol != ProtocolType::Raft {
         variables.push(value("SYNOD_PROTOCOL", spec.protocol.protocol.as_str().to_owned()));
     }
+    variables.extend(spec.protocol.reads.map(|reads| value("SYNOD_READS", reads.as_str().to_owned())));
     if encrypts(spec) {
         variables.push(value("SYNOD_TLS_DIR", TLS_PATH.to_owned()));
     }
