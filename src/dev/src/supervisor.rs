@@ -21,7 +21,6 @@ use synod_types::Clock as _;
 use tokio::net::TcpListener;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
-use tonic::transport::Server;
 
 use super::deleted::{restore, set_aside};
 use super::directory::{LocalDirectory, check_ports};
@@ -113,7 +112,7 @@ impl Supervisor {
         let reflection =
             tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
         let (_health, health) = tonic_health::server::health_reporter();
-        let router = Server::builder()
+        let router = synod_controller::service::grpc_server()
             .max_concurrent_streams(STREAMS_MAX)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))

@@ -42,7 +42,7 @@ pub use disk::log::{LogWriter, Write};
 pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
 pub use memory::buffers::Buffers;
 pub use memory::responses::Unread;
-pub use net::accept::connections;
+pub use net::accept::{connections, grpc_server};
 pub use net::tls::{TlsError, check_gateway_certificates};
 pub use node::{Node, StartError};
 pub use service::access::ClientAccess;

@@ -378,7 +378,7 @@ fn bound(listener: &TcpListener) -> SocketAddr {
 }
 
 fn server() -> Server {
-    Server::builder()
+    crate::grpc_server()
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(16 << 20)
         .max_concurrent_streams(4_096)

@@ -44,6 +44,6 @@ pub use directory::Directory;
 pub use grpc::ControllerService;
 pub use options::options_of;
 pub use primitives::{PrimitiveKey, create_primitive, delete_primitive};
-pub use server::serve;
+pub use server::{grpc_server, serve};
 
 pub use crate::channel::ClientCertificate;

@@ -51,7 +51,6 @@ use synod_proto::atomix_v4 as wire;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tonic::service::RoutesBuilder;
-use tonic::transport::Server;
 use tonic::{Response, Status};
 
 use self::connection::Tracked;
@@ -171,7 +170,7 @@ pub async fn serve(
     }
     routes.add_service(wire::v1::runtime_server::RuntimeServer::from_arc(gateway));
     let (stopping, stopped) = tokio::sync::oneshot::channel::<()>();
-    let server = Server::builder()
+    let server = synod_node::grpc_server()
         .max_concurrent_streams(CALLS_MAX)
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))

@@ -253,6 +253,15 @@ impl Connected for Connection {
     }
 }
 
+/// How many calls of one connection can be canceled before the server has started them. More close the connection, which bounds
+/// their memory. While a server pauses, all calls of a client can reach their deadlines.
+const CANCELED_CALLS_MAX: usize = 4_096;
+
+/// The start of every gRPC server for clients.
+pub fn grpc_server() -> tonic::transport::Server {
+    tonic::transport::Server::builder().http2_max_pending_accept_reset_streams(Some(CANCELED_CALLS_MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use tonic::transport::Endpoint;

@@ -326,3 +326,35 @@ async fn idle_connection_is_closed() {
     assert!(matches!(ended, None | Some(ErrorKind::ConnectionReset)), "{ended:?}");
     assert!(begin.elapsed() >= Duration::from_secs(30));
 }
+
+fn http2_frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// The node runs on the thread of the test, so it finds all frames at once, as after a pause.
+#[tokio::test]
+async fn calls_that_are_canceled_before_they_start_leave_the_connection_open() {
+    const HEADERS: u8 = 1;
+    const RESET: u8 = 3;
+    const GO_AWAY: u8 = 7;
+    const LAST_CALL: u32 = 2_001;
+    let cluster = Cluster::of_partitions(1, 1).await;
+    // `POST http:/` from the static table of HPACK, without a body.
+    let call = |stream| http2_frame(HEADERS, 5, stream, &[0x83, 0x86, 0x84]);
+    let canceled = |stream| [call(stream), http2_frame(RESET, 0, stream, &8_u32.to_be_bytes())].concat();
+    let canceled: Vec<u8> = (1..LAST_CALL).step_by(2).flat_map(canceled).collect();
+    let bytes = [PREFACE, &http2_frame(4, 0, 0, &[]), &canceled, &call(LAST_CALL)].concat();
+    let node = cluster.nodes.values().next().unwrap();
+    for address in [node.client_address(), node.peer_address(), node.admin_address()] {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(&bytes).await.unwrap();
+        let mut head = [0; 9];
+        while head[3] != HEADERS || head[5..] != LAST_CALL.to_be_bytes() {
+            timeout(TIMEOUT, stream.read_exact(&mut head)).await.unwrap().unwrap();
+            let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+            stream.read_exact(&mut payload).await.unwrap();
+            assert_ne!(head[3], GO_AWAY, "{}", String::from_utf8_lossy(&payload));
+        }
+    }
+}

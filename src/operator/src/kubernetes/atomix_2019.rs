@@ -12,7 +12,6 @@ use synod_api::PartitionGroup;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
 use super::directory::{ClusterDirectory, namespace_of};
@@ -93,6 +92,10 @@ pub(super) async fn serve(
     };
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let service = Atomix2019Controller::server(Arc::new(WritableDirectory { client, directory }));
-    let ended = synod_controller::service::serve(Server::builder().add_service(service), incoming).await;
+    let ended = synod_controller::service::serve(
+        synod_controller::service::grpc_server().add_service(service),
+        incoming,
+    )
+    .await;
     OperatorError::Serve(ended.err().map_or_else(|| "controller for Atomix clients".into(), Into::into))
 }

@@ -54,7 +54,6 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::rustls::server::ServerConfig;
-use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tower::BoxError;
 use tower::util::{MapFutureLayer, MapRequestLayer};
@@ -217,7 +216,7 @@ async fn serve(
     tls: Option<Arc<ServerConfig>>,
 ) -> OperatorError {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    let server = Server::builder().add_service(service);
+    let server = synod_controller::service::grpc_server().add_service(service);
     let ended = match tls {
         Some(config) => {
             synod_controller::service::serve(server, controller_tls::accept(incoming, config)).await
