@@ -21,22 +21,28 @@ const SAMPLES: u32 = 20;
 
 /// Revisions with the times at which they were current.
 #[derive(Default)]
-struct Seen(VecDeque<(Instant, i64)>);
+struct Seen {
+    revisions: VecDeque<(Instant, i64)>,
+    /// Tells the keyspace from an earlier one with the same name.
+    first_write_index: u64,
+}
 
 impl Seen {
     /// Remembers the current revision. Returns the latest one that was current at least `max_age` ago.
-    fn remember(&mut self, now: Instant, revision: i64, max_age: Duration) -> Option<i64> {
+    fn remember(&mut self, now: Instant, current: &ChangesResponse, max_age: Duration) -> Option<i64> {
         // The keyspace was deleted: the revisions of the new one are not as old.
-        if self.0.back().is_some_and(|(_, last)| *last > revision) {
-            self.0.clear();
+        if std::mem::replace(&mut self.first_write_index, current.first_write_index)
+            != current.first_write_index
+        {
+            self.revisions.clear();
         }
-        self.0.push_back((now, revision));
+        self.revisions.push_back((now, current.revision));
         let mut oldest = None;
-        while let Some((seen_at, revision)) = self.0.front().copied()
+        while let Some((seen_at, revision)) = self.revisions.front().copied()
             && seen_at + max_age <= now
         {
             oldest = Some(revision);
-            self.0.pop_front();
+            self.revisions.pop_front();
         }
         oldest
     }
@@ -63,8 +69,7 @@ async fn step(gateway: &Gateway, seen: &mut Seen, max_age: Duration) -> Result<(
     let keyspace = gateway.open()?.with_new_deadline();
     let current = ChangesRequest { after_revision: i64::MAX, ..Default::default() };
     let current: ChangesResponse = keyspace.read_here(Query::KeyspaceChanges(current), Index(0)).await?;
-    let revision = current.revision;
-    let Some(oldest) = seen.remember(Instant::now(), revision, max_age) else { return Ok(()) };
+    let Some(oldest) = seen.remember(Instant::now(), &current, max_age) else { return Ok(()) };
     let replica = keyspace.replica()?;
     if replica.leader == Some(replica.member) {
         let compact = Operation::KeyspaceCompact(CompactRequest { revision: oldest, ..Default::default() });
@@ -81,7 +86,8 @@ mod tests {
     fn revision_is_compacted_when_it_was_replaced_long_ago() {
         let (mut seen, start) = (Seen::default(), Instant::now());
         let mut remember = |minute: u64, revision| {
-            seen.remember(start + Duration::from_secs(60 * minute), revision, Duration::from_secs(600))
+            let current = ChangesResponse { revision, first_write_index: 7, ..Default::default() };
+            seen.remember(start + Duration::from_secs(60 * minute), &current, Duration::from_secs(600))
         };
         assert_eq!((remember(0, 5), remember(5, 9), remember(9, 10)), (None, None, None));
         assert_eq!((remember(10, 11), remember(14, 12), remember(20, 13)), (Some(5), None, Some(11)));
@@ -90,10 +96,12 @@ mod tests {
     #[test]
     fn revisions_of_a_deleted_keyspace_are_forgotten() {
         let (mut seen, start) = (Seen::default(), Instant::now());
-        let mut remember = |minute: u64, revision| {
-            seen.remember(start + Duration::from_secs(60 * minute), revision, Duration::from_secs(600))
+        let mut remember = |minute: u64, first_write_index, revision| {
+            let current = ChangesResponse { revision, first_write_index, ..Default::default() };
+            seen.remember(start + Duration::from_secs(60 * minute), &current, Duration::from_secs(600))
         };
-        assert_eq!((remember(0, 50), remember(5, 2), remember(10, 60)), (None, None, None));
-        assert_eq!(remember(15, 70), Some(2));
+        assert_eq!((remember(0, 7, 50), remember(5, 8, 2), remember(10, 8, 60)), (None, None, None));
+        assert_eq!(remember(15, 8, 70), Some(2));
+        assert_eq!(remember(20, 9, 80), None, "a new keyspace can have a later revision");
     }
 }

@@ -25,8 +25,30 @@ pub(super) struct Progress {
     pub(super) revision: i64,
     /// The index of the last change of users and permissions before this revision.
     pub(super) users_index: u64,
+    /// Tells the keyspace from an earlier or later one with the same name. 0 until its first write.
+    pub(super) first_write_index: u64,
     /// Why the feed has ended.
     pub(super) error: Option<Error>,
+}
+
+impl Progress {
+    /// Whether a page is of the keyspace that the feed follows.
+    pub(super) const fn is_same_keyspace(&self, page: &ChangesResponse) -> bool {
+        self.first_write_index == 0 || self.first_write_index == page.first_write_index
+    }
+
+    /// Whether a page is of the same keyspace, and not older.
+    const fn is_continued_by(&self, page: &ChangesResponse) -> bool {
+        self.is_same_keyspace(page) && page.revision >= self.revision
+    }
+
+    /// Advances to the end of a page. Returns whether that changes anything.
+    fn advance(&mut self, page: &ChangesResponse) -> bool {
+        let before = (self.revision, self.users_index);
+        (self.revision, self.users_index) = (page.through_revision, page.users_index);
+        self.first_write_index = page.first_write_index;
+        before != (self.revision, self.users_index)
+    }
 }
 
 /// The latest changes.
@@ -63,11 +85,17 @@ fn lock(recent: &Mutex<Recent>) -> MutexGuard<'_, Recent> {
 impl Feed {
     /// Starts to follow a keyspace.
     pub(super) fn start(keyspace: Primitive, memory: WatchMemory) -> Arc<Self> {
+        let (feed, task) = Self::new(keyspace, memory);
+        tokio::spawn(task);
+        feed
+    }
+
+    /// A feed, and the task that fills it.
+    pub(super) fn new(keyspace: Primitive, memory: WatchMemory) -> (Arc<Self>, impl Future<Output = ()>) {
         let (sender, progress) = watch::channel(Progress::default());
         let recent = Arc::<Mutex<Recent>>::default();
         let follower = Follower { keyspace, recent: recent.clone(), progress: sender, memory };
-        tokio::spawn(follower.run());
-        Arc::new(Self { recent, progress })
+        (Arc::new(Self { recent, progress }), follower.run())
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -115,45 +143,37 @@ impl Follower {
     async fn follow(&self) -> Result<std::convert::Infallible, Error> {
         let mut watch = self.keyspace.with_new_deadline().watch(Index(0)).await?;
         let started = self.changes(i64::MAX).await?;
-        let mut seen = started.revision;
-        lock(&self.recent).after = seen;
-        self.progress.send_modify(|progress| {
-            (progress.revision, progress.users_index) = (seen, started.users_index);
-        });
+        lock(&self.recent).after = started.revision;
+        self.progress.send_if_modified(|progress| progress.advance(&started));
         loop {
             watch.changed().await?;
             loop {
-                let page = self.changes(seen).await?;
-                if page.revision < seen {
-                    return Err(self.why_older(seen).await?);
+                let seen = self.progress.borrow().clone();
+                let mut page = self.changes(seen.revision).await?;
+                if !seen.is_continued_by(&page) {
+                    return Err(self.why_discontinued(&seen).await?);
                 }
-                if page.compacted_revision > seen + 1 {
+                if page.compacted_revision > seen.revision + 1 {
                     let message = "the keyspace was compacted before its changes were read";
                     return Err(Error::new(ErrorCode::Unavailable, message));
                 }
-                let is_last = page.through_revision == page.revision;
-                seen = page.through_revision;
-                for change in page.changes {
+                for change in std::mem::take(&mut page.changes) {
                     lock(&self.recent).push(Revision::new(change, &self.memory), &self.memory);
                 }
-                self.progress.send_if_modified(|progress| {
-                    let before = (progress.revision, progress.users_index);
-                    (progress.revision, progress.users_index) = (seen, page.users_index);
-                    before != (seen, page.users_index)
-                });
-                if is_last {
+                self.progress.send_if_modified(|progress| progress.advance(&page));
+                if page.through_revision == page.revision {
                     break;
                 }
             }
         }
     }
 
-    /// Why the keyspace on this node is older than before: it was deleted, or the replica has restarted and lags
-    /// behind.
-    async fn why_older(&self, seen: i64) -> Result<Error, Error> {
+    /// Why the keyspace on this node is another or an older one than before: it was deleted, or the replica has restarted and
+    /// lags behind.
+    async fn why_discontinued(&self, seen: &Progress) -> Result<Error, Error> {
         let (current, _): (ChangesResponse, _) =
             self.keyspace.with_new_deadline().read(changes_after(i64::MAX)).await?;
-        if current.revision < seen {
+        if !seen.is_continued_by(&current) {
             return Ok(Error::new(ErrorCode::UnknownPrimitive, "the keyspace was deleted"));
         }
         Ok(Error::new(ErrorCode::Unavailable, "the replica on this node has restarted"))

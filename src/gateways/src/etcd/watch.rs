@@ -248,7 +248,7 @@ impl Watches {
 
     /// Sends all events up to the revision of the feed, and returns that revision.
     async fn deliver(&mut self) -> Result<i64, End> {
-        let Progress { revision, users_index, error } = self.progress.borrow_and_update().clone();
+        let Progress { revision, users_index, error, .. } = self.progress.borrow_and_update().clone();
         if let Some(error) = error {
             if error.code() == ErrorCode::UnknownPrimitive {
                 self.cancel_all().await?;
@@ -355,7 +355,7 @@ impl Watches {
                 // The feed reports soon that permissions have changed. Then the watch ends.
                 Err(status) => return reason_of_denial(status).map(drop),
             };
-            if page.revision < next {
+            if page.revision < next || !self.progress.borrow().is_same_keyspace(&page) {
                 // The keyspace was deleted, or the replica has restarted: the feed finds out and ends.
                 return Ok(());
             }

@@ -9,10 +9,11 @@ use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1::{GrantLeaseRequest, GrantLeaseResponse};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Delete, DeleteResponse};
-use synod_types::PrimitiveKind;
+use synod_types::{ErrorCode, PrimitiveKind};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
+use super::super::feed::Feed;
 use super::super::session::Gateway;
 use super::{Clients, Server, Watching};
 
@@ -133,6 +134,28 @@ async fn requests_continue_after_the_keyspace_was_deleted() {
     assert_eq!(clients.put("", "a").await.unwrap(), 2, "the first revision of a new keyspace");
     assert_eq!(watching.next().await.unwrap().events.len(), 1);
     clients.lease.lease_grant(LeaseGrantRequest { ttl: 60, id: 7 }).await.unwrap();
+}
+
+#[tokio::test]
+async fn feed_that_lags_ends_if_a_new_keyspace_has_passed_its_revision() {
+    let server = Server::start().await;
+    let mut clients = server.clients();
+    let seen = clients.put("", "old").await.unwrap();
+    let keyspace = || server.primitives.open(PrimitiveKind::Keyspace, "etcd").unwrap();
+    let gateway = Gateway::new(server.primitives.clone(), "etcd".to_owned(), 2379);
+    let (feed, task) = Feed::new(keyspace(), gateway.watch_memory.clone());
+    let (mut task, mut progress) = (Box::pin(task), feed.progress());
+    tokio::select! {
+        () = &mut task => panic!("the feed has ended"),
+        started = progress.wait_for(|progress| progress.revision == seen) => drop(started.unwrap()),
+    }
+    let _: (DeleteResponse, _) = keyspace().write(Operation::Delete(Delete {})).await.unwrap();
+    while clients.put("", "new").await.unwrap() <= seen {}
+    tokio::spawn(task);
+    progress.changed().await.unwrap();
+    let progress = progress.borrow();
+    let code = progress.error.as_ref().map(synod_types::Error::code);
+    assert_eq!((progress.revision, code), (seen, Some(ErrorCode::UnknownPrimitive)));
 }
 
 #[tokio::test]
