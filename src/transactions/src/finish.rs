@@ -58,6 +58,20 @@ pub(crate) async fn outcome(
     Ok(partitions.read(partition, query).await?.unwrap_or_default())
 }
 
+/// Asks the deciding partition about a transaction that has locked a key. Nothing else can unlock the key, and the error says so.
+pub(crate) async fn decision(
+    partitions: &impl Partitions,
+    transaction: Transaction,
+) -> Result<Outcome, Error> {
+    let Transaction { decided_by, begun_at } = transaction;
+    let decided = outcome(partitions, decided_by, transaction).await.map_err(|error| {
+        error.context(format_args!(
+            "transaction {begun_at} has locked a key until partition {decided_by} reports whether it has committed"
+        ))
+    })?;
+    Ok(decided.outcome())
+}
+
 /// Ends a transaction with this outcome on a partition that did not decide it.
 pub(crate) async fn resolve(
     partitions: &impl Partitions,

@@ -9,7 +9,7 @@ use synod_types::{Error, ErrorCode};
 
 use crate::Partitions;
 use crate::commit::key_of;
-use crate::finish::{outcome, resolve};
+use crate::finish::{decision, resolve};
 
 /// Waits until the transactions have ended that a rejected request has found on a partition. Ends those itself whose client has
 /// not done it. Then the request can be sent again.
@@ -62,7 +62,7 @@ async fn end(
 ) -> Result<(), Error> {
     let mut attempt = 0;
     loop {
-        match outcome(partitions, transaction.decided_by, transaction).await?.outcome() {
+        match decision(partitions, transaction).await? {
             Outcome::Undecided if until == Until::EndedOrUndecided => return Ok(()),
             Outcome::Undecided => {}
             // The decision has ended it on this partition.

@@ -5,7 +5,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::Error;
 
 use crate::Partitions;
-use crate::finish::{outcome, resolve};
+use crate::finish::{decision, resolve};
 
 /// Returns the entry of a key, or `None` if it does not exist. Linearizable.
 ///
@@ -28,7 +28,7 @@ pub async fn get(
         if aborted == Some(transaction) {
             return Ok(current);
         }
-        let decided = outcome(partitions, transaction.decided_by, transaction).await?.outcome();
+        let decided = decision(partitions, transaction).await?;
         if decided == Outcome::Undecided {
             // It was undecided after the entry was read, so nothing can have seen its changes before that.
             return Ok(current);

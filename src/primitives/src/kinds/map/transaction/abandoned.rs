@@ -106,3 +106,46 @@ fn sequential_listing_does_not_wait_for_a_decision_but_applies_it() {
     assert_eq!(locks(&group, 2), []);
     assert_eq!(run(group.get(&keys[2])).unwrap().value, "2");
 }
+
+/// A client that cannot read from partition 0.
+struct WithoutFirst<'a>(&'a Group);
+
+impl Partitions for WithoutFirst<'_> {
+    async fn write<R: Message + Default>(
+        &self,
+        to: u32,
+        command: Write,
+        is_guarded: bool,
+    ) -> Result<R, Error> {
+        self.0.write(to, command, is_guarded).await
+    }
+
+    async fn read<R: Message + Default>(&self, partition: u32, query: Read) -> Result<Option<R>, Error> {
+        if partition == 0 {
+            return Err(Error::new(ErrorCode::Unavailable, "no leader"));
+        }
+        self.0.read(partition, query).await
+    }
+
+    fn write_later(&self, _: u32, _: Write) {}
+
+    async fn pause(&self, _: u32) -> bool {
+        false
+    }
+}
+
+#[test]
+fn error_names_the_deciding_partition_while_it_is_down() {
+    let group = Group::new(1);
+    let keys = one_key_each(&group);
+    abandon(&group, &keys, || !locks(&group, 2).is_empty());
+    group.advance_ms(60_000);
+    let client = WithoutFirst(&group);
+    let of_get = run(Box::pin(get(&client, 2, &keys[2]))).unwrap_err();
+    let of_write = run(Box::pin(unblock(&client, 2, wire::LocksRequest::default()))).unwrap_err();
+    for error in [of_get, of_write] {
+        assert_eq!(error.code(), ErrorCode::Unavailable);
+        let expected = "has locked a key until partition 0 reports whether it has committed: no leader";
+        assert!(error.message().ends_with(expected), "{error}");
+    }
+}
