@@ -31,6 +31,7 @@ pub use engine::context::{Environment, Placement, UnfinishedTransaction};
 pub use engine::meter::Meter;
 pub use engine::query::query;
 pub use engine::quota::state_bytes_with_reserve;
+pub use engine::recovery::skip_numbers;
 pub use engine::scan::{ScanChunks, scan};
 pub use engine::timers::next_deadline;
 pub use features::cache::{

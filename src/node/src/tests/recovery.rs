@@ -3,14 +3,22 @@
 use synod_proto::admin::v1::{
     AddLearnerRequest, Phase, PromoteRequest, RecoverRequest, RecoverResponse, Replica, Role,
 };
+use synod_proto::indexed_map::v1::AppendRequest;
+use synod_proto::indexed_map::v1::indexed_map_client::IndexedMapClient;
 use synod_types::ErrorCode;
 use tonic::Status;
 
-use super::{Cluster, GROUP, code, count, increment};
+use super::{Cluster, GROUP, code, count, increment, named};
 
 async fn recover(cluster: &Cluster, number: usize, member_id: u64) -> Result<RecoverResponse, Status> {
     let request = RecoverRequest { group: GROUP.into(), partition: 0, member_id };
     cluster.admin(number).await.recover(request).await.map(tonic::Response::into_inner)
+}
+
+/// Adds an entry to an indexed map, and returns its index.
+async fn append(cluster: &Cluster, number: usize, key: &str) -> u64 {
+    let request = AppendRequest { primitive: named("releases"), key: key.into(), ..Default::default() };
+    IndexedMapClient::new(cluster.channel(number).await).append(request).await.unwrap().into_inner().index
 }
 
 #[tokio::test]
@@ -19,6 +27,7 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
     let leader = cluster.leader().await;
     let (survivor, lost, wiped) = ((leader + 1) % 3, leader, (leader + 2) % 3);
     let mut counter = cluster.counter(leader).await;
+    assert_eq!(append(&cluster, leader, "before").await, 1);
     for _ in 0..5 {
         increment(&mut counter, "hits").await.unwrap();
     }
@@ -43,6 +52,7 @@ async fn recovered_partition_keeps_data_and_excludes_old_members() {
     assert_eq!(increment(&mut counter, "hits").await.unwrap(), 6);
     let index = cluster.replica(survivor).await.index;
     assert!(index > before.index + (1 << 30), "index {index} can belong to a lost command");
+    assert_eq!(append(&cluster, survivor, "after").await, (1 << 32) + 2);
     let error = recover(&cluster, survivor, new_id).await.unwrap_err();
     assert_eq!(code(&error), ErrorCode::Conflict, "the member is the leader: {error}");
 

@@ -12,6 +12,7 @@ pub(crate) mod metered;
 pub(crate) mod ownership;
 pub(crate) mod query;
 pub(crate) mod quota;
+pub(crate) mod recovery;
 pub(crate) mod registry;
 pub(crate) mod scan;
 pub(crate) mod state_machine;

@@ -12,6 +12,7 @@
 //! | `Registry` | `c` primitive(8) | {limits, entries, bytes, evictions, expirations, first uncounted key?, timer?, next key} | caches |
 //! | `Registry` | `e` primitive(8) | 1 | caches that exceed a limit |
 //! | `Registry` | `p` primitive(8) | {cleared before version, next subkey, primitive type} | maps and sets, during a clear |
+//! | `Registry` | `f` | 1, the number after which the counters of new primitives start(8) | recovery |
 //! | `Ownership` | session(8) primitive(8) subkey | 1 | locks and elections, for requests and candidates of a session |
 //! | `Ownership` | session(8) 0(8) sequence(8) primitive(8) request ID | 1 | lock commands that a session has not acknowledged |
 //! | `Timers` | deadline ms(8) index(8) primitive(8) subkey | 1 | TTLs, leases, waits |
@@ -180,6 +181,9 @@ pub enum Record {
     /// The chunks that belong to no object and no upload.
     Unused = 27,
 }
+
+/// The key of `Registry` for the floor of the counters of primitives.
+pub(crate) const REGISTRY_FLOOR: &[u8] = b"f";
 
 /// A key of `Registry` by primitive ID.
 pub(crate) fn registry_id(primitive: PrimitiveId) -> [u8; 9] {

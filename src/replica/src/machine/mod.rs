@@ -324,8 +324,8 @@ impl Machine {
 
     /// Turns this into the state of a partition whose only member is `member`, in a term after `term`.
     ///
-    /// Indexes, positions and the term skip a gap, so that numbers from lost entries are never used again. Watches
-    /// cannot resume across the gap.
+    /// Indexes, positions, the term and the counters of primitives skip a gap, so that numbers from lost entries are never
+    /// used again. Watches cannot resume across the gap.
     ///
     /// # Errors
     /// [`Fault`] if the store fails.
@@ -335,6 +335,11 @@ impl Machine {
         applied.position = Position(applied.position.get().saturating_add(GAP));
         let log_index = LogIndex(applied.log_index.get().saturating_add(GAP));
         self.history = History::after(applied.position);
+        // Release `cd5f0c6` has no primitive with a counter of its own.
+        if !self.needs_migration {
+            let environment = self.context.environment(self.context.applied.index, SessionId::default());
+            synod_primitives::skip_numbers(&mut *self.store, environment, GAP)?;
+        }
         let accept_quorum = self.members.membership().accept_quorum;
         let voters = Membership { accept_quorum, ..Membership::of_voters([MemberId(member.id)]) };
         self.members.change(&mut *self.store, voters, &member.encode_to_vec().into())?;

@@ -6,8 +6,8 @@ use synod_types::ErrorCode;
 
 use super::{Header, Stored};
 use crate::engine::apply::Apply;
-use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::{bounds, recovery};
 use crate::features::options::SharedOptions;
 use crate::records::keys::Record;
 
@@ -30,6 +30,9 @@ impl Apply for AppendRequest {
         let version = context.version().get();
         if header.contents == 0 {
             header.contents = version;
+        }
+        if header.last_index == 0 {
+            header.last_index = recovery::floor(&context.view())?;
         }
         header.last_index += 1;
         header.entries += 1;

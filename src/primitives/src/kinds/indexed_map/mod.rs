@@ -28,6 +28,7 @@ use synod_types::ErrorCode;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::query::Execute as _;
+use crate::engine::recovery::Gap;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::engine::timers::StoredTimer;
 use crate::features::options::SharedOptions;
@@ -156,6 +157,12 @@ fn clear(context: &mut Context<'_>) -> Outcome<u64> {
         emit(context, "", EventKind::Cleared(Cleared {}));
     }
     Ok(header.entries)
+}
+
+/// Skips the indexes that lost entries might have issued.
+pub(crate) fn skip_indexes(context: &mut Context<'_>, gap: Gap) -> Outcome<()> {
+    let header = Header::read(&context.view())?;
+    Header { last_index: gap.after(header.last_index), ..header }.write(context)
 }
 
 fn emit(context: &mut Context<'_>, key: &str, event: EventKind) {

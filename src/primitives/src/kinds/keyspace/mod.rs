@@ -2,7 +2,7 @@
 //! it.
 //!
 //! Invariants:
-//! - A command that changes keys creates one revision. The first one is 2.
+//! - A command that changes keys creates one revision. The first one is 2, unless the partition was recovered.
 //! - Every revision from the compacted one on can be read, and its changes can be listed.
 //! - A compaction takes effect at once. The old versions are then removed in steps, except for the newest ones of each key if
 //!   the keyspace has the option `history`.
@@ -30,6 +30,7 @@ mod key_history;
 mod lease;
 mod range;
 mod record;
+mod recovery;
 mod sort;
 mod transact;
 mod users;
@@ -55,6 +56,7 @@ use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::AccessLevel;
 
 use self::record::Header;
+pub(crate) use self::recovery::skip_revisions;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View};
 use crate::engine::query::Execute as _;

@@ -67,7 +67,8 @@ pub(super) struct Lease {
 
 impl Header {
     pub(super) fn read(view: &View<'_>) -> Outcome<Self> {
-        let header: Self = view.read(Record::Header, b"", "keyspace")?.unwrap_or_default();
+        let header: Self =
+            view.read(Record::Header, b"", "keyspace")?.map_or_else(|| Self::unused(view), Ok)?;
         Ok(Self { revision: header.revision.max(1), ..header })
     }
 

@@ -2,7 +2,7 @@
 //! it.
 //!
 //! Invariants:
-//! - Sequence numbers are 1, 2, 3… They never repeat, until the stream is deleted.
+//! - Sequence numbers are 1, 2, 3… They never repeat, until the stream is deleted. A recovery leaves a gap.
 //! - A consumer delivers each message that matches until it is acknowledged, and to one client at a time. New messages are
 //!   delivered in the order of the stream, after those that must be delivered again.
 //! - An acknowledged message is never delivered again to the same consumer.
@@ -28,6 +28,7 @@ mod publish;
 mod purge;
 mod read;
 mod record;
+mod recovery;
 mod subject;
 mod transition;
 
@@ -45,6 +46,7 @@ use synod_proto::stream::v1::Event;
 use synod_proto::stream::v1::event::{Deleted, Event as EventKind};
 
 use self::record::Consumer;
+pub(crate) use self::recovery::skip_sequences;
 use self::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};

@@ -9,8 +9,8 @@ use synod_types::{ErrorCode, Limits};
 use super::transition::Transition;
 use super::{CHANGES, record, subject};
 use crate::engine::apply::Apply;
-use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::{bounds, recovery};
 
 /// Maximum size of a message ID.
 const MESSAGE_ID_BYTES_MAX: u64 = 255;
@@ -48,6 +48,10 @@ impl Apply for PublishRequest {
         }
         transition.check_space(&messages)?;
 
+        if last_sequence == 0 && !messages.is_empty() {
+            transition.header.last_sequence = recovery::floor(&transition.context.view())?;
+        }
+        let last_sequence = transition.header.last_sequence;
         let mut published = Vec::with_capacity(messages.len());
         for (message_id, message) in messages {
             if let Some(sequence) = transition.duplicate_of(&message_id)? {

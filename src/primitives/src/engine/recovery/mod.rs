@@ -1,0 +1,99 @@
+//! The gap in the numbers of primitives after a recovery that has dropped acknowledged entries.
+//!
+//! Clients might have seen any number that the lost entries have issued. Most numbers come from the index, which the replica
+//! advances. This module advances those that a type counts by itself. The lost entries can also have created primitives, so new
+//! ones start above the *floor* of the partition, which grows with each recovery.
+
+use synod_storage::state::{Fault, StateRead, StateStore, Table};
+use synod_types::{PrimitiveId, PrimitiveKind};
+
+use crate::engine::apply::expect_no_rejection;
+use crate::engine::context::{Context, Environment, Failure, Outcome, View};
+use crate::engine::registry;
+use crate::kinds::{indexed_map, keyspace, stream};
+use crate::records::keys;
+
+const FORMAT: u8 = 1;
+
+/// The numbers that a recovery skips.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gap {
+    /// The floor before the recovery. A lost entry might have created a primitive again, which then started there.
+    floor: u64,
+    length: u64,
+}
+
+impl Gap {
+    /// The new value of a counter. The next number follows it.
+    pub(crate) fn after(self, last: u64) -> u64 {
+        last.max(self.floor).saturating_add(self.length)
+    }
+}
+
+/// Skips `length` numbers in every primitive of the partition. The work grows with their count: call it only while the replica
+/// is stopped. It emits no events, because no watch continues across a recovery.
+///
+/// # Errors
+/// [`Fault`] if the store fails.
+pub fn skip_numbers(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    length: u64,
+) -> Result<(), Fault> {
+    environment.meter.begin(false, false);
+    expect_no_rejection(skip_in_all(store, environment, length))
+}
+
+fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, length: u64) -> Outcome<()> {
+    let gap = Gap { floor: stored_floor(&*store)?, length };
+    let keys: Vec<_> = store.keys(Table::Registry, keys::registry_ids()).collect();
+    for key in keys {
+        let id =
+            key.get(1..).and_then(keys::subkey_number).ok_or_else(|| Failure::unreadable("primitive ID"))?;
+        let Some(kind) = registry::kind_of(&*store, PrimitiveId(id))? else { continue };
+        skip(kind, &mut Context::new(store, environment, PrimitiveId(id), &mut Vec::new()), gap)?;
+    }
+    let floor = [&[FORMAT][..], &gap.after(0).to_be_bytes()].concat();
+    Ok(store.put(Table::Registry, keys::REGISTRY_FLOOR, &floor).map(drop)?)
+}
+
+/// Advances the counters of one primitive. A type with counters also starts them at the [`floor`].
+fn skip(kind: PrimitiveKind, context: &mut Context<'_>, gap: Gap) -> Outcome<()> {
+    match kind {
+        PrimitiveKind::IndexedMap => indexed_map::skip_indexes(context, gap),
+        PrimitiveKind::Keyspace => keyspace::skip_revisions(context, gap),
+        PrimitiveKind::Stream => stream::skip_sequences(context, gap),
+        // Their versions, fencing tokens, terms and receipts come from the index.
+        PrimitiveKind::Counter
+        | PrimitiveKind::Value
+        | PrimitiveKind::Map
+        | PrimitiveKind::Set
+        | PrimitiveKind::Lock
+        | PrimitiveKind::Election
+        | PrimitiveKind::MultiMap
+        | PrimitiveKind::Hash
+        | PrimitiveKind::List
+        | PrimitiveKind::Queue
+        | PrimitiveKind::Semaphore
+        | PrimitiveKind::Bloom
+        | PrimitiveKind::HyperLogLog
+        | PrimitiveKind::CountMin
+        | PrimitiveKind::TopK
+        | PrimitiveKind::TDigest
+        | PrimitiveKind::Objects => Ok(()),
+    }
+}
+
+/// The value of a counter before its first use. 0 if the partition was never recovered, and at the first feature level.
+pub(crate) fn floor(view: &View<'_>) -> Outcome<u64> {
+    if view.environment.is_first_level() { Ok(0) } else { stored_floor(view.store) }
+}
+
+fn stored_floor(store: &dyn StateRead) -> Outcome<u64> {
+    let Some(stored) = store.get(Table::Registry, keys::REGISTRY_FLOOR)? else { return Ok(0) };
+    let floor = stored.strip_prefix(&[FORMAT]).and_then(keys::subkey_number);
+    floor.ok_or_else(|| Failure::unreadable("floor of the numbers"))
+}
+
+#[cfg(test)]
+mod tests;
