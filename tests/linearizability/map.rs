@@ -153,7 +153,8 @@ fn transaction_has_one_version() {
         put(0, 1, "a", "x", written(3, None)),
         transact(2, 3, &kept, Ok(vec![written(3, Some(versioned("x", 3))), written(5, None)])),
     ];
-    accept(&MODEL, &history);
+    accept(&MapModel { can_be_first_level: true, ..MODEL }, &history);
+    reject(&MODEL, &history, 1);
 }
 
 /// In the reference implementation, half a transaction remains if its coordinator fails.
