@@ -90,6 +90,11 @@ impl DiskError {
         Self { operation, path: path.to_owned(), kind, detail: detail.into() }
     }
 
+    /// Whether the error shows that stored data is lost: a file is missing, or cannot be read.
+    pub fn is_damage(&self) -> bool {
+        self.kind == DiskErrorKind::NotFound || self.operation == Operation::Read
+    }
+
     /// Converts an error of the operating system.
     pub(super) fn from_io(operation: Operation, path: &Path, error: &io::Error) -> Self {
         let kind = match error.kind() {

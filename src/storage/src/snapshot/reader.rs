@@ -92,11 +92,20 @@ impl SnapshotReader {
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn verify(&self) -> Result<()> {
+        self.verify_paced(&mut |_| {})
+    }
+
+    /// As [`SnapshotReader::verify`]. Calls `pause` with the size of each pair.
+    ///
+    /// # Errors
+    /// As [`SnapshotReader::open`].
+    pub fn verify_paced(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
         let mut hash = StateHash::default();
         let add = if self.is_first_version() { StateHash::add_as_first_version } else { StateHash::add };
         let footer = self.visit(
             &mut |table, key, value| {
                 add(&mut hash, table, key, value);
+                pause((key.len() + value.len()) as u64);
                 Ok(())
             },
             &mut |_, _, _| Ok(()),

@@ -26,6 +26,9 @@ impl TemporaryFile {
         purpose: &str,
     ) -> Result<(Self, Box<dyn DiskFile>)> {
         let path = dir.join(format!("{}.{purpose}{SUFFIX}", id.file_name()));
+        if !disk.exists(dir)? {
+            disk.create_dir_all(dir)?;
+        }
         remove_if_exists(&**disk, &path)?;
         let file = disk.create(&path)?;
         let temporary = Self { disk: Arc::clone(disk), dir: dir.to_owned(), path, installed: false };

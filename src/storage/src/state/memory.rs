@@ -14,8 +14,8 @@ use super::{
 /// A [`StateStore`] in memory. With a directory, it keeps large values of [`Table::Chunks`] and older ones of
 /// [`Table::Archive`] in files. A snapshot shares the tree's nodes until they are written.
 ///
-/// Its only faults are a key of 4 GiB or more, a file that cannot be read, and before the first commit a chunk that cannot be
-/// written.
+/// Its only faults are a key of 4 GiB or more, a file that cannot be read, and files that cannot be written: before the first
+/// commit any chunk, and later more than 16 MiB.
 #[derive(Clone, Default)]
 pub struct MemoryStore {
     tables: Tables,

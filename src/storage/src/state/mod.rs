@@ -11,6 +11,7 @@
 //! - Every access can [`Fault`], because the state is not necessarily in memory.
 
 mod archive;
+mod chunk_dir;
 mod chunks;
 mod hash;
 mod memory;
@@ -18,7 +19,7 @@ mod pair;
 mod range;
 mod tree;
 
-pub use chunks::ChunkDir;
+pub use chunk_dir::{ChunkDir, FileThresholds};
 pub use hash::StateHash;
 pub use memory::MemoryStore;
 pub use pair::Blob;
@@ -106,10 +107,6 @@ const fn memory_bytes(table: Table, key_bytes: usize, value_bytes: usize) -> u64
 /// The size of a value in [`Table::Chunks`], as counted by [`StateRead::disk_bytes`].
 const fn disk_bytes(value_bytes: usize) -> u64 {
     if value_bytes >= LARGE_BYTES { value_bytes as u64 } else { 0 }
-}
-
-const fn is_large(value: &[u8]) -> bool {
-    disk_bytes(value.len()) > 0
 }
 
 /// The (key, value) pairs of a scan.

@@ -139,7 +139,7 @@ impl SegmentFiles {
     pub(super) fn retire(&mut self, sequence: u64, size: u64) -> Result<()> {
         let path = segment::path(&self.dir, sequence);
         if size != self.segment_bytes || self.spares.len() >= self.spares_max {
-            self.disk.remove(&path)?;
+            remove_if_exists(&*self.disk, &path)?;
             return self.disk.sync_dir(&self.dir);
         }
         let sequence = self.next_sequence();
@@ -149,6 +149,23 @@ impl SegmentFiles {
         let file = self.disk.open(&next_path)?;
         self.spares.push_back(Spare { sequence, file });
         Ok(())
+    }
+
+    /// Removes the spare segments, and creates an empty file for each missing one from `first` on: after a crash, the log must
+    /// not look shorter, but damaged.
+    pub(super) fn distrust(&mut self, first: u64) -> Result<()> {
+        self.disk.create_dir_all(&self.dir)?;
+        for sequence in first..=self.sequence {
+            let path = segment::path(&self.dir, sequence);
+            if !self.disk.exists(&path)? {
+                self.disk.create(&path)?.sync_data()?;
+            }
+        }
+        self.filling = None;
+        while let Some(spare) = self.spares.pop_back() {
+            remove_if_exists(&*self.disk, &segment::path(&self.dir, spare.sequence))?;
+        }
+        self.disk.sync_dir(&self.dir)
     }
 
     fn next_sequence(&self) -> u64 {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use synod_types::LogIndex;
 
+use super::check::{Durable, LogChecker};
 use super::error::{Result, WalError};
 use super::extent::Extent;
 use super::files::{SegmentFiles, Spare, zero_fill};
@@ -33,6 +34,7 @@ pub struct Wal {
     hard_state: HardState,
     /// The durable snapshot mark.
     synced_mark: SnapshotMark,
+    checker: LogChecker,
     poison: Option<DiskError>,
     _lock: Box<dyn DirLock>,
 }
@@ -82,6 +84,7 @@ impl Wal {
             extent: Extent::default(),
             hard_state: HardState::default(),
             synced_mark: SnapshotMark::default(),
+            checker: LogChecker::new(disk.clone(), dir),
             poison: None,
             _lock: lock,
         };
@@ -159,6 +162,7 @@ impl Wal {
             extent: Extent::of(mark, &found.recovered.entries),
             hard_state: found.recovered.hard_state,
             synced_mark: mark,
+            checker: LogChecker::new(disk.clone(), dir),
             poison: None,
             _lock: lock,
         };
@@ -216,6 +220,11 @@ impl Wal {
         self.poison_on_error(result)?;
         self.synced = self.appended();
         self.synced_mark = self.extent.mark();
+        self.checker.publish(Durable {
+            first: self.first_sequence(),
+            last: self.current.sequence,
+            synced: self.synced,
+        });
         Ok(self.synced)
     }
 
@@ -245,12 +254,39 @@ impl Wal {
             if oldest.index_max > index || next.preamble > self.synced {
                 break;
             }
+            self.checker.start_at(next.sequence);
             // Remove the oldest segment first, one at a time: a gap between segments looks like damage.
             let result = self.files.retire(oldest.sequence, oldest.size);
             self.poison_on_error(result)?;
             self.closed.pop_front();
         }
         Ok(())
+    }
+
+    /// Continues in a new segment because an existing one is damaged or missing. The log is intact again when
+    /// [`Wal::truncate_up_to`] has removed all entries that it has now. Until then, further calls do nothing.
+    ///
+    /// # Errors
+    /// As [`Wal::sync`].
+    pub fn abandon_segments(&mut self) -> Result<()> {
+        self.sync()?;
+        if self.closed.front().is_some_and(|oldest| oldest.size == 0) {
+            return Ok(());
+        }
+        let result = self.files.distrust(self.first_sequence());
+        self.poison_on_error(result)?;
+        // A segment without size takes no more records, and never becomes a spare segment.
+        self.closed.iter_mut().chain([&mut self.current]).for_each(|segment| segment.size = 0);
+        self.seal().map(drop)
+    }
+
+    /// Returns a checker for the files of this log.
+    pub fn checker(&self) -> LogChecker {
+        self.checker.clone()
+    }
+
+    fn first_sequence(&self) -> u64 {
+        self.closed.front().unwrap_or(&self.current).sequence
     }
 
     /// Prepares a spare segment in small steps, unless there is one. Each call fills up to `bytes_max` more bytes. Call

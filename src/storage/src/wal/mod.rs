@@ -23,6 +23,7 @@
 //!
 //! What must not go here: the meaning of entries, and when to sync.
 
+mod check;
 mod error;
 mod extent;
 mod files;
@@ -35,6 +36,7 @@ pub(crate) mod segment;
 #[cfg(test)]
 mod tests;
 
+pub use check::{LogChecker, owner};
 pub use error::{Result, WalError};
 pub use log::Wal;
 pub use segment::check_versions;

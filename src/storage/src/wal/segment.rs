@@ -69,7 +69,7 @@ impl Header {
     }
 
     /// Decodes the header at the start of `bytes` if it is valid.
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes.get(..HEADER_BYTES)?);
         let magic = fields.array::<8>()?;
         let checksum = fields.u32()?;

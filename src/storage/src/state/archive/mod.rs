@@ -14,8 +14,8 @@ mod segments;
 use std::sync::Arc;
 
 use self::index::Index;
-pub(super) use self::segments::Place;
 use self::segments::Segments;
+pub(super) use self::segments::{MEMORY_BYTES, Place};
 use super::{Blob, ChunkDir, Fault};
 
 /// The table.

@@ -9,15 +9,16 @@ use imbl::OrdMap;
 
 use crate::disk;
 use crate::fields::Fields;
-use crate::state::chunks::{ChunkDir, ChunkFile};
+use crate::state::chunk_dir::{ChunkDir, ChunkFile, UNWRITTEN_BYTES_MAX};
 use crate::state::pair::Pair;
 use crate::state::{Blob, Fault, hash};
 
-/// Size from which a segment is full. It limits the time to write a file, and to reclaim one.
+/// Size from which a segment is full, unless less than that stays in memory.
+/// It limits the time to write a file, and to reclaim one.
 pub(super) const SEGMENT_BYTES: u64 = if cfg!(test) { 256 } else { 256 << 10 };
 
-/// Size of the newest records, which stay in memory. Watches and paged listings seldom read older ones.
-pub(super) const MEMORY_BYTES: u64 = if cfg!(test) { 1_024 } else { 16 << 20 };
+/// Default size of the newest records, which stay in memory. Watches and paged listings seldom read older ones.
+pub(in crate::state) const MEMORY_BYTES: u64 = if cfg!(test) { 1_024 } else { 16 << 20 };
 
 /// Maximum number of files that one append writes. With large values, one new segment can displace this many.
 const MOVES_MAX: usize = 32;
@@ -47,8 +48,8 @@ fn records(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8])> {
     })
 }
 
-pub(super) fn damaged() -> Fault {
-    Fault("a file with past versions in the directory \"chunks\" is damaged".into())
+fn damaged_in_memory() -> Fault {
+    Fault("a past version in memory is damaged".into())
 }
 
 enum Content {
@@ -70,14 +71,14 @@ struct Segment {
 
 impl Segment {
     /// Appends a record, unless the segment is full or a copy of the store has appended to it. Returns whether it did.
-    fn append(&self, parts: [&[u8]; 4]) -> bool {
-        if self.bytes >= SEGMENT_BYTES {
+    fn append(&self, parts: [&[u8]; 4], full_bytes: u64) -> bool {
+        if self.bytes >= full_bytes {
             return false;
         }
         match &mut *self.content.write().unwrap_or_else(PoisonError::into_inner) {
             Content::Memory(bytes) if bytes.len() as u64 == self.bytes => {
                 parts.into_iter().for_each(|part| bytes.extend_from_slice(part));
-                if bytes.len() as u64 >= SEGMENT_BYTES {
+                if bytes.len() as u64 >= full_bytes {
                     bytes.shrink_to_fit();
                 }
                 true
@@ -98,16 +99,21 @@ impl Segment {
                 pairs.push((pair.key(), pair.value()));
             }
         }
-        if live_hash == self.live_hash { Ok(pairs) } else { Err(damaged()) }
+        if live_hash == self.live_hash { Ok(pairs) } else { Err(self.damaged()) }
+    }
+
+    fn damaged(&self) -> Fault {
+        match &*self.content.read().unwrap_or_else(PoisonError::into_inner) {
+            Content::Memory(_) => damaged_in_memory(),
+            Content::File(file) => file.damaged(),
+        }
     }
 
     fn read(&self, offset: u64, count: u64) -> Result<Vec<u8>, Fault> {
         let [start, count] = [offset, count].map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         match &*self.content.read().unwrap_or_else(PoisonError::into_inner) {
             Content::Memory(bytes) => Ok(bytes.get(start..start + count).unwrap_or_default().to_vec()),
-            Content::File(file) => {
-                file.read(offset, count).map_err(|error| Fault(format!("cannot read past versions: {error}")))
-            }
+            Content::File(file) => file.read(offset, count),
         }
     }
 
@@ -141,15 +147,23 @@ impl Segments {
         Self { dir: Some(dir), ..Self::default() }
     }
 
+    fn memory_bytes(&self) -> u64 {
+        self.dir.as_ref().map_or(MEMORY_BYTES, |dir| dir.thresholds().archive_bytes)
+    }
+
+    fn full_bytes(&self) -> u64 {
+        SEGMENT_BYTES.min(self.memory_bytes())
+    }
+
     pub(super) fn append(&mut self, key: &[u8], value: &[u8]) -> Result<Place, Fault> {
         let (Ok(key_bytes), Ok(value_bytes)) = (u32::try_from(key.len()), u32::try_from(value.len())) else {
             return Err(Fault("a key or a value is too large: use less than 4 GiB".into()));
         };
         let parts = [&key_bytes.to_le_bytes(), &value_bytes.to_le_bytes(), key, value];
         let start = match self.segments.get_max() {
-            Some((start, last)) if last.append(parts) => *start,
+            Some((start, last)) if last.append(parts, self.full_bytes()) => *start,
             _ => {
-                self.move_old_segments();
+                self.move_old_segments()?;
                 self.end
             }
         };
@@ -182,10 +196,10 @@ impl Segments {
     }
 
     pub(super) fn value(&self, key: &[u8], place: Place) -> Result<Blob, Fault> {
-        let (start, segment) = self.segments.get_prev(&place.position).ok_or_else(damaged)?;
+        let (start, segment) = self.segments.get_prev(&place.position).ok_or_else(damaged_in_memory)?;
         let value = segment.read(place.position - start + record_bytes(key, 0), place.value_bytes.into())?;
         if hash::archived(key, &value) != place.hash {
-            return Err(damaged());
+            return Err(segment.damaged());
         }
         Ok(Pair::new(&[], &value)?.value())
     }
@@ -203,8 +217,10 @@ impl Segments {
     /// Records that must be appended again, so that their segment is removed. If a new segment is due and more than half of all
     /// bytes are unused, these are the records of the segment with the smallest share in use. So the total size does not grow.
     pub(super) fn to_reclaim(&self) -> Result<Vec<(Blob, Blob)>, Fault> {
-        let is_full = |(_, last): &(u64, Segment)| last.bytes >= SEGMENT_BYTES;
-        if self.bytes <= 2 * self.live_bytes + MEMORY_BYTES || !self.segments.get_max().is_some_and(is_full) {
+        let is_full = |(_, last): &(u64, Segment)| last.bytes >= self.full_bytes();
+        if self.bytes <= 2 * self.live_bytes + self.memory_bytes()
+            || !self.segments.get_max().is_some_and(is_full)
+        {
             return Ok(Vec::new());
         }
         let sparsest =
@@ -212,17 +228,18 @@ impl Segments {
         sparsest.map_or(Ok(Vec::new()), Segment::pairs)
     }
 
-    /// A segment that the disk cannot store stays in memory until a later call. The log is on the same disk: if the problem
-    /// persists, the replica stops before memory is full.
-    fn move_old_segments(&mut self) {
-        let Some(dir) = &self.dir else { return };
-        let recent = self.end.saturating_sub(MEMORY_BYTES);
+    /// A segment that the disk cannot store stays in memory until a later call, up to [`UNWRITTEN_BYTES_MAX`].
+    fn move_old_segments(&mut self) -> Result<(), Fault> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+        let recent = self.end.saturating_sub(self.memory_bytes());
         let old = self.segments.range(self.moved_before..).take_while(|(start, _)| **start < recent);
         for (start, segment) in old.take(MOVES_MAX) {
-            if segment.move_to(dir).is_err() {
-                return;
+            match segment.move_to(dir) {
+                Ok(()) => self.moved_before = start + 1,
+                Err(error) if recent - start > UNWRITTEN_BYTES_MAX as u64 => return Err(dir.give_up(error)),
+                Err(_) => break,
             }
-            self.moved_before = start + 1;
         }
+        Ok(())
     }
 }

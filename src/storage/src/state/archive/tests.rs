@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
-use super::segments::{MEMORY_BYTES, SEGMENT_BYTES, damaged};
+use super::segments::{MEMORY_BYTES, SEGMENT_BYTES};
 use super::*;
 use crate::disk::{Disk as _, SimDisk};
+use crate::state::chunk_dir::UNWRITTEN_BYTES_MAX;
 use crate::state::{KeyRange, hash};
 
 const DIR: &str = "/chunks";
@@ -130,7 +131,7 @@ fn damage_to_any_byte_of_a_file_is_a_fault() {
         let mut byte = [0];
         file.read_at(offset, &mut byte).unwrap();
         file.write_at(offset, &[byte[0] ^ 1]).unwrap();
-        assert_eq!(pairs(&archive), Err(damaged()), "byte {offset}");
+        assert!(pairs(&archive).unwrap_err().0.ends_with(".chunk\" is damaged"), "byte {offset}");
         assert_eq!(archive.get(&key).is_err(), offset >= 16, "byte {offset}");
         file.write_at(offset, &byte).unwrap();
     }
@@ -139,15 +140,33 @@ fn damage_to_any_byte_of_a_file_is_a_fault() {
 }
 
 #[test]
-fn values_stay_in_memory_until_the_disk_can_store_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let chunks = ChunkDir::open(Arc::new(crate::disk::RealDisk), dir.path().into()).unwrap();
-    std::fs::remove_dir(dir.path()).unwrap();
-    let mut archive = Archive::in_dir(chunks);
+fn limited_number_of_values_stays_in_memory_until_the_disk_can_store_them() {
+    let (mut archive, disk) = on_disk();
+    disk.set_capacity_bytes(Some(0));
     (0..100).for_each(|number| put(&mut archive, number));
     assert_eq!(pairs(&archive).unwrap().len(), 100);
-    std::fs::create_dir(dir.path()).unwrap();
+    disk.set_capacity_bytes(None);
     put(&mut archive, 100);
-    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count() as u64, (6_400 - MEMORY_BYTES) / SEGMENT_BYTES);
+    assert_eq!(files(&disk).len() as u64, (6_400 - MEMORY_BYTES) / SEGMENT_BYTES);
     assert_eq!(pairs(&archive).unwrap().len(), 101);
+    disk.set_capacity_bytes(Some(0));
+    let stored =
+        (101..10_000_u64).take_while(|key| archive.put(&key.to_be_bytes(), &[1; 48]).is_ok()).count();
+    assert!(stored * 64 <= UNWRITTEN_BYTES_MAX + 2 * SEGMENT_BYTES as usize, "{stored}");
+}
+
+/// The bound in `docs/limits.md`, although removals reclaim no sparse files.
+#[test]
+fn files_never_exceed_twice_the_largest_size_so_far() {
+    for kept_one_in in [2, 3, 9] {
+        let (mut archive, disk) = on_disk();
+        for numbers in (0..6_u64).map(|round| round * 60..(round + 1) * 60) {
+            numbers.clone().for_each(|number| put(&mut archive, number));
+            let largest = 64 * archive.index().len() as u64;
+            assert!(file_bytes(&disk) <= 2 * largest, "{} for {largest}", file_bytes(&disk));
+            for number in numbers.filter(|number| number % kept_one_in != 0) {
+                archive.remove(&number.to_be_bytes()).unwrap();
+            }
+        }
+    }
 }

@@ -178,12 +178,24 @@ fn opening_the_directory_removes_old_files() {
 }
 
 #[test]
-fn chunk_stays_in_memory_if_the_disk_cannot_store_it() {
+fn removed_directory_is_created_again() {
     let (mut store, dir) = on_disk();
     std::fs::remove_dir(dir.path().join("chunks")).unwrap();
-    let value = vec![1; LARGE_BYTES];
+    store.put(Table::Chunks, b"k", &vec![1; LARGE_BYTES]).unwrap();
+    assert_eq!(files(dir.path()), 1);
+}
+
+#[test]
+fn limited_number_of_chunks_stays_in_memory_if_the_disk_cannot_store_them() {
+    let disk = crate::disk::SimDisk::new(1);
+    let dir = ChunkDir::open(Arc::new(disk.clone()), "/chunks".into()).unwrap();
+    let (mut store, value) = (MemoryStore::with_chunks_in(dir.clone()), vec![1; LARGE_BYTES]);
+    disk.set_capacity_bytes(Some(0));
     store.put(Table::Chunks, b"k", &value).expect_err("a snapshot is being loaded");
+    assert!(dir.take_load_error().is_some());
     store.commit().unwrap();
-    store.put(Table::Chunks, b"k", &value).unwrap();
-    assert_eq!(store.get(Table::Chunks, b"k").unwrap().as_deref(), Some(&value[..]));
+    let stored = (0..100).take_while(|key| store.put(Table::Chunks, &[*key], &value).is_ok()).count();
+    assert_eq!(stored, crate::state::chunk_dir::UNWRITTEN_BYTES_MAX / LARGE_BYTES);
+    assert_eq!(store.get(Table::Chunks, &[0]).unwrap().as_deref(), Some(&value[..]));
+    assert!(dir.take_load_error().is_some() && dir.damage().is_none());
 }

@@ -1,5 +1,6 @@
 //! Tests that compare the log with a model, on disks that fail.
 
+mod check;
 mod crash;
 mod damage;
 mod rejected;
