@@ -142,7 +142,8 @@ pub enum Input {
     RepliesSent(ClientId, usize),
     /// An administrative request; the reply is an `AdminReply` with the same number.
     Admin(u64, Admin),
-    /// The requested snapshot is durable and has this size in bytes, or could not be saved.
+    /// The requested snapshot is durable and has this size in bytes, or could not be saved. [`Corrupt`](synod_types::ErrorCode::Corrupt)
+    /// means that the state cannot be read, and stops the replica. After other errors, it tries again.
     SnapshotSaved(SnapshotMetadata, Result<u64, Error>),
     /// Whether sending a snapshot to a member succeeded.
     SnapshotSent(MemberId, bool),
@@ -159,6 +160,18 @@ pub enum Input {
     },
     /// The write-ahead log or the disk failed, with the reason to report. The replica must stop.
     DiskFailed(Error),
+    /// A durable file is damaged or missing. The replica replaces it from its state.
+    Damaged(DamagedFile),
+}
+
+/// A kind of file that a running replica can replace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DamagedFile {
+    /// A snapshot. The replica saves another one.
+    Snapshot,
+    /// A segment of the log. The replica saves a snapshot, and truncates the log up to it.
+    Log,
 }
 
 /// A snapshot to write in the background.

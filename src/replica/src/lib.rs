@@ -43,7 +43,7 @@ mod tests;
 
 pub use access::Caller;
 pub use buffers::buffer_bytes;
-pub use event::{Admin, ClientId, Effect, Input, Options, SnapshotJob, Tag};
+pub use event::{Admin, ClientId, DamagedFile, Effect, Input, Options, SnapshotJob, Tag};
 pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};
 pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};

@@ -13,6 +13,7 @@ use crate::writes::proposals::Waiter;
 
 /// A snapshot that was received from another member, before the protocol has processed the message that offers it.
 pub(super) struct ReceivedSnapshot {
+    pub(super) offered: Option<SnapshotMetadata>,
     pub(super) store: Box<dyn StateStore>,
     pub(super) history: History,
     pub(super) bytes: u64,
@@ -52,9 +53,11 @@ impl Replica {
 
     /// Replaces the state with the snapshot that the protocol accepted.
     pub(super) fn restore(&mut self, metadata: SnapshotMetadata) -> Result<(), Error> {
-        let received = self
-            .received
-            .take()
+        let is_accepted =
+            |offered: &SnapshotMetadata| (offered.index, offered.term) == (metadata.index, metadata.term);
+        let received = std::mem::take(&mut self.received)
+            .into_iter()
+            .find(|received| received.offered.as_ref().is_some_and(is_accepted))
             .ok_or_else(|| Fault("the protocol accepted a snapshot that was not received".into()))?;
         let machine = Machine::load(received.store, received.history, self.options.features)?;
         let applied = machine.applied();

@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_proto::types::v1::Member;
-use synod_protocol::{Entry, Leadership, Message, Output, Protocol, Rejected, Role, SnapshotMetadata};
+use synod_protocol::{
+    Entry, Leadership, Message, MessageKind, Output, Protocol, Rejected, Role, SnapshotMetadata,
+};
 use synod_storage::state::{Fault, StateHash};
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogIndex, LogTime, MemberId, Monotonic, PrimitiveId,
@@ -70,7 +72,8 @@ pub struct Replica {
     disk: DiskWork,
     next_progress: Monotonic,
     next_overdue_reads: Monotonic,
-    received: Option<ReceivedSnapshot>,
+    /// The snapshots that have arrived since the last flush. The protocol can accept any of them.
+    received: Vec<ReceivedSnapshot>,
     checks: StateChecks,
     failed: bool,
 }
@@ -154,7 +157,7 @@ impl Replica {
             disk: DiskWork::none(now),
             next_progress: now + options.progress_interval,
             next_overdue_reads: now + options.read_timeout,
-            received: None,
+            received: Vec::new(),
             checks: StateChecks::new(machine.applied().log_index, machine.state_hash()),
             failed: false,
             machine,
@@ -192,16 +195,23 @@ impl Replica {
             Input::EventsSent(client, bytes) => self.watches.sent(client, bytes),
             Input::RepliesSent(client, bytes) => self.replies.sent(client, bytes),
             Input::Admin(request, admin) => self.administration().start(request, admin),
+            Input::SnapshotSaved(_, Err(error)) if error.code() == ErrorCode::Corrupt => self.fail(error),
             Input::SnapshotSaved(metadata, outcome) => {
                 let (protocol, effects) = (&mut *self.protocol, &mut self.effects);
                 self.snapshots.saved(self.now, metadata, outcome, &self.options, protocol, effects);
             }
             Input::SnapshotSent(member, success) => self.protocol.snapshot_sent(member, success),
             Input::SnapshotReceived { message, store, history, bytes } => {
-                self.received = Some(ReceivedSnapshot { store, history, bytes });
+                self.received.push(ReceivedSnapshot {
+                    offered: message.snapshot.clone(),
+                    store,
+                    history,
+                    bytes,
+                });
                 self.step(message);
             }
             Input::DiskFailed(error) => self.fail(error),
+            Input::Damaged(file) => self.snapshots.replace(file),
         }
     }
 
@@ -374,6 +384,10 @@ impl Replica {
         let (from, reading) =
             (message.from, message.wall_ms.map(|wall_ms| Reading { wall_ms, at: self.now }));
         let report = StateReport::of(&message);
+        // A heartbeat can only show that this member has lost entries. In any other contradiction, it might have the only right
+        // log, so its data must not count as damaged.
+        let fatal =
+            if message.has_kind(MessageKind::Heartbeat) { ErrorCode::Corrupt } else { ErrorCode::Conflict };
         match self.protocol.step(self.now, message) {
             Ok(()) => {
                 if let Some(reading) = reading {
@@ -386,7 +400,7 @@ impl Replica {
                     self.fail(error);
                 }
             }
-            Err(Rejected::Fatal(why)) => self.fail(Error::new(ErrorCode::Corrupt, why)),
+            Err(Rejected::Fatal(why)) => self.fail(Error::new(fatal, why)),
             // Nothing in an invalid message counts.
             Err(_) => {}
         }
@@ -418,8 +432,8 @@ impl Replica {
             self.carry_out(output)?;
             self.apply_deferred()?;
         }
-        // Drop a snapshot that the protocol did not accept.
-        self.received = None;
+        // Drop the snapshots that the protocol did not accept.
+        self.received.clear();
         self.replies.set_total_max(self.buffer_bytes(self.options.reply_bytes_max));
         self.serve_reads()?;
         if self.now >= self.next_overdue_reads {

@@ -9,7 +9,7 @@ use synod_protocol::{Protocol, SnapshotMetadata};
 use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
 
 use crate::Effect;
-use crate::event::{Options, SnapshotJob};
+use crate::event::{DamagedFile, Options, SnapshotJob};
 use crate::machine::Machine;
 
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.
@@ -30,6 +30,8 @@ pub(crate) struct Snapshots {
     newest: SnapshotMetadata,
     in_progress: bool,
     requested: bool,
+    /// The log is damaged, so the previous snapshot is useless.
+    is_log_damaged: bool,
     /// The requests of administrators that wait for a snapshot.
     waiting: Vec<u64>,
     /// Earliest time for the next snapshot.
@@ -46,6 +48,12 @@ impl Snapshots {
     /// Requests a snapshot for another member, regardless of the log size.
     pub(crate) fn request(&mut self) {
         self.requested = true;
+    }
+
+    /// Requests a snapshot that makes a damaged file unnecessary.
+    pub(crate) fn replace(&mut self, file: DamagedFile) {
+        self.requested = true;
+        self.is_log_damaged |= file == DamagedFile::Log;
     }
 
     /// Requests a snapshot for an administrator, without a delay after an earlier failure.
@@ -171,7 +179,12 @@ impl Snapshots {
                 let tail = options.log_tail_bytes;
                 let previous = self.newest.clone();
                 let keep_from = self.keep_tail(metadata.clone(), bytes, tail);
-                effects.push(Effect::TruncateLog(previous.index, previous.term));
+                if std::mem::take(&mut self.is_log_damaged) {
+                    effects.push(Effect::TruncateLog(index, metadata.term));
+                } else if previous.index < index {
+                    // A snapshot at the same index replaces the file of the previous one: the one before that still needs its log.
+                    effects.push(Effect::TruncateLog(previous.index, previous.term));
+                }
                 protocol.snapshot_saved(metadata, keep_from);
                 Ok(index)
             }

@@ -1,5 +1,8 @@
 //! Snapshots: they preserve state, results and history, and shorten the log.
 
+use synod_types::LogIndex;
+
+use super::leadership::{message, one_of_three};
 use super::*;
 
 /// Copies the state and history of a snapshot, like writing and reading a snapshot file.
@@ -255,4 +258,64 @@ fn log_lasts_longer_for_a_new_member_that_must_load_objects() {
         partition.put(map, "k", &"x".repeat(1_000));
     }
     assert!(partition.replica.status().protocol.first_index <= snapshot.next());
+}
+
+impl Partition {
+    /// Completes the snapshot in progress. Returns its index, and the index up to which the log is truncated.
+    fn save_snapshot(&mut self) -> (LogIndex, Option<LogIndex>) {
+        let job = self.snapshots.pop().unwrap();
+        self.replica.handle(self.now, Input::SnapshotSaved(job.metadata.clone(), Ok(1_000)));
+        let truncated = self.replica.flush(self.now).into_iter().find_map(|effect| match effect {
+            Effect::TruncateLog(index, _) => Some(index),
+            _ => None,
+        });
+        (job.metadata.index, truncated)
+    }
+}
+
+#[test]
+fn second_snapshot_at_the_same_index_keeps_the_log_of_the_older_one() {
+    let mut partition = Partition::new();
+    partition.create(PrimitiveKind::Map, "m");
+    partition.input(Input::Admin(1, Admin::Snapshot));
+    let (index, truncated) = partition.save_snapshot();
+    assert!(truncated.unwrap() < index);
+    partition.input(Input::Damaged(crate::DamagedFile::Snapshot));
+    assert_eq!(partition.save_snapshot(), (index, None));
+    partition.input(Input::Damaged(crate::DamagedFile::Log));
+    assert_eq!(partition.save_snapshot(), (index, Some(index)), "a damaged log is not kept");
+}
+
+#[test]
+fn snapshot_of_unreadable_state_stops_the_replica() {
+    let mut partition = Partition::new();
+    partition.input(Input::Admin(1, Admin::Snapshot));
+    let job = partition.snapshots.pop().unwrap();
+    let damaged = synod_types::Error::new(ErrorCode::Corrupt, "a chunk is damaged");
+    partition.input(Input::SnapshotSaved(job.metadata, Err(damaged)));
+    assert!(partition.failed.unwrap().contains("a chunk is damaged"));
+}
+
+#[test]
+fn two_snapshots_in_one_step_install_the_newer_one() {
+    for order in [[0, 1], [1, 0]] {
+        let mut leader = Partition::new();
+        let jobs = ["older", "newer"].map(|name| {
+            leader.create(PrimitiveKind::Map, name);
+            leader.input(Input::Admin(1, Admin::Snapshot));
+            let job = leader.snapshots.pop().unwrap();
+            leader.input(Input::SnapshotSaved(job.metadata.clone(), Ok(1_000)));
+            job
+        });
+        let mut follower = one_of_three();
+        for job in order.map(|number| &jobs[number]) {
+            let kind = synod_protocol::MessageKind::Snapshot as u32;
+            let Input::Message(offer) = message(2, kind, 9) else { panic!("not a message") };
+            let message = synod_protocol::Message { snapshot: Some(job.metadata.clone()), ..offer };
+            let (store, history) = copy(job);
+            follower.handle(leader.now, Input::SnapshotReceived { message, store, history, bytes: 0 });
+        }
+        assert!(!follower.flush(leader.now).iter().any(|effect| matches!(effect, Effect::Failed(_))));
+        assert_eq!(follower.status().applied, jobs[1].metadata.index);
+    }
 }
