@@ -2,9 +2,11 @@
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use synod_protocol::{ProtocolKind, raft};
 use synod_replica as replica;
+use synod_storage::state::FileThresholds;
 
 use crate::service::access::ClientAccess;
 use crate::telemetry::audit::AuditLevel;
@@ -52,6 +54,10 @@ pub struct Config {
     pub replica: replica::Options,
     /// Size of a segment of the write-ahead log, in bytes. Must hold the largest request of every partition.
     pub wal_segment_bytes: u64,
+    /// The sizes from which objects and past versions are in files instead of memory.
+    pub file_thresholds: FileThresholds,
+    /// Time between two background checks of the files of a replica.
+    pub check_interval: Duration,
 }
 
 impl Config {
@@ -77,6 +83,8 @@ impl Config {
             raft: raft::Options::default(),
             replica: replica::Options::default(),
             wal_segment_bytes: 64 << 20,
+            file_thresholds: FileThresholds::default(),
+            check_interval: Duration::from_secs(3_600),
         }
     }
 }

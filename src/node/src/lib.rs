@@ -50,6 +50,7 @@ pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
     client_common_name, is_encrypted, running_replica,
 };
+pub use synod_storage::state::FileThresholds;
 pub use telemetry::audit::AuditLevel;
 pub use telemetry::http::http_paths;
 pub use telemetry::metrics::sample_metrics;

@@ -168,6 +168,8 @@ impl Node {
         }
         servers.spawn(report_lost_nodes(host.clone(), lost_nodes));
         servers.spawn(until_shutdown(host.clone().restart_stalled(), shutdown.subscribe()));
+        servers.spawn(until_shutdown(host.clone().repair(), shutdown.subscribe()));
+        servers.spawn(until_shutdown(host.clone().check_files(), shutdown.subscribe()));
         tracing::info!(node = host.config().name, clients = %client_address, peers = %peer_address, "node started");
         Ok(Self {
             host,

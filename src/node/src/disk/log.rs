@@ -14,6 +14,8 @@ pub enum Write {
     Persist(Persist),
     /// A durable snapshot includes everything up to this entry: the log up to it can be deleted.
     Truncate(LogIndex, Term),
+    /// A segment is damaged: continue in a new one, so that a truncation can remove all existing ones.
+    AbandonSegments,
 }
 
 /// The write-ahead log of a replica, open for writing. It cannot be used after an error.
@@ -51,6 +53,7 @@ impl LogWriter {
                 self.truncate = Some(index);
                 Ok(())
             }
+            Write::AbandonSegments => self.wal.abandon_segments(),
         }
     }
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_proto::peer::v1::{Message, SnapshotChunk};
 use synod_protocol::SnapshotMetadata;
-use synod_replica::{Input, SnapshotJob, wire};
+use synod_replica::{DamagedFile, Input, SnapshotJob, wire};
 use synod_storage::snapshot::{SnapshotId, SnapshotReader};
 use synod_types::{Error, ErrorCode, MemberId};
 use tokio::sync::mpsc;
@@ -22,6 +22,9 @@ use crate::telemetry::metrics::SnapshotOperation;
 
 const CHUNK_BYTES: u32 = 512 << 10;
 
+/// Time until a snapshot is offered again after an error that does not end by itself, such as a receiver of an older version.
+const REJECTION_DELAY: Duration = Duration::from_secs(5);
+
 /// Saves a snapshot on its own thread and reports the result to the replica.
 pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: SnapshotJob) {
     let metadata = job.metadata.clone();
@@ -32,7 +35,7 @@ pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: Sn
         let begin = Instant::now();
         let saved = context.dir.save_snapshot(job, thread::yield_now).map_err(|error| {
             tracing::error!(replica = context.name, %error, "cannot save snapshot");
-            Error::new(ErrorCode::ResourceExhausted, error.to_string())
+            error.of_saving()
         });
         context.metrics.snapshot(SnapshotOperation::Save, begin.elapsed(), saved.is_ok());
         inbox.push(Mail::Input(Input::SnapshotSaved(metadata, saved)));
@@ -48,16 +51,16 @@ pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: Sn
 #[cfg(target_os = "linux")]
 const NICE: i32 = 10;
 
-/// Lowers the priority of this thread: nothing waits for a snapshot, but clients wait for writes.
+/// Lowers the priority of this thread: nothing waits for a snapshot or a check of files, but clients wait for writes.
 #[cfg(target_os = "linux")]
-fn lower_priority() {
+pub(crate) fn lower_priority() {
     // If this fails, the snapshot is still saved.
     let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE);
 }
 
 /// On other systems, the priority applies to the whole process.
 #[cfg(not(target_os = "linux"))]
-const fn lower_priority() {}
+pub(crate) const fn lower_priority() {}
 
 /// Sends a snapshot to the member that a message offers it to, and reports the result to the replica.
 pub(crate) fn send(
@@ -70,21 +73,44 @@ pub(crate) fn send(
     let runtime = context.runtime.clone();
     runtime.spawn(async move {
         let begin = Instant::now();
+        let id = snapshot_of(&message).ok();
         let sent = stream(&context.dir, &context.peers, &address, message).await;
         context.metrics.snapshot(SnapshotOperation::Send, begin.elapsed(), sent.is_ok());
         match &sent {
             Ok(()) => tracing::info!(replica = context.name, member = %to, "snapshot sent"),
             Err(error) => {
                 tracing::warn!(replica = context.name, member = %to, %error, "cannot send snapshot");
+                handle_failure(&context, &inbox, id, error.code()).await;
             }
         }
         inbox.push(Mail::Input(Input::SnapshotSent(to, sent.is_ok())));
     });
 }
 
+/// Requests a new snapshot if the one that could not be sent is damaged. Waits after other permanent errors.
+async fn handle_failure(
+    context: &Arc<DriverContext>,
+    inbox: &Inbox<Mail>,
+    id: Option<SnapshotId>,
+    code: ErrorCode,
+) {
+    use ErrorCode::{Corrupt, Forbidden, Invalid, NotSupported};
+    if let Some(id) = id.filter(|_| code == Corrupt) {
+        let dir = context.dir.clone();
+        let checked = tokio::task::spawn_blocking(move || dir.check_snapshots(id.index, &mut |_| {})).await;
+        if let Ok(Some(error)) = checked {
+            tracing::warn!(replica = context.name, %error, "damaged snapshot, saving a new one");
+            inbox.push(Mail::Input(Input::Damaged(DamagedFile::Snapshot)));
+            return;
+        }
+    }
+    if matches!(code, Corrupt | Forbidden | Invalid | NotSupported) {
+        tokio::time::sleep(REJECTION_DELAY).await;
+    }
+}
+
 async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message) -> Result<(), Error> {
-    let id = snapshot_of(&message)?;
-    let reader = dir.snapshots().and_then(|store| Ok(store.reader(id)?)).map_err(Error::from)?;
+    let reader = dir.snapshot_to_send(snapshot_of(&message)?)?;
     let total_bytes = reader.file().bytes;
     let unreachable = |error| Error::new(ErrorCode::Unavailable, reason(&error));
     let channel = peers.dialer.connect(address).await.map_err(unreachable)?;

@@ -11,7 +11,7 @@ use synod_primitives::UnfinishedTransaction;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Leadership, Message, Persist};
-use synod_replica::{ClientId, Effect, Input, Replica, Status, Tag, wire};
+use synod_replica::{ClientId, DamagedFile, Effect, Input, Replica, Status, Tag, wire};
 use synod_storage::state::Fault;
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
@@ -245,6 +245,10 @@ impl Worker {
     fn process(&mut self, mail: Mail) {
         let now = SystemClock.now();
         match mail {
+            Mail::Input(input @ Input::Damaged(DamagedFile::Log)) => {
+                self.writer.push(Write::AbandonSegments);
+                self.replica.handle(now, input);
+            }
             Mail::Input(input) => self.replica.handle(now, input),
             Mail::Connect(client, outbox, source) => {
                 self.clients.insert(client, outbox);
@@ -400,6 +404,7 @@ impl Worker {
                 self.summary.send_modify(|summary| summary.set_leadership(leadership));
             }
             Effect::Failed(error) => {
+                let error = self.context.dir.cause_of(error);
                 tracing::error!(replica = self.context.name, %error, "replica failed");
                 self.has_failed = true;
                 self.writer.close();

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use crate::disk::replica_dir::ReplicaDir;
 use crate::host::driver::Summary;
 use crate::host::driver::{Driver, Mail};
+use crate::host::repair::Rebuilds;
 use crate::net::peers::Address;
 
 /// Maximum length and size of a replica's queue. Client requests beyond it are rejected immediately.
@@ -38,6 +39,7 @@ pub(crate) struct ReplicaHandle {
     /// Held while the replica is prepared, bootstrapped, joined or discarded: a leader can offer the first snapshot at
     /// the same moment as an operator bootstraps.
     pub(crate) lifecycle: Mutex<()>,
+    pub(super) rebuilds: Rebuilds,
 }
 
 /// The state of a replica, with what is needed to continue from it.
@@ -65,7 +67,8 @@ impl ReplicaHandle {
     ) -> Self {
         let (receiving, lifecycle) = (tokio::sync::Mutex::default(), Mutex::default());
         let (state, receive_error) = (Mutex::new(State::Uninitialized), Mutex::default());
-        Self { group, partition, dir, state, changed, receiving, receive_error, lifecycle }
+        let rebuilds = Rebuilds::default();
+        Self { group, partition, dir, state, changed, receiving, receive_error, lifecycle, rebuilds }
     }
 
     pub(crate) fn group(&self) -> &str {
@@ -146,7 +149,10 @@ impl ReplicaHandle {
             Err(error)
                 if matches!(
                     error.code(),
-                    ErrorCode::ResourceExhausted | ErrorCode::Corrupt | ErrorCode::NotSupported
+                    ErrorCode::ResourceExhausted
+                        | ErrorCode::Corrupt
+                        | ErrorCode::Internal
+                        | ErrorCode::NotSupported
                 ) =>
             {
                 *receive_error = Some((index, error.clone().context("cannot receive a snapshot")));

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use synod_protocol::ProtocolKind;
 use synod_storage::disk::replace_file;
-use synod_storage::identity::Identity;
+use synod_storage::identity::{Identity, IdentityError};
 use synod_types::{Error, ErrorCode};
 
 use super::Host;
@@ -33,12 +33,20 @@ fn is_known(recorded: &str) -> bool {
 }
 
 impl Host {
-    /// The identity of a replica, or `None` if it is uninitialized.
+    /// The identity of a replica, or `None` if it is uninitialized. Rebuilds a damaged or missing file if the log allows it.
     ///
     /// # Errors
     /// If the identity is unreadable, or belongs to another replica.
     pub(super) fn identity_of(&self, handle: &ReplicaHandle) -> Result<Option<Identity>, Error> {
-        let Some(identity) = handle.dir().identity().map_err(Error::from)? else { return Ok(None) };
+        let found = handle.dir().identity();
+        if matches!(found, Ok(None) | Err(ReplicaDirError::Identity(IdentityError::Damaged { .. })))
+            && let Some(rebuilt) =
+                handle.dir().rebuild_identity(&self.config.name, handle.group(), handle.partition())
+        {
+            tracing::warn!(replica = handle.name(), "damaged or missing identity, rebuilt from the log");
+            return Ok(Some(rebuilt));
+        }
+        let Some(identity) = found.map_err(Error::from)? else { return Ok(None) };
         let Identity { node, group, partition, .. } = &identity;
         // Release `cd5f0c6` did not record the node.
         let node = if node.is_empty() { &self.config.name } else { node };
@@ -47,7 +55,7 @@ impl Host {
             return Ok(Some(identity));
         }
         let message = format!(
-            "its files were copied from partition {partition} of group \"{group}\" on {node}: delete \"{}\"",
+            "its files were copied from partition {partition} of group \"{group}\" on {node}: move \"{}\" away",
             handle.dir().path().display()
         );
         Err(Error::new(ErrorCode::Conflict, message))

@@ -3,16 +3,18 @@
 //! - **uninitialized**: without identity or data.
 //! - **waiting**: prepared, until it is bootstrapped or receives a snapshot. It never forms or joins a group by itself.
 //! - **running**.
-//! - **failed**: its data is damaged. It takes no part until it is replaced.
+//! - **failed**: its data is beyond repair, or its disk has failed. It takes no part until it is replaced, or the node restarts.
 //! - **outdated**: a newer version wrote its data. It takes no part, and its files stay as they are.
-//! - **stalled**: its disk is full. It restarts when there is enough disk space.
+//! - **stalled**: its disk is full, or it rebuilds a damaged file. It restarts by itself.
 
+mod check;
 mod delivery;
 pub(crate) mod driver;
 pub(crate) mod handle;
 mod identity;
 pub(crate) mod inbox;
 mod recovery;
+mod repair;
 mod start;
 mod volume;
 
@@ -147,8 +149,8 @@ impl Host {
         self.drain.admit_stream()?;
         let dir = self.replicas_dir().join(namespace).join(name).join(partition.to_string());
         let (segment_bytes, features) = (self.config.wal_segment_bytes, self.config.replica.features);
-        let dir = ReplicaDir::new(self.disk.clone(), dir, segment_bytes, features).with_chunks_on_disk();
-        let dir = Arc::new(dir);
+        let dir = ReplicaDir::new(self.disk.clone(), dir, segment_bytes, features);
+        let dir = Arc::new(dir.with_file_thresholds(self.config.file_thresholds));
         let handle = Arc::new(ReplicaHandle::new(group.to_owned(), partition, dir, self.changed.clone()));
         self.check_protocol(&handle)?;
         self.open(&handle);
@@ -306,9 +308,7 @@ impl Host {
             ReplicaStatus::Running(running) => Ok((running.member, true)),
             ReplicaStatus::Waiting(member) => Ok((member, false)),
             ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::NotSupported => Err(error),
-            ReplicaStatus::Failed(_, error) => {
-                Err(error.context("the replica has failed: delete its directory first"))
-            }
+            ReplicaStatus::Failed(_, error) => Err(error.context("the replica has failed")),
             ReplicaStatus::Uninitialized => {
                 self.record_protocol(handle.dir().path())?;
                 let prepared = handle
@@ -323,7 +323,7 @@ impl Host {
         }
     }
 
-    /// Deletes the data of a removed member. The replica is uninitialized afterwards.
+    /// Deletes the data of a removed member, or sets it aside if it is damaged. The replica is uninitialized afterwards.
     pub(crate) fn discard(
         self: &Arc<Self>,
         group: &str,
@@ -332,24 +332,25 @@ impl Host {
     ) -> Result<(), Error> {
         let handle = self.handle(group, partition)?;
         let _lifecycle = self.lock_lifecycle(&handle)?;
-        let here = match handle.status() {
+        let status = handle.status();
+        let is_damaged =
+            matches!(&status, ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::Corrupt);
+        let here = match status {
             ReplicaStatus::Uninitialized => return Ok(()),
             ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::NotSupported => return Err(error),
             ReplicaStatus::Running(running) => Some(running.member),
             ReplicaStatus::Waiting(member) | ReplicaStatus::Failed(Some(member), _) => Some(member),
-            ReplicaStatus::Failed(None, _) => None,
+            ReplicaStatus::Failed(None, _) => is_damaged.then_some(MemberId(0)),
         };
         if here != Some(member) {
             let message = match here {
                 Some(here) => format!("the replica on this node is member {here}, not {member}"),
-                None => {
-                    "the identity of the replica on this node is unreadable: delete its directory".to_owned()
-                }
+                None => "the member ID of the replica on this node is unknown".to_owned(),
             };
             return Err(Error::new(ErrorCode::Conflict, message));
         }
         handle.stop();
-        handle.dir().discard().map_err(Error::from)?;
+        if is_damaged { self.set_aside(&handle) } else { handle.dir().discard() }?;
         handle.set(State::Uninitialized);
         tracing::info!(replica = handle.name(), %member, "replica discarded");
         Ok(())

@@ -3,7 +3,7 @@
 //! A restart opens the files like after a crash of the process: all acknowledged data is there, and no unwritten data
 //! is treated as written.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,12 +13,16 @@ use synod_types::{Error, ErrorCode};
 
 use super::Host;
 use crate::host::handle::ReplicaHandle;
+use crate::host::repair::SET_ASIDE;
 
 /// Interval for checking the free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Number of log segments that must fit on the disk: the next one, and the one that is prepared in the meantime.
 const SEGMENTS_FREE: u64 = 2;
+
+/// Number of files that the disk must be able to create.
+const INODES_FREE: u64 = 16;
 
 impl Host {
     /// Whether the node is still reading its data directory. Until then, [`Host::handles`] blocks.
@@ -52,6 +56,7 @@ impl Host {
                     let group = format!("{namespace}/{group}");
                     match partition.parse() {
                         Ok(partition) => drop(self.handle(&group, partition)?),
+                        Err(_) if partition.ends_with(SET_ASIDE) => {}
                         Err(_) => {
                             tracing::warn!(
                                 group,
@@ -71,9 +76,7 @@ impl Host {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             for handle in self.handles() {
-                if handle.is_stalled()
-                    && has_space(&self.config.data_dir, SEGMENTS_FREE * self.config.wal_segment_bytes)
-                {
+                if handle.is_stalled() && self.has_space_beyond(0) {
                     let host = self.clone();
                     if tokio::task::spawn_blocking(move || host.reopen(&handle)).await.is_err() {
                         tracing::error!("failed to restart a stalled replica");
@@ -92,11 +95,16 @@ impl Host {
         handle.stop();
         self.open(handle);
     }
-}
 
-/// Whether the disk has this much free space. True if that is unknown.
-fn has_space(dir: &Path, bytes: u64) -> bool {
-    statvfs(dir).map_or(true, |disk| disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes)
+    /// Whether the disk has enough free space and inodes for a replica to run, and this many more bytes. True if that is unknown.
+    pub(super) fn has_space_beyond(&self, bytes: u64) -> bool {
+        let bytes = bytes + SEGMENTS_FREE * self.config.wal_segment_bytes;
+        statvfs(&self.config.data_dir).map_or(true, |disk| {
+            // Some file systems report no number of inodes.
+            let has_inodes = disk.f_files == 0 || disk.f_favail >= INODES_FREE;
+            has_inodes && disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes
+        })
+    }
 }
 
 #[cfg(test)]
@@ -110,14 +118,16 @@ mod tests {
     use crate::disk::replica_dir::ReplicaDirError;
 
     #[test]
-    fn full_disk_is_resource_exhausted_except_after_failed_sync() {
+    fn disk_errors_tell_full_disk_failed_disk_and_damage_apart() {
         let disk = |operation, kind| DiskError::new(operation, Path::new("/log"), kind, "why");
         for (operation, kind, expected) in [
             (Operation::Write, DiskErrorKind::NoSpace, ErrorCode::ResourceExhausted),
             (Operation::Create, DiskErrorKind::NoSpace, ErrorCode::ResourceExhausted),
-            (Operation::SyncData, DiskErrorKind::NoSpace, ErrorCode::Corrupt),
-            (Operation::SyncDir, DiskErrorKind::NoSpace, ErrorCode::Corrupt),
-            (Operation::Write, DiskErrorKind::Io, ErrorCode::Corrupt),
+            (Operation::SyncData, DiskErrorKind::NoSpace, ErrorCode::Internal),
+            (Operation::SyncDir, DiskErrorKind::NoSpace, ErrorCode::Internal),
+            (Operation::Write, DiskErrorKind::Io, ErrorCode::Internal),
+            (Operation::Read, DiskErrorKind::Io, ErrorCode::Corrupt),
+            (Operation::Open, DiskErrorKind::NotFound, ErrorCode::Corrupt),
         ] {
             let cause = disk(operation, kind);
             for error in [WalError::Disk(cause.clone()), WalError::Poisoned { cause }] {

@@ -293,16 +293,16 @@ fn problem_text(problem: Option<&Error>) -> String {
 
 fn failed(handle: &ReplicaHandle, base: Replica, member: Option<MemberId>, error: &Error) -> Replica {
     // The remedy depends on whether a majority of the other members has the data, so it is not part of this message.
-    let problem = match error.code() {
-        ErrorCode::Corrupt => format!("{error} (data directory: \"{}\")", handle.dir().path().display()),
-        _ => error.to_string(),
-    };
+    let is_damaged = error.code() == ErrorCode::Corrupt;
+    let dir = handle.dir().path().display();
+    let problem = if is_damaged { format!("{error} (data directory: \"{dir}\")") } else { error.to_string() };
     let phase = match error.code() {
         ErrorCode::ResourceExhausted => Phase::Stalled,
+        ErrorCode::Corrupt if handle.is_rebuilding() => Phase::Stalled,
         ErrorCode::NotSupported => Phase::Outdated,
         _ => Phase::Failed,
     };
-    Replica { phase: phase as i32, member_id: member.map_or(0, MemberId::get), problem, ..base }
+    Replica { phase: phase as i32, member_id: member.map_or(0, MemberId::get), problem, is_damaged, ..base }
 }
 
 /// Adds the status of a running replica to `base`, as the operator receives it.

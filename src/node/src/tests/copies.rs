@@ -20,8 +20,9 @@ async fn copied_data_directory_takes_no_part_and_names_the_original() {
     cluster.start(1).await;
     let copy = cluster.replica(1).await;
     assert_eq!(Phase::try_from(copy.phase), Ok(Phase::Failed), "{copy:?}");
+    assert!(!copy.is_damaged, "the controller must not replace it");
     assert_eq!(copy.member_id, 0, "the member ID belongs to the original");
-    for part in ["partition 0", "on node-0", "delete \""] {
+    for part in ["partition 0", "on node-0", "move \""] {
         assert!(copy.problem.contains(part), "{copy:?}");
     }
     let original = cluster.until(0, "a leader", |replica| replica.leader != 0).await;

@@ -12,6 +12,7 @@
 //!
 //! Everything here is synchronous and accesses files through a [`Disk`], so the simulator runs the same code.
 
+mod damage;
 mod long_log;
 mod recovery;
 mod versions;
@@ -27,10 +28,11 @@ use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
     Newest, Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
 };
-use synod_storage::state::{ChunkDir, Fault, MemoryStore, StateStore as _};
+use synod_storage::state::{ChunkDir, Fault, FileThresholds, MemoryStore, StateStore as _};
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
+use self::damage::Findings;
 use crate::disk::log::from_record;
 
 /// Number of the snapshot section that contains the history.
@@ -75,11 +77,7 @@ impl From<ReplicaDirError> for Error {
             ReplicaDirError::Log(WalError::Disk(disk) | WalError::Poisoned { cause: disk })
             | ReplicaDirError::Disk(disk)
             | ReplicaDirError::Identity(IdentityError::Disk(disk))
-            | ReplicaDirError::Snapshot(SnapshotError::Disk(disk))
-                if is_disk_full(&disk) =>
-            {
-                Self::new(ErrorCode::ResourceExhausted, format!("the disk is full: {disk}"))
-            }
+            | ReplicaDirError::Snapshot(SnapshotError::Disk(disk)) => disk_failure(&disk),
             ReplicaDirError::Log(WalError::NewerVersion { segment: path, found, .. })
             | ReplicaDirError::Identity(IdentityError::NewerVersion { path, found })
             | ReplicaDirError::Snapshot(SnapshotError::NewerVersion { path, found }) => {
@@ -94,12 +92,30 @@ impl From<ReplicaDirError> for Error {
                 ErrorCode::NotSupported,
                 format!("{error}: no release wrote this format, so run the build that did"),
             ),
-            ReplicaDirError::Log(WalError::Disk(disk)) => {
-                Self::new(ErrorCode::Corrupt, format!("the disk failed: {disk}"))
-            }
             other => Self::new(ErrorCode::Corrupt, other.to_string()),
         }
     }
+}
+
+impl ReplicaDirError {
+    /// The error for [`Input::SnapshotSaved`](synod_replica::Input::SnapshotSaved). It is permanent only if the state cannot be read.
+    pub fn of_saving(self) -> Error {
+        match self {
+            Self::Snapshot(SnapshotError::State(fault)) => fault.into(),
+            other => Error::new(ErrorCode::ResourceExhausted, other.to_string()),
+        }
+    }
+}
+
+/// Only lost data is [`ErrorCode::Corrupt`]: a new member would not repair a disk that cannot write.
+fn disk_failure(error: &DiskError) -> Error {
+    if is_disk_full(error) {
+        return Error::new(ErrorCode::ResourceExhausted, format!("the disk is full: {error}"));
+    }
+    if error.is_damage() {
+        return Error::new(ErrorCode::Corrupt, error.to_string());
+    }
+    Error::new(ErrorCode::Internal, format!("the disk failed: {error}"))
 }
 
 /// Whether a full disk is the only problem, so that reopening the files finds all acknowledged data. This does not hold
@@ -134,20 +150,30 @@ pub struct ReplicaDir {
     /// Opened only once, because opening deletes unfinished files.
     snapshots: Mutex<Option<Arc<SnapshotStore>>>,
     /// Where large values of the state are; `None` if they are in memory. Opened only once, because opening deletes all files.
-    chunks: Option<Mutex<Option<Arc<ChunkDir>>>>,
+    chunks: Option<(FileThresholds, Mutex<Option<Arc<ChunkDir>>>)>,
+    /// Held while a snapshot is saved. That can outlast the replica that has started it.
+    saving: Mutex<()>,
+    findings: Mutex<Findings>,
 }
 
 impl ReplicaDir {
     /// The directory of a replica at `path`, for a version of Synod with these features. Does not access the disk yet.
     pub fn new(disk: Arc<dyn Disk>, path: PathBuf, segment_bytes: u64, features: Features) -> Self {
         let (log_bytes_max, snapshots) = (long_log::BYTES_MAX, Mutex::new(None));
-        Self { disk, path, segment_bytes, log_bytes_max, features, snapshots, chunks: None }
+        let (saving, findings) = (Mutex::default(), Mutex::default());
+        Self { disk, path, segment_bytes, log_bytes_max, features, snapshots, chunks: None, saving, findings }
     }
 
     /// Keeps large values of the state on the disk instead of in memory.
     #[must_use]
-    pub fn with_chunks_on_disk(mut self) -> Self {
-        self.chunks = Some(Mutex::new(None));
+    pub fn with_chunks_on_disk(self) -> Self {
+        self.with_file_thresholds(FileThresholds::default())
+    }
+
+    /// As [`ReplicaDir::with_chunks_on_disk`], from other sizes on.
+    #[must_use]
+    pub fn with_file_thresholds(mut self, thresholds: FileThresholds) -> Self {
+        self.chunks = Some((thresholds, Mutex::new(None)));
         self
     }
 
@@ -157,10 +183,10 @@ impl ReplicaDir {
     }
 
     fn chunk_dir(&self) -> Result<Option<Arc<ChunkDir>>, ReplicaDirError> {
-        let Some(chunks) = &self.chunks else { return Ok(None) };
+        let Some((thresholds, chunks)) = &self.chunks else { return Ok(None) };
         let mut opened = chunks.lock().unwrap_or_else(PoisonError::into_inner);
         if opened.is_none() {
-            *opened = Some(ChunkDir::open(self.disk.clone(), self.path.join("chunks"))?);
+            *opened = Some(ChunkDir::open_with(self.disk.clone(), self.path.join("chunks"), *thresholds)?);
         }
         Ok(opened.clone())
     }
@@ -260,6 +286,7 @@ impl ReplicaDir {
     /// # Errors
     /// If the disk fails. Some files can be deleted already.
     pub fn discard(&self) -> Result<(), ReplicaDirError> {
+        self.forget_replica();
         self.clear()?;
         Identity::remove(&*self.disk, &self.path)?;
         Ok(())
@@ -289,6 +316,13 @@ impl ReplicaDir {
     /// If durable data is damaged or missing. The replica must not take part then, and must be replaced. If the
     /// data has an unknown version, no file is changed.
     pub fn open(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
+        self.forget_replica();
+        let opened = self.read(identity)?;
+        self.findings().log = Some(opened.wal.checker());
+        Ok(opened)
+    }
+
+    fn read(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
         self.check_versions()?;
         let snapshots = SnapshotStore::inspect(self.disk.clone(), &self.snapshot_dir())?;
         let newest = snapshots.map_or(Ok(Newest { reader: None, damaged: Vec::new() }), |it| it.newest())?;
@@ -307,6 +341,7 @@ impl ReplicaDir {
                 .map_or("there is no snapshot".to_owned(), |(_, error)| error.to_string());
             return Err(Error::new(ErrorCode::Corrupt, why).into());
         };
+        newest.damaged.iter().for_each(|(id, error)| drop(self.note_snapshot(*id, error)));
         let (store, history) = self.load_state(&reader)?;
         let machine = Machine::load(Box::new(store), history, self.features)?;
         let snapshot_bytes = reader.file().bytes;
@@ -336,6 +371,7 @@ impl ReplicaDir {
     /// # Errors
     /// If the disk fails. The existing snapshots remain.
     pub fn save_snapshot(&self, job: SnapshotJob, mut pause: impl FnMut()) -> Result<u64, ReplicaDirError> {
+        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         let SnapshotJob { metadata, state, history } = job;
         let store = self.snapshots()?;
         let id = SnapshotId { index: metadata.index, term: metadata.term };
@@ -347,6 +383,7 @@ impl ReplicaDir {
             pause();
         }
         let file = writer.finish()?;
+        self.remove_damaged_snapshots(id)?;
         store.prune(SNAPSHOTS_KEPT)?;
         Ok(file.bytes)
     }
@@ -378,6 +415,7 @@ impl ReplicaDir {
         let (store, history) = self.load_state(&self.snapshots()?.reader(file.id)?)?;
         let machine = Machine::load(Box::new(store.clone()), history.clone(), self.features)?;
         check_content(&machine, offered, of)?;
+        self.findings().snapshots.remove(&file.id);
         Ok((store, history))
     }
 
@@ -389,7 +427,9 @@ impl ReplicaDir {
             HISTORY_SECTION => history.restore(value).map_err(|fault| fault.to_string()),
             _ => Err(String::new()),
         });
-        if let Some(error) = self.chunk_dir()?.and_then(|dir| dir.take_load_error()) {
+        if let Some(error) =
+            self.chunk_dir()?.filter(|_| loaded.is_err()).and_then(|dir| dir.take_load_error())
+        {
             return Err(error.into());
         }
         match loaded {

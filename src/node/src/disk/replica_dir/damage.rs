@@ -1,0 +1,174 @@
+//! Finds damaged and missing files of a replica, and remembers them until they are replaced.
+//!
+//! The checks run while the replica does. Each calls `pause` with the number of bytes that it has read. A disk error that proves
+//! no damage, such as too many open files, is not a finding.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use synod_replica::machine::Machine;
+use synod_storage::disk::DiskErrorKind;
+use synod_storage::identity::{Identity, Stage};
+use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader, SnapshotStore};
+use synod_storage::state::{ChunkDir, Fault};
+use synod_storage::wal::{self, LogChecker};
+use synod_types::{Error, ErrorCode, LogIndex};
+
+use super::{ReplicaDir, ReplicaDirError};
+
+/// What is known about the files since the replica was opened.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) log: Option<LogChecker>,
+    is_log_damaged: bool,
+    /// The damaged snapshots.
+    pub(super) snapshots: BTreeSet<SnapshotId>,
+}
+
+impl ReplicaDir {
+    pub(super) fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn opened_chunk_dir(&self) -> Option<Arc<ChunkDir>> {
+        self.chunks.as_ref()?.1.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Waits until a stopped replica no longer saves a snapshot, and forgets all findings.
+    pub(crate) fn forget_replica(&self) {
+        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        *self.findings() = Findings::default();
+        if let Some(chunks) = self.opened_chunk_dir() {
+            chunks.reset();
+        }
+    }
+
+    /// The first damaged file with large values or past versions that anything has read. [`ReplicaDir::open`] rebuilds them.
+    pub fn chunk_damage(&self) -> Option<Fault> {
+        self.opened_chunk_dir()?.damage()
+    }
+
+    /// The reason why a replica has stopped. A fault of the state is not damage if the disk could not write a file.
+    pub(crate) fn cause_of(&self, failure: Error) -> Error {
+        let unwritten = self.opened_chunk_dir().and_then(|chunks| chunks.take_load_error());
+        unwritten.map_or(failure, |error| ReplicaDirError::from(error).into())
+    }
+
+    /// Whether the log or a snapshot was found damaged, and is not known to be replaced.
+    pub(crate) fn has_findings(&self) -> bool {
+        let findings = self.findings();
+        findings.is_log_damaged || !findings.snapshots.is_empty()
+    }
+
+    /// Reads all files with large values and past versions. [`ReplicaDir::chunk_damage`] returns the result.
+    pub fn check_chunks(&self, pause: &mut dyn FnMut(u64)) {
+        if let Some(chunks) = self.opened_chunk_dir() {
+            chunks.check(pause);
+        }
+    }
+
+    /// Reads the log. Returns the first damage.
+    pub fn check_log(&self, pause: &mut dyn FnMut(u64)) -> Option<Error> {
+        let checker = self.findings().log.clone()?;
+        let damage = checker.check(pause).err().and_then(as_damage);
+        self.findings().is_log_damaged = damage.is_some();
+        damage
+    }
+
+    /// Reads all snapshots. One of them must include the entry `newest`. Returns the first damage.
+    pub fn check_snapshots(&self, newest: LogIndex, pause: &mut dyn FnMut(u64)) -> Option<Error> {
+        let store = self.snapshots().ok()?;
+        let ids = match store.list() {
+            Ok(ids) => ids,
+            Err(error) => return as_damage(error),
+        };
+        self.findings().snapshots.retain(|id| ids.contains(id));
+        let mut damage = ids.iter().all(|id| id.index < newest).then(|| {
+            let dir = self.snapshot_dir();
+            Error::new(
+                ErrorCode::Corrupt,
+                format!("the snapshot at entry {newest} is missing in \"{}\"", dir.display()),
+            )
+        });
+        for id in ids {
+            match store.reader(id).and_then(|reader| reader.verify_paced(pause)) {
+                Ok(()) => drop(self.findings().snapshots.remove(&id)),
+                // A newer snapshot has replaced it.
+                Err(SnapshotError::Disk(error)) if error.kind == DiskErrorKind::NotFound => {}
+                Err(error) => damage = damage.or(self.note_snapshot(id, &error)),
+            }
+        }
+        damage
+    }
+
+    pub(super) fn note_snapshot(&self, id: SnapshotId, error: &SnapshotError) -> Option<Error> {
+        let damage = as_damage(error.clone())?;
+        self.findings().snapshots.insert(id);
+        Some(damage)
+    }
+
+    /// Removes the damaged snapshots that a new one replaces. They must not displace an older one that is intact.
+    pub(super) fn remove_damaged_snapshots(&self, saved: SnapshotId) -> Result<(), ReplicaDirError> {
+        let replaced: Vec<_> = self.findings().snapshots.range(..=saved).copied().collect();
+        for id in replaced {
+            if id != saved {
+                self.snapshots()?.remove(id)?;
+            }
+            self.findings().snapshots.remove(&id);
+        }
+        Ok(())
+    }
+
+    /// Opens a snapshot for another member.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unavailable`] if it is known to be damaged or was replaced, [`ErrorCode::Corrupt`] if it turns out to be damaged or missing,
+    /// and if the disk fails.
+    pub fn snapshot_to_send(&self, id: SnapshotId) -> Result<SnapshotReader, Error> {
+        if self.findings().snapshots.contains(&id) {
+            let message = format!("the snapshot at {id} is damaged: waiting for a new one");
+            return Err(Error::new(ErrorCode::Unavailable, message));
+        }
+        let store = self.snapshots()?;
+        store.reader(id).map_err(|error| match store.list() {
+            Ok(ids) if !ids.contains(&id) && ids.iter().any(|newer| *newer > id) => {
+                Error::new(ErrorCode::Unavailable, format!("a newer snapshot has replaced the one at {id}"))
+            }
+            _ => ReplicaDirError::from(error).into(),
+        })
+    }
+
+    /// Writes the identity of a running replica again, if the file differs from it. Returns whether it did.
+    pub(crate) fn repair_identity(&self, identity: &Identity) -> Result<bool, ReplicaDirError> {
+        if self.identity().is_ok_and(|found| found.as_ref() == Some(identity)) {
+            return Ok(false);
+        }
+        identity.write(&*self.disk, &self.path)?;
+        Ok(true)
+    }
+
+    /// Writes a lost identity again. The log names the member. The newest snapshot must confirm that it belongs to this node, group
+    /// and partition, because the files might be a copy.
+    pub(crate) fn rebuild_identity(&self, node: &str, group: &str, partition: u32) -> Option<Identity> {
+        let member = wal::owner(&*self.disk, &self.log_dir())?;
+        self.check_versions().ok()?;
+        let newest = SnapshotStore::inspect(self.disk.clone(), &self.snapshot_dir()).ok()??.newest().ok()?;
+        let reader = newest.reader.filter(|_| newest.damaged.is_empty())?;
+        let (store, history) = self.load_state(&reader).ok()?;
+        let machine = Machine::load(Box::new(store), history, self.features).ok()?;
+        let (configuration, owner) = (machine.configuration(), machine.members().get(member)?);
+        let found =
+            (owner.node.as_str(), configuration.group.as_str(), configuration.placement.partition.get());
+        if found != (node, group, partition) {
+            return None;
+        }
+        let (node, group, partition) = (node.to_owned(), group.to_owned(), partition.into());
+        let identity = Identity { node, group, partition, member, stage: Stage::HoldsData };
+        identity.write(&*self.disk, &self.path).ok()?;
+        Some(identity)
+    }
+}
+
+fn as_damage(error: impl Into<ReplicaDirError>) -> Option<Error> {
+    Some(Error::from(error.into())).filter(|error| error.code() == ErrorCode::Corrupt)
+}

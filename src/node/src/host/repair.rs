@@ -1,0 +1,140 @@
+//! Repairs that need a restart of the replica.
+//!
+//! - A file with large values or past versions is a copy. The replica restarts, and so rebuilds it from the snapshot and the log.
+//! - A replica whose data is beyond repair stays stopped. When the controller has removed its member, the directory is set aside.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use synod_replica::Input;
+use synod_types::{Error, ErrorCode};
+
+use super::Host;
+use crate::disk::replica_dir::ReplicaDirError;
+use crate::host::driver::Mail;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus, State};
+
+/// Interval for looking for replicas to rebuild.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// A disk that damages files more often than this counts as beyond repair, until the period has passed.
+const REBUILDS_MAX: usize = 3;
+const REBUILD_PERIOD: Duration = Duration::from_secs(600);
+
+/// The suffix of a directory that was set aside.
+pub(super) const SET_ASIDE: &str = ".damaged";
+
+/// The rebuilds of one replica.
+#[derive(Default)]
+pub(super) struct Rebuilds {
+    started: Mutex<VecDeque<Instant>>,
+    is_running: AtomicBool,
+}
+
+impl Rebuilds {
+    /// The start of each one in the last period.
+    fn recent(&self) -> MutexGuard<'_, VecDeque<Instant>> {
+        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        started.retain(|at| at.elapsed() < REBUILD_PERIOD);
+        started
+    }
+
+    fn is_allowed(&self) -> bool {
+        self.recent().len() < REBUILDS_MAX
+    }
+}
+
+impl ReplicaHandle {
+    /// Whether a replica that has stopped with damage rebuilds its files, or will do that soon.
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        (self.dir().chunk_damage().is_some() && self.rebuilds.is_allowed())
+            || self.rebuilds.is_running.load(Ordering::SeqCst)
+    }
+}
+
+impl Host {
+    /// Rebuilds damaged files, and deletes data that was set aside when the disk needs the space. Never returns.
+    pub(crate) async fn repair(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let host = self.clone();
+            let repair_all = move || {
+                for handle in host.handles() {
+                    host.rebuild(&handle);
+                    host.free_space(&handle);
+                }
+            };
+            if tokio::task::spawn_blocking(repair_all).await.is_err() {
+                tracing::error!("failed to repair a replica");
+            }
+        }
+    }
+
+    fn rebuild(self: &Arc<Self>, handle: &Arc<ReplicaHandle>) {
+        let Some(error) = handle.dir().chunk_damage().map(Error::from) else { return };
+        let Ok(_lifecycle) = self.lock_lifecycle(handle) else { return };
+        let member = match handle.status() {
+            ReplicaStatus::Running(running) if !handle.rebuilds.is_allowed() => {
+                running.send(Mail::Input(Input::DiskFailed(error)));
+                return;
+            }
+            ReplicaStatus::Running(running) => Some(running.member),
+            ReplicaStatus::Failed(member, error)
+                if error.code() == ErrorCode::Corrupt && handle.rebuilds.is_allowed() =>
+            {
+                member
+            }
+            _ => return,
+        };
+        tracing::warn!(replica = handle.name(), %error, "damaged file, restarting replica to rebuild it");
+        handle.rebuilds.is_running.store(true, Ordering::SeqCst);
+        handle.rebuilds.recent().push_back(Instant::now());
+        handle.stop();
+        handle.set(State::Failed(member, error));
+        self.open(handle);
+        handle.rebuilds.is_running.store(false, Ordering::SeqCst);
+    }
+
+    /// Renames the directory of a stopped replica, durably. It replaces one that was set aside earlier.
+    pub(super) fn set_aside(&self, handle: &ReplicaHandle) -> Result<(), ReplicaDirError> {
+        let (dir, aside) = (handle.dir().path(), aside_of(handle));
+        handle.dir().forget_replica();
+        handle.rebuilds.recent().clear();
+        if self.disk.exists(dir)? {
+            // If anything remains, the rename reports it.
+            let _ = std::fs::remove_dir_all(&aside);
+            self.disk.rename(dir, &aside)?;
+            dir.parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))?;
+            tracing::warn!(replica = handle.name(), directory = %aside.display(), "damaged data set aside");
+        }
+        Ok(())
+    }
+
+    /// Deletes data that was set aside, unless the disk has space for as much again. A majority has had the data since.
+    fn free_space(&self, handle: &ReplicaHandle) {
+        let aside = aside_of(handle);
+        if aside.exists()
+            && !self.has_space_beyond(size_of(&aside))
+            && std::fs::remove_dir_all(&aside).is_ok()
+        {
+            tracing::info!(replica = handle.name(), "damaged data deleted, because the disk needs the space");
+        }
+    }
+}
+
+fn aside_of(handle: &ReplicaHandle) -> PathBuf {
+    handle.dir().path().with_file_name(format!("{}{SET_ASIDE}", handle.partition()))
+}
+
+/// The total size of the files below a directory, in bytes.
+fn size_of(dir: &Path) -> u64 {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let sizes = entries.filter_map(|entry| {
+        let metadata = entry.metadata().ok()?;
+        Some(if metadata.is_dir() { size_of(&entry.path()) } else { metadata.len() })
+    });
+    sizes.sum()
+}
