@@ -1,5 +1,7 @@
 //! Tests of membership planning and the controller service with real nodes, sockets and disks.
 
+mod damage;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -45,10 +47,18 @@ struct Cluster {
     desired: Vec<String>,
     bootstrap_configuration: BTreeMap<u32, BootstrapConfiguration>,
     catalog: Catalog,
+    partitions: u32,
+    limits: Limits,
+    /// Changes the configuration of each node.
+    configure: fn(&mut Config),
 }
 
 impl Cluster {
     async fn new(size: usize) -> Self {
+        Self::with(size, PARTITIONS, |_| {}).await
+    }
+
+    async fn with(size: usize, partitions: u32, configure: fn(&mut Config)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Self {
             dir,
@@ -58,6 +68,9 @@ impl Cluster {
             desired: Vec::new(),
             bootstrap_configuration: BTreeMap::new(),
             catalog: Catalog::new(0),
+            partitions,
+            limits: Limits::default(),
+            configure,
         };
         for number in 0..size {
             cluster.start(&format!("node-{number}")).await;
@@ -69,7 +82,7 @@ impl Cluster {
     async fn start(&mut self, name: &str) {
         let any = SocketAddr::from((self.address, 0));
         let (client_listen, peer_listen) = self.addresses.get(name).copied().unwrap_or((any, any));
-        let config = Config {
+        let mut config = Config {
             client_listen,
             peer_listen,
             admin_listen: any,
@@ -77,6 +90,7 @@ impl Cluster {
             wal_segment_bytes: 4 << 20,
             ..Config::new(name, self.dir.path().join(name))
         };
+        (self.configure)(&mut config);
         let server = Server::start(config).await.unwrap();
         self.addresses.insert(name.into(), (server.client_address(), server.peer_address()));
         self.servers.insert(name.into(), server);
@@ -90,7 +104,7 @@ impl Cluster {
 
     async fn observe(&self) -> (Nodes, Vec<Observation>) {
         let mut nodes = Nodes::default();
-        let mut observations = vec![Observation::default(); PARTITIONS as usize];
+        let mut observations = vec![Observation::default(); self.partitions as usize];
         for (name, (client, peer)) in &self.addresses {
             let channel = AdminChannel::new(&self.servers[name].admin_address().to_string()).unwrap();
             let status = channel.status(Duration::from_secs(5)).await;
@@ -119,8 +133,8 @@ impl Cluster {
             if let Step::Bootstrap { initial_members } = step {
                 let bootstrap_configuration = BootstrapConfiguration::new(
                     initial_members,
-                    PARTITIONS,
-                    &Limits::default(),
+                    self.partitions,
+                    &self.limits,
                     1_700_000_000_000,
                 );
                 assert_eq!(
@@ -148,7 +162,7 @@ impl Cluster {
             name: "sample",
             protocol: "Raft".into(),
             replicas: self.desired.len() as u32,
-            slots: slot_count(PARTITIONS).unwrap(),
+            slots: slot_count(self.partitions).unwrap(),
             partitions: partitions.collect(),
         };
         self.catalog.publish(view.describe());
@@ -160,7 +174,7 @@ impl Cluster {
         let begin = Instant::now();
         while !(self.reconcile().await && self.group().ready) {
             assert!(begin.elapsed() < Duration::from_secs(30), "{:#?}", self.group());
-            sleep(Duration::from_millis(20)).await;
+            sleep(Duration::from_millis(50)).await;
         }
     }
 

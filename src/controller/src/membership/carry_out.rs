@@ -21,8 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Whether a node rejected an action for a reason that does not end by itself, such as an invalid limit. Show the reason
 /// to users, and retry with increasing delays.
 pub const fn is_rejection(error: &Error) -> bool {
-    use ErrorCode::{Forbidden, Internal, Invalid, NotSupported, Unauthenticated};
-    matches!(error.code(), Forbidden | Internal | Invalid | NotSupported | Unauthenticated)
+    use ErrorCode::{Corrupt, Forbidden, Internal, Invalid, NotSupported, Unauthenticated};
+    matches!(error.code(), Corrupt | Forbidden | Internal | Invalid | NotSupported | Unauthenticated)
 }
 
 /// Executes an action on a partition of a group ("namespace/name"). Returns when the nodes have confirmed it. If the

@@ -16,6 +16,8 @@
 //!   anything else happens.
 //! - A replica that lost its data becomes a new member. The old member is removed first. Then the new one is added as
 //!   a learner and promoted when it has caught up.
+//! - A replica that is damaged beyond repair is replaced in the same way, but only while a majority is healthy. No message advises
+//!   deleting data.
 //! - Members are changed one at a time. Each change must leave a quorum that has caught up (`quorum`).
 //! - If manual intervention is required, [`Step::Stuck`] names the exact next step. The planner never guesses.
 //!

@@ -10,6 +10,9 @@ use super::bootstrap_configuration::NewMember;
 pub(super) const FREE_DISK_SPACE: &str = "it restarts automatically when there is disk space: raise spec.storage.size if \
                                           the storage class supports volume expansion, or free disk space on the volume";
 
+/// What to do about a replica that rebuilds a damaged file.
+const AWAIT_REBUILD: &str = "it rebuilds the file from its log and restarts automatically";
+
 /// What to do about a replica whose version of Synod is too old.
 const UPDATE: &str = "run the same or a newer version of Synod there as on the other nodes: the replica then continues with \
                       its data";
@@ -58,8 +61,10 @@ pub enum Replica {
         member: Option<MemberId>,
         /// The cause, and what to do about it.
         problem: String,
+        /// Whether the cause is damage beyond repair. After other failures, the data can be intact, and even the only copy.
+        is_damaged: bool,
     },
-    /// The replica stopped because its disk is full or its version of Synod is too old. It has all its data, and restarts
+    /// The replica stopped because its disk is full, it rebuilds a file, or its version of Synod is too old. It has all its data, and restarts
     /// when that is fixed.
     Stalled {
         /// The member ID, if known.
@@ -229,7 +234,12 @@ impl From<&wire::Replica> for Replica {
                 Self::Waiting { member, problem: replica.problem.clone() }
             }
             (wire::Phase::Running, Some(member)) => Self::Running(Running::of(member, replica)),
-            (wire::Phase::Failed, member) => Self::Failed { member, problem: replica.problem.clone() },
+            (wire::Phase::Failed, member) => {
+                Self::Failed { member, problem: replica.problem.clone(), is_damaged: replica.is_damaged }
+            }
+            (wire::Phase::Stalled, member) if replica.is_damaged => {
+                Self::Stalled { member, problem: replica.problem.clone(), next: AWAIT_REBUILD }
+            }
             (wire::Phase::Stalled, member) => {
                 Self::Stalled { member, problem: replica.problem.clone(), next: FREE_DISK_SPACE }
             }

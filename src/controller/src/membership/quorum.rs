@@ -95,6 +95,14 @@ pub(super) fn has_caught_up(observation: &Observation, leader: &Running, member:
     responds && member.active && member.matched.get() > 0 && lag(leader, member) <= CAUGHT_UP_ENTRIES
 }
 
+/// Whether a majority of the voters, and at least enough for an election, is available and has caught up.
+pub(super) fn has_healthy_majority(observation: &Observation, leader: &Running) -> bool {
+    let voters = leader.members.iter().filter(|member| member.votes);
+    let all = voters.clone().count();
+    let needed = Quorums::of(all, 0).election.max(quorums(leader, all).election);
+    voters.filter(|voter| has_caught_up(observation, leader, voter)).count() >= needed
+}
+
 /// Whether a member with data was removed from the partition. `term` is the latest term that the member knew when it
 /// was observed, which must be before the leader was asked.
 pub(super) fn was_removed(leader: &Running, member: MemberId, term: Term) -> bool {

@@ -65,7 +65,10 @@ fn replica(text: &str, members: &[Member]) -> Replica {
         "down" => return Replica::Unreachable,
         "uninitialized" => return Replica::Uninitialized,
         "waiting" => return Replica::Waiting { member: id, problem: String::new() },
-        "failed" => return Replica::Failed { member: Some(id), problem: "broken".into() },
+        "failed" | "damaged" => {
+            let member = Some(id).filter(|id| id.get() != 0);
+            return Replica::Failed { member, problem: "broken".into(), is_damaged: state == "damaged" };
+        }
         "stalled" => {
             return Replica::Stalled { member: Some(id), problem: "full".into(), next: FREE_DISK_SPACE };
         }

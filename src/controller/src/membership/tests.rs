@@ -413,7 +413,7 @@ fn failed_and_missing_members_are_reported() {
             "a=leader:1 b=follower:2 c=failed:3",
             full,
             full,
-            "stuck: c has failed: broken; delete the data of this partition",
+            "stuck: c has failed: broken; keep its data, fix the cause",
         ),
         (
             "failed as a learner",
@@ -457,6 +457,47 @@ fn failed_and_missing_members_are_reported() {
             "a: add d9",
         ),
     ]);
+}
+
+#[test]
+fn damaged_replica_is_replaced_only_while_a_majority_is_healthy() {
+    let (full, kept) = ("a1 b2 c3", "stuck: c has failed: broken; keep its data");
+    check(&[
+        ("removed first", "a=leader:1 b=follower:2 c=damaged:3", full, full, "a: remove 3"),
+        ("without identity", "a=leader:1 b=follower:2 c=damaged", full, full, "a: remove 3"),
+        ("a learner", "a=leader:1 b=follower:2 c=damaged:3", "a1 b2 c3?", full, "a: remove 3"),
+        ("then set aside", "a=leader:1 b=follower:2 c=damaged:3", "a1 b2", full, "c: discard c3"),
+        ("set aside without identity", "a=leader:1 b=follower:2 c=damaged", "a1 b2", full, "c: discard c0"),
+        ("only the leader knows", "a=leader:1 b=outdated:2 c=damaged:3", "a1 b2", full, "wait: c has failed"),
+        ("another is down", "a=leader:1 b=down c=damaged:3", full, full, kept),
+        ("another is behind", "a=leader:1 b=follower:2 c=damaged:3", "a1 b2~ c3", full, kept),
+        ("another is down since the removal", "a=leader:1 b=down c=damaged:3", "a1 b2", full, kept),
+        ("a primary alone is no majority", "a=primary:1 c=damaged:3", "a1 c3", full, kept),
+        ("removed by a person", "a=primary:1 c=damaged:3", "a1", full, "c: discard c3"),
+        ("failed without damage", "a=leader:1 b=follower:2 c=failed:3", "a1 b2", full, kept),
+    ]);
+}
+
+#[test]
+fn no_step_advises_deleting_data() {
+    let states = [
+        "leader",
+        "primary",
+        "candidate",
+        "excluded",
+        "down",
+        "uninitialized",
+        "failed",
+        "damaged",
+        "stalled",
+    ];
+    for (a, b, c) in states.iter().flat_map(|a| states.iter().flat_map(move |b| states.map(|c| (a, b, c)))) {
+        let observation = observation(&format!("a={a}:1 b={b}:2 c={c}:3"), "a1 b2 c3");
+        for initial_members in ["", "a1 b2 c3"] {
+            let step = summary(plan(&observation, bootstrap_configuration(initial_members).as_ref()));
+            assert!(!step.contains("delete"), "{a} {b} {c}: {step}");
+        }
+    }
 }
 
 #[test]

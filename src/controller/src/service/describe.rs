@@ -153,7 +153,7 @@ fn without_data(node: &Node) -> wire::Member {
             (member.get(), "waiting for the bootstrap of the partition".to_owned())
         }
         Replica::Running(running) => (running.member.get(), String::new()),
-        Replica::Failed { member, problem } | Replica::Stalled { member, problem, .. } => {
+        Replica::Failed { member, problem, .. } | Replica::Stalled { member, problem, .. } => {
             (member.map_or(0, MemberId::get), problem.clone())
         }
     };

@@ -219,7 +219,7 @@ fn status(node: &Node) -> Replica {
             Replica::from(&synod_node::running_replica(Default::default(), &process.replica.status()))
         }
         Stage::Running(_) | Stage::Failed => {
-            Replica::Failed { member: node.member(), problem: String::new() }
+            Replica::Failed { member: node.member(), problem: String::new(), is_damaged: node.is_damaged }
         }
     }
 }

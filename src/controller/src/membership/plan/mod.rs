@@ -82,15 +82,15 @@ pub enum Action {
         /// The learner.
         member: MemberId,
     },
-    /// Deletes the data of a removed member, so that a new member can take its place.
+    /// Deletes the data of a removed member, so that a new member can take its place. The node sets damaged data aside instead.
     Discard {
         /// The node of the leader, which is asked again before anything is deleted.
         leader: String,
         /// The node with the data.
         node: String,
-        /// The removed member.
+        /// The removed member; 0 if its identity is damaged.
         member: MemberId,
-        /// The latest term that this member knows.
+        /// The latest term that this member knows; 0 if it is damaged.
         term: Term,
     },
     /// Continues with one member, without the lost ones.
@@ -149,6 +149,7 @@ pub fn plan_up_to(
     let checks = [
         WithLeader::prepare_uninitialized,
         WithLeader::remove_replaced,
+        WithLeader::replace_damaged,
         WithLeader::remove_undesired_learner,
         WithLeader::finish_learner,
         WithLeader::add_learner,
@@ -192,8 +193,8 @@ const FIX_SNAPSHOTS: &str = "it retries automatically: if the disk is full, rais
                              storage class supports volume expansion, or free disk space on the volume";
 
 /// What to do about members with different states.
-const FIX_STATES: &str = "find out which data is right, and delete the data directory of the other member: it returns with the \
-                          data of the leader";
+const FIX_STATES: &str = "find out which data is right, and move the data directory of the other member to a safe place: it \
+                          returns with the data of the leader";
 
 /// Maximum length of a replica's error in a message, in bytes. Leaves space for the instructions.
 const PROBLEM_BYTES_MAX: usize = 200;

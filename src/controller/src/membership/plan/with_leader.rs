@@ -1,14 +1,21 @@
 //! Planning for a partition with a leader: aligns its members with the desired nodes, one at a time.
 
-use synod_types::FeatureLevel;
+use synod_types::{FeatureLevel, Term};
 
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
 use crate::membership::observation::{Member, Node, Observation, Replica, Running};
 use crate::membership::quorum::{
-    CAUGHT_UP_ENTRIES, check_promotion, check_removal, has_caught_up, is_known_to_be_removed, lag,
-    was_removed,
+    CAUGHT_UP_ENTRIES, check_promotion, check_removal, has_caught_up, has_healthy_majority,
+    is_known_to_be_removed, lag, was_removed,
 };
 use crate::message::join_names;
+
+/// What to do about a damaged replica that cannot be replaced yet.
+const AWAIT_MAJORITY: &str = "keep its data, which can be the only copy of some writes: a new member replaces it automatically \
+                              when a majority of the replicas is healthy";
+
+/// What to do about a replica that has failed without damage.
+const FIX_FAILURE: &str = "keep its data, fix the cause, and restart the node";
 
 /// A partition with a leader.
 pub(super) struct WithLeader<'a> {
@@ -55,6 +62,37 @@ impl WithLeader<'_> {
         let reason = format!("replacing member {}: {} has lost its data", lost.id, lost.node);
         self.remove(lost, reason).unwrap_or_else(|why| {
             wait(format!("{} has lost its data, but its member cannot be removed yet: {why}", lost.node))
+        })
+    }
+
+    /// Replaces a replica that is damaged beyond repair: removes its member, then sets its data aside.
+    ///
+    /// The second step waits until a majority has applied the removal. That entry follows every write that the damaged member has
+    /// acknowledged, so the majority has all of them.
+    pub(super) fn replace_damaged(&self) -> Option<Step> {
+        if !has_healthy_majority(self.observation, self.leader) {
+            return None;
+        }
+        self.observation.nodes.iter().filter(|node| node.desired).find_map(|node| {
+            let Replica::Failed { member, problem, is_damaged: true } = &node.replica else { return None };
+            let failure = failed(&node.name, problem);
+            if let Some(known) = self.member_on(node) {
+                return self
+                    .remove(known, format!("replacing member {}: {failure}", known.id))
+                    .ok()
+                    .flatten();
+            }
+            let (member, term) = (member.unwrap_or_default(), Term(0));
+            let is_removed = was_removed(self.leader, member, term)
+                && is_known_to_be_removed(self.observation, self.leader, |known| known.node == node.name);
+            if !is_removed {
+                return wait(format!(
+                    "{failure}; waiting until a majority knows that its member was removed"
+                ));
+            }
+            let action =
+                Action::Discard { leader: self.node.name.clone(), node: node.name.clone(), member, term };
+            act(action, format!("setting damaged data aside: {failure}"))
         })
     }
 
@@ -163,13 +201,12 @@ impl WithLeader<'_> {
         act(action, format!("transferring leadership from {}: the node is no longer needed", leader.node))
     }
 
-    /// Reports replicas that require manual intervention. A failed replica is replaced after its data was deleted. A
-    /// replica that has stopped for another reason keeps its data.
+    /// Reports replicas that require manual intervention, or a healthy majority.
     pub(super) fn report_failed(&self) -> Option<Step> {
         let desired = || self.observation.nodes.iter().filter(|node| node.desired);
         if let Some(problem) = all_failed(desired()) {
-            let next =
-                "delete the data of this partition on that node and restart it: it rejoins as a new member";
+            let is_intact = |node: &Node| matches!(node.replica, Replica::Failed { is_damaged: false, .. });
+            let next = if desired().any(is_intact) { FIX_FAILURE } else { AWAIT_MAJORITY };
             return Some(Step::Stuck { problem, next: next.to_owned() });
         }
         all_stalled(desired()).map(|(problem, next)| Step::Stuck { problem, next: next.to_owned() })

@@ -10,8 +10,8 @@ use crate::membership::register::{Awaited, awaited};
 use crate::message::join_names;
 
 /// What to do when a majority has lost its data.
-const RECOVER: &str = "make the original data directories of enough members available again, or delete the group and \
-                       create it again, empty";
+const RECOVER: &str = "make the original data directories of enough members available again, and keep the data of the \
+                       others, which can be the only copy";
 
 /// A partition without a leader.
 pub(super) struct WithoutLeader<'a> {
@@ -67,7 +67,7 @@ impl WithoutLeader<'_> {
                     "{} has unusable data, and the partition has no bootstrap configuration",
                     join_names(&failed)
                 ),
-                next: "fix the error that the replica reports, or delete its data directory if you do not need the data"
+                next: "fix the error that the replica reports, and keep its data, which can be the only copy"
                     .to_owned(),
             });
         }

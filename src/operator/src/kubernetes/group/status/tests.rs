@@ -468,7 +468,7 @@ fn recovered_from_stays_empty_if_the_survivor_was_only_replaced() {
 #[test]
 fn message_contains_the_fix_for_stopped_members_exactly_once() {
     let problem = format!("the disk failed: sync of \"{}\": Input/output error", "deep/".repeat(60));
-    let failed = &Replica::Failed { member: Some(MemberId(1)), problem: problem.clone() };
+    let failed = &Replica::Failed { member: Some(MemberId(1)), problem: problem.clone(), is_damaged: false };
     let stalled = &Replica::Stalled {
         member: Some(MemberId(1)),
         problem: problem.clone(),
@@ -480,10 +480,10 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
         observed
     };
     let cases = [
-        (1, &[2][..], failed, "Degraded", "delete the data of this partition on that node and restart it"),
-        (1, &[1, 2], failed, "QuorumLost", "delete the group and create it again, empty"),
-        (1, &[0, 1, 2], failed, "QuorumLost", "delete the group and create it again, empty"),
-        (8, &[0, 1, 2], failed, "QuorumLost", "delete the group and create it again, empty"),
+        (1, &[2][..], failed, "Degraded", "keep its data, fix the cause, and restart the node"),
+        (1, &[1, 2], failed, "QuorumLost", "make the original data directories of enough members"),
+        (1, &[0, 1, 2], failed, "QuorumLost", "make the original data directories of enough members"),
+        (8, &[0, 1, 2], failed, "QuorumLost", "make the original data directories of enough members"),
         (8, &[2], stalled, "Degraded", "raise spec.storage.size"),
         (1, &[1, 2], stalled, "QuorumLost", "raise spec.storage.size"),
     ];
