@@ -156,7 +156,8 @@ impl World {
             return Ok(());
         }
         self.note(node, format_args!("saves a snapshot at {}: {saved:?}", metadata.index));
-        let saved = saved.map_err(|error| Error::new(ErrorCode::ResourceExhausted, error.to_string()));
+        self.check_saved(node, &saved)?;
+        let saved = saved.map_err(ReplicaDirError::of_saving);
         self.arrive(node, Some(incarnation), Mail::Input(Input::SnapshotSaved(metadata, saved)));
         Ok(())
     }
@@ -180,6 +181,9 @@ impl World {
 
     /// Reports to the leader whether a snapshot was sent successfully.
     fn report_offer(&mut self, node: usize, incarnation: u64, to: MemberId, success: bool) {
+        if !success {
+            self.check_snapshots(node);
+        }
         let wait = if success { self.network.delay() } else { self.random.ms(1, 1_000) };
         let mail = Mail::Input(Input::SnapshotSent(to, success));
         self.schedule.at(self.now + wait, Event::Arrival { node, incarnation: Some(incarnation), mail });
@@ -189,7 +193,7 @@ impl World {
     fn read_snapshot(&self, node: usize, to: MemberId, message: &Message) -> Option<(usize, Bytes)> {
         let target = *self.nodes[node].process()?.addresses.get(&to)?;
         let id = id(message.snapshot.as_ref()?);
-        let reader = self.nodes[node].replica_dir.snapshots().ok()?.reader(id).ok()?;
+        let reader = self.nodes[node].replica_dir.snapshot_to_send(id).ok()?;
         let mut file = Vec::new();
         loop {
             let chunk = reader.read_chunk(file.len() as u64, CHUNK_BYTES).ok()?;

@@ -146,7 +146,7 @@ impl World {
         let has_disk_error = state.has_disk_error || state.is_damaged || state.disk.is_off();
         if has_disk_error
             || self.is_outdated(node, error)
-            || state.process().is_some_and(|process| process.log.is_none())
+            || state.process().is_some_and(|process| process.log.is_none() || process.has_chunk_fault)
         {
             return Ok(());
         }
@@ -182,7 +182,8 @@ impl World {
             }
             Effect::Scan { client, tag, index, chunks: mut scan } => {
                 let (position, mut chunks) = (self.position_of(node), Vec::new());
-                while let Ok(Some(chunk)) = scan.next_chunk() {
+                while let Some(chunk) = scan.next_chunk().transpose() {
+                    let Ok(chunk) = chunk else { return self.break_stream(client) };
                     chunks.push(chunk);
                 }
                 self.send_to_client(

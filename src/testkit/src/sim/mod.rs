@@ -35,6 +35,7 @@ mod caches;
 mod client;
 mod clock;
 mod committed_log;
+mod damage;
 mod direct;
 mod disk_work;
 mod drive;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use synod_node::{LogWriter, ReplicaDir, Write};
+use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
 use synod_replica::{Admin, ClientId, Features, Input, Replica, SnapshotJob};
 use synod_storage::disk::SimDisk;
@@ -34,6 +34,8 @@ pub(super) struct Node {
     pub(super) disk: SimDisk,
     pub(super) replica_dir: Arc<ReplicaDir>,
     segment_bytes: u64,
+    /// Whether the next process keeps large values and past versions in files.
+    pub(super) has_chunk_files: bool,
     /// The features of the version that runs on the node.
     pub(super) features: Features,
     pub(super) clock: NodeClock,
@@ -101,6 +103,10 @@ pub(super) struct Process {
     pub(super) streams: BTreeSet<ClientId>,
     /// Why the replica has stopped permanently.
     pub(super) failed: Option<String>,
+    /// Whether a file with a large value or past versions was damaged, or could not be read.
+    pub(super) has_chunk_fault: bool,
+    /// Whether a snapshot has failed because of that.
+    pub(super) has_unreadable_state: bool,
     /// The start of the current measuring period, and the number of idle turns since.
     pub(super) idle_turns: (Monotonic, u32),
 }
@@ -122,6 +128,8 @@ impl Process {
             saving: None,
             streams: BTreeSet::new(),
             failed: None,
+            has_chunk_fault: false,
+            has_unreadable_state: false,
             idle_turns: (Monotonic::default(), 0),
         }
     }
@@ -131,9 +139,10 @@ impl Node {
     pub(super) fn new(seed: u64, clock: NodeClock, segment_bytes: u64) -> Self {
         let (disk, features) = (SimDisk::new(seed), Features::simulated(true));
         Self {
-            replica_dir: open_replica_dir(&disk, segment_bytes, features),
+            replica_dir: Arc::new(replica_dir(&disk, segment_bytes, features)),
             disk,
             segment_bytes,
+            has_chunk_files: false,
             features,
             clock,
             pace: Pace::NORMAL,
@@ -151,7 +160,9 @@ impl Node {
 
     /// Opens the replica directory again for a new process.
     pub(super) fn reopen_replica_dir(&mut self) {
-        self.replica_dir = open_replica_dir(&self.disk, self.segment_bytes, self.features);
+        let dir = replica_dir(&self.disk, self.segment_bytes, self.features);
+        let dir = if self.has_chunk_files { dir.with_file_thresholds(FileThresholds::SMALLEST) } else { dir };
+        self.replica_dir = Arc::new(dir);
     }
 
     /// Replaces the volume with an empty one.
@@ -197,6 +208,6 @@ impl Node {
     }
 }
 
-fn open_replica_dir(disk: &SimDisk, segment_bytes: u64, features: Features) -> Arc<ReplicaDir> {
-    Arc::new(ReplicaDir::new(Arc::new(disk.clone()), PathBuf::from(DIRECTORY), segment_bytes, features))
+fn replica_dir(disk: &SimDisk, segment_bytes: u64, features: Features) -> ReplicaDir {
+    ReplicaDir::new(Arc::new(disk.clone()), PathBuf::from(DIRECTORY), segment_bytes, features)
 }
