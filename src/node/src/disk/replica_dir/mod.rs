@@ -295,7 +295,11 @@ impl ReplicaDir {
     /// Deletes the log and all snapshots.
     fn clear(&self) -> Result<(), ReplicaDirError> {
         self.clear_log()?;
-        self.snapshots()?.prune(0)?;
+        let snapshots = self.snapshots()?;
+        // The directory is gone if it was set aside.
+        if self.disk.exists(&self.snapshot_dir())? {
+            snapshots.prune(0)?;
+        }
         Ok(())
     }
 
