@@ -102,10 +102,9 @@ fn stream_filters(random: &mut SeededRandom) -> Script {
     let mut preparation = vec![
         STREAM.create(OfType::Stream(options)),
         consumer("all".to_owned(), Vec::new()),
-        STREAM.command(Operation::StreamPublish(publish.clone())),
         STREAM.command(Operation::StreamPublish(publish)),
     ];
-    let others = 0..random.between(40, 45);
+    let others = 0..random.between(90, 95);
     preparation.extend(others.map(|number| consumer(number.to_string(), (1..=64).map(subject).collect())));
     let delete = stream::DeleteConsumerRequest { name: "all".to_owned(), ..Default::default() };
     (preparation, STREAM.command(Operation::StreamDeleteConsumer(delete)))
