@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Whether every partition has a leader and all members are ready
+    - description: Whether the spec is applied, every partition has a leader and all members are ready
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
@@ -171,13 +171,13 @@ spec:
                   rule: self == oldSelf
               paused:
                 default: false
-                description: Whether the operator stops making changes to the group. It still reports the status, and serves the failovers of protocol `Log`. Defaults to false.
+                description: Whether the operator stops making changes to the group. It still reports the status, renews certificates, and serves the failovers of protocol `Log`. Defaults to false.
                 type: boolean
               pod:
                 description: Settings of the replicas' pods. `synod dev` ignores them.
                 properties:
                   affinity:
-                    description: Node affinity, pod affinity and pod anti-affinity of the pods.
+                    description: Node affinity, pod affinity and pod anti-affinity of the pods. The operator adds that the replicas of a partition prefer different nodes and zones.
                     properties:
                       nodeAffinity:
                         description: Describes node affinity scheduling rules for the pod.
@@ -833,7 +833,7 @@ spec:
                     minLength: 1
                     type: string
                   resources:
-                    description: CPU and memory requests and limits of each replica.
+                    description: CPU and memory requests and limits of each replica. Defaults to requests of 50m CPU and 128Mi of memory, or to the defaults of a LimitRange in the namespace.
                     properties:
                       claims:
                         description: |-
@@ -868,6 +868,13 @@ spec:
                         description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                     type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .limits
+                      message: 'cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi'
+                      rule: '!has(self.limits) || ((!(''cpu'' in self.limits) || type(self.limits[''cpu'']) == int || isQuantity(self.limits[''cpu''])) && (!(''memory'' in self.limits) || type(self.limits[''memory'']) == int || isQuantity(self.limits[''memory''])) && (!(''ephemeral-storage'' in self.limits) || type(self.limits[''ephemeral-storage'']) == int || isQuantity(self.limits[''ephemeral-storage''])))'
+                    - fieldPath: .requests
+                      message: 'cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi'
+                      rule: '!has(self.requests) || ((!(''cpu'' in self.requests) || type(self.requests[''cpu'']) == int || isQuantity(self.requests[''cpu''])) && (!(''memory'' in self.requests) || type(self.requests[''memory'']) == int || isQuantity(self.requests[''memory''])) && (!(''ephemeral-storage'' in self.requests) || type(self.requests[''ephemeral-storage'']) == int || isQuantity(self.requests[''ephemeral-storage''])))'
                   securityContext:
                     description: Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`.
                     properties:
@@ -1023,7 +1030,7 @@ spec:
                     maxItems: 32
                     type: array
                   topologySpreadConstraints:
-                    description: Rules for spreading the replicas of each partition over nodes and zones. At most 8. By default, a node runs a second replica of a partition only if no other node can run it, and replicas are spread evenly over the zones, if any.
+                    description: Rules for spreading the replicas of each partition over nodes and zones. At most 8. The operator adds the group and the partition to each `labelSelector`. With `DoNotSchedule`, a rule can keep a pod from its local volume. Without rules, a node or zone gets a second replica of a partition only if no other one can run it.
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -1445,7 +1452,7 @@ spec:
                       rule: self.matches('^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$')
                   size:
                     default: 10Gi
-                    description: 'Size of each replica''s volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink: a smaller size only withdraws an expansion that is not possible.'
+                    description: Size of each replica's volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink. New volumes have this size.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -1511,8 +1518,17 @@ spec:
               messageExpression: '''%d partitions with %d replicas are %d members, and a group can have at most 4096: reduce one of the two, or use several groups''.format([self.partitions, self.replicas, self.partitions * self.replicas])'
               rule: self.partitions * self.replicas <= 4096
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the group, written by the operator.
             properties:
+              adoptedFrom:
+                description: UID of the earlier group whose objects and data this group has adopted, for example after a restore of its namespace.
+                type: string
+              appliedGeneration:
+                description: Generation of the spec that the operator last applied completely. `Ready` is true only if this is the current one.
+                format: int64
+                type: integer
               caPem:
                 description: CA certificates with which clients verify the replicas, in PEM. Missing if the group does not use TLS.
                 type: string
@@ -1604,7 +1620,7 @@ spec:
                 minimum: 0
                 type: integer
               observedGeneration:
-                description: Generation of the spec that the operator last processed.
+                description: Generation of the spec that the operator last processed. -1 until an operator has seen the group.
                 format: int64
                 type: integer
               partitions:

@@ -470,6 +470,8 @@ spec:
             - kind
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the primitive, written by the operator.
             properties:
               conditions:
@@ -510,7 +512,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: Generation of the spec that the operator last processed.
+                description: Generation of the spec that the operator last processed. -1 until an operator has seen the object.
                 format: int64
                 type: integer
               partitions:

@@ -5,7 +5,8 @@
 //! `True`. [`DEGRADED`], [`QUORUM_LOST`], [`STATE_PRESSURE`] and [`SPEC_REJECTED`] should be `False`. The others are
 //! informational.
 
-/// Of a group: every partition has a leader and all members are ready. Of a primitive: it exists as declared.
+/// Of a group: its current spec is applied, every partition has a leader, and all members are ready. Of a primitive: it
+/// exists as declared.
 pub const READY: &str = "Ready";
 /// The operator is changing the group: bootstrap, scaling or a rolling update.
 pub const PROGRESSING: &str = "Progressing";
@@ -21,13 +22,19 @@ pub const CERTIFICATES_READY: &str = "CertificatesReady";
 pub const ACCESS_CONTROLLED: &str = "AccessControlled";
 /// The state of a partition uses much of `spec.limits.stateBytes`. At the limit, writes that add data are rejected.
 pub const STATE_PRESSURE: &str = "StatePressure";
-/// `spec.paused` is true: the operator makes no changes.
+/// `spec.paused` is true: the operator only renews certificates.
 pub const PAUSED: &str = "Paused";
 
 /// Reasons of the conditions.
 pub mod reasons {
     /// The cluster matches the spec.
     pub const RECONCILED: &str = "Reconciled";
+    /// All members are ready, and the operator is applying a change of the spec.
+    pub const APPLYING: &str = "Applying";
+    /// All members are ready, but the operator cannot apply a change of the spec. The message has the cause.
+    pub const NOT_APPLIED: &str = "NotApplied";
+    /// The loss of one Kubernetes node can stop a partition, because its replicas share the node.
+    pub const SHARED_NODE: &str = "SharedNode";
     /// Partitions are being bootstrapped.
     pub const BOOTSTRAPPING: &str = "Bootstrapping";
     /// Members are being added or removed.
@@ -46,7 +53,7 @@ pub mod reasons {
     pub const SNAPSHOTS_FAILED: &str = "SnapshotsFailed";
     /// A volume cannot be expanded to `spec.storage.size`. The message has the cause.
     pub const VOLUMES_NOT_EXPANDED: &str = "VolumesNotExpanded";
-    /// Volumes of a deleted group with the same name exist. The message lists the options.
+    /// The volumes have the data of another group. The message lists the options.
     pub const VOLUMES_KEPT: &str = "VolumesKept";
     /// Members of a partition have different states, and no majority agrees. The message names them.
     pub const STATES_DIFFER: &str = "StatesDiffer";

@@ -1,9 +1,10 @@
 //! The custom resource definitions.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
+use serde_json::json;
 
 use crate::{PartitionGroup, Primitive};
 
@@ -18,6 +19,10 @@ pub(crate) fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         if let Some(schema) = version.schema.as_mut().and_then(|schema| schema.open_api_v3_schema.as_mut()) {
             conform(schema);
+            // Helm and Flux treat an object without a status as ready.
+            if let Some(status) = schema.properties.as_mut().and_then(|fields| fields.get_mut("status")) {
+                status.default = Some(JSON(json!({"observedGeneration": -1})));
+            }
         }
     }
     crd

@@ -323,3 +323,15 @@
     - spec: {partitions: 1, recovery: [{partition: 0, survivor: sample-p0-1, acceptDataLoss: AcknowledgedWritesMayBeLost}]}
       path: spec.recovery[0].survivor
       message: '"sample-p0-1" is not a member ID: use the number from the condition QuorumLost, in quotes'
+
+- rule: resources are quantities
+  accepts:
+    - {spec: {partitions: 1, pod: {resources: {}}}}
+    - {spec: {partitions: 1, pod: {resources: {limits: {cpu: 2, memory: 1G}, requests: {cpu: "0.5", memory: "129e6"}}}}}
+  rejects:
+    - spec: {partitions: 1, pod: {resources: {limits: {memory: 1GB}}}}
+      path: spec.pod.resources.limits
+      message: "cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi"
+    - spec: {partitions: 1, pod: {resources: {requests: {cpu: half}}}}
+      path: spec.pod.resources.requests
+      message: "cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi"

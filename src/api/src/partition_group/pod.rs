@@ -9,7 +9,10 @@ use k8s_openapi::api::core::v1::{
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-use super::rules::{annotations_are_not_reserved, labels_are_not_reserved, variables_are_not_reserved};
+use super::rules::{
+    annotations_are_not_reserved, labels_are_not_reserved, resources_are_quantities,
+    variables_are_not_reserved,
+};
 
 /// Settings of the replicas' pods.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -25,8 +28,10 @@ pub struct PodSpec {
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
 
-    /// CPU and memory requests and limits of each replica.
+    /// CPU and memory requests and limits of each replica. Defaults to requests of 50m CPU and 128Mi of memory, or to the
+    /// defaults of a LimitRange in the namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = resources_are_quantities("limits"), validation = resources_are_quantities("requests"))]
     pub resources: Option<ResourceRequirements>,
 
     /// Additional labels of the pods. At most 32. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for
@@ -57,7 +62,8 @@ pub struct PodSpec {
     #[schemars(extend("maxProperties" = 32))]
     pub node_selector: BTreeMap<String, String>,
 
-    /// Node affinity, pod affinity and pod anti-affinity of the pods.
+    /// Node affinity, pod affinity and pod anti-affinity of the pods. The operator adds that the replicas of a partition
+    /// prefer different nodes and zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 
@@ -66,9 +72,9 @@ pub struct PodSpec {
     #[schemars(length(max = 32))]
     pub tolerations: Vec<Toleration>,
 
-    /// Rules for spreading the replicas of each partition over nodes and zones. At most 8. By default, a node runs a
-    /// second replica of a partition only if no other node can run it, and replicas are spread evenly over the zones,
-    /// if any.
+    /// Rules for spreading the replicas of each partition over nodes and zones. At most 8. The operator adds the group
+    /// and the partition to each `labelSelector`. With `DoNotSchedule`, a rule can keep a pod from its local volume. Without
+    /// rules, a node or zone gets a second replica of a partition only if no other one can run it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,

@@ -164,6 +164,21 @@ fn is_size(text: &str) -> String {
     format!("{text}.matches('^[0-9]{{1,15}}([.][0-9]{{1,3}})?([KMGTPE]i|[kMGTPE])?$')")
 }
 
+/// `field` is `limits` or `requests`. The rule names the resources, because the map has no bound for the cost estimate of
+/// the API server.
+pub(super) fn resources_are_quantities(field: &str) -> Rule {
+    let is_valid = |name: &str| {
+        let value = format!("self.{field}['{name}']");
+        format!("(!('{name}' in self.{field}) || type({value}) == int || isQuantity({value}))")
+    };
+    let all = ["cpu", "memory", "ephemeral-storage"].map(is_valid).join(" && ");
+    rule(
+        format!("!has(self.{field}) || ({all})"),
+        "cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi",
+    )
+    .field_path(format!(".{field}"))
+}
+
 pub(super) fn storage_class_is_immutable() -> Rule {
     rule(
         "has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || \

@@ -48,7 +48,7 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
         name = "Ready",
         type_ = "string",
         json_path = r#".status.conditions[?(@.type=="Ready")].status"#,
-        description = "Whether every partition has a leader and all members are ready"
+        description = "Whether the spec is applied, every partition has a leader and all members are ready"
     ),
     printcolumn(
         name = "Reason",
@@ -182,8 +182,8 @@ pub struct PartitionGroupSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["partition".to_owned()]))]
     pub recovery: Vec<RecoverySpec>,
 
-    /// Whether the operator stops making changes to the group. It still reports the status, and serves the
-    /// failovers of protocol `Log`. Defaults to false.
+    /// Whether the operator stops making changes to the group. It still reports the status, renews certificates, and
+    /// serves the failovers of protocol `Log`. Defaults to false.
     #[serde(default)]
     pub paused: bool,
 }

@@ -16,9 +16,18 @@ pub(super) const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionGroupStatus {
-    /// Generation of the spec that the operator last processed.
+    /// Generation of the spec that the operator last processed. -1 until an operator has seen the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
+
+    /// Generation of the spec that the operator last applied completely. `Ready` is true only if this is the current one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied_generation: Option<i64>,
+
+    /// UID of the earlier group whose objects and data this group has adopted, for example after a restore of its
+    /// namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopted_from: Option<String>,
 
     /// Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `CertificatesReady`,
     /// `AccessControlled`, `SpecRejected` and `Paused`. The message of a condition describes the problem and what to do.

@@ -15,7 +15,7 @@ use super::rules::{
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
     /// Size of each replica's volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
-    /// class allows it. They cannot shrink: a smaller size only withdraws an expansion that is not possible.
+    /// class allows it. They cannot shrink. New volumes have this size.
     #[serde(default = "default_size")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = size_is_quantity(), validation = size_has_minimum())]

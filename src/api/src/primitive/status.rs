@@ -10,7 +10,7 @@ use crate::partition_group::PARTITIONS_MAX;
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PrimitiveStatus {
-    /// Generation of the spec that the operator last processed.
+    /// Generation of the spec that the operator last processed. -1 until an operator has seen the object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 

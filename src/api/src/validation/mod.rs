@@ -116,7 +116,12 @@ impl Rules {
         walk.check(&self.node, &object);
         metadata::check(&object, &mut walk);
         let (mut findings, blocked) = walk.finish();
-        let object = apply_defaults(&self.json, &object);
+        let has_status = object.get("status").is_some();
+        let mut object = apply_defaults(&self.json, &object);
+        // The default status is for objects that an API server stores.
+        if !has_status && let Some(fields) = object.as_object_mut() {
+            fields.remove("status");
+        }
         if !blocked {
             let known: BTreeSet<_> = findings.iter().map(|finding| finding.path.clone()).collect();
             let mut broken = cel::evaluate(&self.cel, &object, old, known.is_empty());
