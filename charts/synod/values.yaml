@@ -10,6 +10,10 @@ image:
 # Number of operator pods, 1 to 5. One of them is active and manages the groups. All of them serve clients.
 replicas: 2
 
+# Run the operator pods on different Kubernetes nodes, if the cluster has several. A pod waits while the other nodes are
+# cordoned or tainted. Disable this if only one of several nodes accepts pods, for example next to a control plane.
+separateNodes: true
+
 # Manage only the groups in this namespace. Defaults to all namespaces. Several installations can share a cluster if each
 # manages another namespace. Then set crds.install and userRoles.install to false for all of them but one.
 watchedNamespace: ""

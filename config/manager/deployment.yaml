@@ -26,7 +26,9 @@ spec:
       topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: kubernetes.io/hostname
-        whenUnsatisfiable: ScheduleAnyway
+        # With one worker and a tainted control plane, use ScheduleAnyway.
+        whenUnsatisfiable: DoNotSchedule
+        matchLabelKeys: [pod-template-hash]
         labelSelector:
           matchLabels:
             app.kubernetes.io/name: synod

@@ -54,7 +54,9 @@ spec:
       topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: kubernetes.io/hostname
-        whenUnsatisfiable: ScheduleAnyway
+        {{- /* With --reuse-values, the value can be missing. */}}
+        whenUnsatisfiable: {{ eq (toString .Values.separateNodes) "false" | ternary "ScheduleAnyway" "DoNotSchedule" }}
+        matchLabelKeys: [pod-template-hash]
         labelSelector:
           matchLabels:
             {{- include "synod.selector" . | nindent 12 }}
