@@ -1,6 +1,6 @@
 # Permissions of the operator for all groups. The operator creates and changes the objects of a group. Kubernetes
-# deletes them through their owner references. So the operator has only the permission to delete pods, which it
-# replaces.
+# deletes them through their owner references. So the operator can delete only what it replaces, and the volume
+# claims of removed members.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -27,23 +27,24 @@ rules:
 - apiGroups: [""]
   resources: [services, serviceaccounts]
   verbs: [get, list, watch, create, patch]
+# A StatefulSet is replaced, without its pods, when the size of its volumes changes.
 - apiGroups: [apps]
   resources: [statefulsets]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, list, watch, create, patch]
-# The bootstrap configuration of each partition: created once, never changed.
+# The bootstrap configuration of each partition: created once. `patch` adopts one that was restored from a backup.
 - apiGroups: [""]
   resources: [configmaps]
-  verbs: [get, list, watch, create]
+  verbs: [get, list, watch, create, patch]
 # Certificates: the operator watches those that it creates, and reads those that a spec names.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, list, watch, create, update]
+  verbs: [get, list, watch, create, update, patch]
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch, delete]
@@ -55,6 +56,10 @@ rules:
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list, watch, patch, delete]
+# The default requests of a LimitRange replace those of the operator.
+- apiGroups: [""]
+  resources: [limitranges]
+  verbs: [list, watch]
 # Only events explain why a StatefulSet creates no pod, or why a PersistentVolumeClaim gets no volume.
 - apiGroups: [""]
   resources: [events]

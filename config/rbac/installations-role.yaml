@@ -1,4 +1,5 @@
-# Allows the operator to detect other installations that manage the same groups, by their Leases.
+# Allows the operator to detect other installations that manage the same groups, by their Leases, and to read the zones
+# of Kubernetes nodes.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -8,6 +9,9 @@ rules:
   resources: [leases]
   resourceNames: [synod-operator]
   verbs: [list]
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -1,7 +1,9 @@
 //! Data is destroyed only when a user has asked for exactly that.
 
+use axum::http::StatusCode;
 use serde_json::{Value, json};
 
+use crate::proxy::Decision;
 use crate::test_cluster::TestCluster;
 
 /// The kinds of the owners of each volume claim that is not being deleted. Kubernetes deletes a claim with its owners.
@@ -60,8 +62,15 @@ fn only_volumes_of_members_that_have_left_are_deleted() {
     scale(&cluster, 5);
     assert_eq!(owners_of_claims(&cluster).len(), 5);
 
+    cluster.proxy.decide(|request| match request.method == "DELETE" {
+        true => Decision::Fail(StatusCode::FORBIDDEN),
+        false => Decision::Forward,
+    });
+    cluster.patch_group(json!({"spec": {"replicas": 3}}));
+    cluster.wait_for("Degraded", "CannotWrite", "whenScaled");
+    cluster.proxy.decide(|_| Decision::Forward);
     scale(&cluster, 3);
-    assert_eq!(owners_of_claims(&cluster).len(), 3);
+    assert_eq!(owners_of_claims(&cluster).len(), 3, "a deletion that has failed is repeated");
     let kept = cluster.plane.find("persistentvolumeclaim/data-sample-p0-2").unwrap();
     assert!(kept["metadata"]["deletionTimestamp"].is_null(), "{kept}");
 }

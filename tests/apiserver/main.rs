@@ -10,6 +10,7 @@
 mod access;
 mod access_page;
 mod atomix;
+mod certificates;
 mod conflicts;
 mod control_plane;
 mod controller_tls;
@@ -22,7 +23,10 @@ mod kill_switch;
 mod operator;
 mod outages;
 mod page;
+mod placement;
+mod pods;
 mod proxy;
+mod readiness;
 mod registers;
 mod releases;
 mod restore;

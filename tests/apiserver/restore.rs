@@ -1,8 +1,7 @@
-//! A group that is deleted and created again, with the volumes of the deleted one.
+//! A group that is deleted and created again, with the volumes or also the objects of the deleted one.
 
 use std::collections::BTreeSet;
 
-use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::test_cluster::TestCluster;
@@ -12,7 +11,7 @@ const KINDS: &str =
     "statefulsets,services,serviceaccounts,configmaps,poddisruptionbudgets,networkpolicies,pods";
 
 /// Deletes the group with its objects, except for the volumes.
-fn delete_group(cluster: &TestCluster) {
+pub(crate) fn delete_group(cluster: &TestCluster) {
     cluster.plane.kubectl(&["delete", "partitiongroup/sample"]);
     // This cluster has no garbage collector. The StatefulSet must be gone before its pods, which it creates again.
     cluster.plane.kubectl(&["delete", "statefulsets", "--all"]);
@@ -29,14 +28,7 @@ fn delete_group(cluster: &TestCluster) {
 }
 
 fn create_group(cluster: &TestCluster, storage: &Value) {
-    let group = json!({
-        "apiVersion": synod_api::API_VERSION, "kind": "PartitionGroup", "metadata": {"name": "sample"},
-        "spec": {"partitions": 1, "security": {"tls": {"type": "PlainText"}}, "storage": storage},
-    });
-    let group = serde_json::from_value(group).unwrap();
-    let groups = cluster.groups();
-    let created = cluster.simulation.runtime.block_on(groups.create(&PostParams::default(), &group));
-    created.unwrap();
+    cluster.create_group_with(json!({"storage": storage}));
 }
 
 fn members(cluster: &TestCluster) -> BTreeSet<String> {
@@ -73,8 +65,94 @@ fn deleted_group_comes_back_with_its_data() {
     create_group(&cluster, &json!({"restoreFrom": uid}));
     cluster.eventually("the group is ready again", || cluster.is_group_ready_with(3));
     assert_eq!(members(&cluster), before, "the members have their data");
+    assert_uses_data_of(&cluster, &uid);
+}
+
+fn assert_uses_data_of(cluster: &TestCluster, uid: &Value) {
     let set = cluster.plane.find("statefulset/sample-p0").unwrap();
     let environment = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap().clone();
     let data_dir = environment.iter().find(|variable| variable["name"] == "SYNOD_DATA_DIR").unwrap();
     assert_eq!(data_dir["value"], format!("/var/lib/synod/{}", uid.as_str().unwrap()));
+}
+
+/// The objects of the group as a backup tool restores them, without pods.
+fn back_up(cluster: &TestCluster) -> Value {
+    let kinds = format!("--selector=synod.dev/group=sample {}", KINDS.trim_end_matches(",pods"));
+    let mut list: Value =
+        serde_json::from_str(&cluster.plane.shell(&format!("kubectl get -o json {kinds}")).unwrap()).unwrap();
+    for object in list["items"].as_array_mut().unwrap() {
+        let metadata = object["metadata"].take();
+        object["metadata"] = json!({"name": metadata["name"], "labels": metadata["labels"], "annotations": metadata["annotations"]});
+        object.as_object_mut().unwrap().remove("status");
+    }
+    list
+}
+
+#[test]
+fn bug_group_that_is_restored_with_its_objects_continues_with_its_data() {
+    let cluster = TestCluster::start();
+    let spec = json!({"pod": {"annotations": {"old": "yes"}}, "storage": {"whenDeleted": "Delete"}});
+    cluster.create_group_with(spec.clone());
+    cluster.wait_for("Ready", "Reconciled", "");
+    let (uid, before, backup) = (json!(cluster.group().metadata.uid), members(&cluster), back_up(&cluster));
+    delete_group(&cluster);
+    cluster
+        .plane
+        .shell("kubectl patch $(kubectl get pvc -o name) -p '{\"metadata\": {\"ownerReferences\": null}}'")
+        .unwrap();
+
+    // Backup tools can restore the group before its StatefulSets.
+    cluster.create_group_with(spec);
+    let message = cluster.wait_for("Ready", "VolumesKept", "restoreFrom").message;
+    assert!(!message.contains("kubectl"), "nothing else has this data: {message}");
+    for object in backup["items"].as_array().unwrap() {
+        let output = cluster.plane.run(&["create", "-f", "-"], Some(&object.to_string()));
+        assert!(
+            output.status.success() || String::from_utf8_lossy(&output.stderr).contains("AlreadyExists"),
+            "{output:?}"
+        );
+    }
+    cluster.wait_for("Ready", "Reconciled", "");
+    assert_eq!(members(&cluster), before, "the members have their data");
+    assert_uses_data_of(&cluster, &uid);
+    let owner = json!(cluster.group().metadata.uid);
+    for kind in ["statefulsets", "configmaps", "persistentvolumeclaims"] {
+        let owners = cluster.each(kind, "/metadata/ownerReferences/0/uid");
+        assert!(!owners.is_empty() && owners.iter().all(|it| *it == owner), "{kind}: {owners:?}");
+    }
+
+    cluster.patch_group(json!({"spec": {"pod": {"annotations": null}}}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    assert_eq!(
+        cluster.each("pods", "/metadata/annotations/old"),
+        vec![Value::Null; 3],
+        "the spec is the operator's"
+    );
+    cluster.patch_group(json!({"spec": {"storage": {"size": "20Gi"}}}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    assert_uses_data_of(&cluster, &uid);
+    cluster.assert_no_writes();
+}
+
+#[test]
+fn bug_group_does_not_start_empty_on_volumes_with_other_data() {
+    const UID: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
+    let cluster = TestCluster::start();
+    let members = &cluster.simulation.members;
+    members.store_other_data("default/sample-p0-1", UID, "default/sample");
+    create_group(&cluster, &json!({"whenDeleted": "Delete"}));
+    let message = cluster.wait_for("Ready", "VolumesKept", &format!("restoreFrom: {UID};")).message;
+    assert!(message.starts_with("data-sample-p0-1 has the data of a deleted group"), "{message}");
+    cluster.eventually("the advice to delete the group is safe, and restoreFrom can follow", || {
+        let fields = ["/metadata/ownerReferences", "/metadata/annotations/synod.dev~1data-of"];
+        fields.iter().all(|field| cluster.each("persistentvolumeclaims", field) == vec![Value::Null; 3])
+    });
+    cluster.assert_no_writes();
+    assert_eq!(members.bootstrap_variants("default/sample", 0), 0);
+
+    delete_group(&cluster);
+    members.store_other_data("default/sample-p0-1", UID, "earlier/sample");
+    create_group(&cluster, &json!({"restoreFrom": UID, "whenDeleted": "Delete"}));
+    cluster.wait_for("Ready", "VolumesKept", "has the data of group \"sample\" in namespace \"earlier\"");
+    assert_eq!(cluster.each("persistentvolumeclaims", "/metadata/ownerReferences"), vec![Value::Null; 3]);
 }

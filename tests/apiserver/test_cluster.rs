@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
@@ -45,11 +46,17 @@ impl TestCluster {
     }
 
     pub(crate) fn create_group(&self) {
+        self.create_group_with(json!({}));
+    }
+
+    /// Creates the group with these further fields of the spec.
+    pub(crate) fn create_group_with(&self, mut spec: Value) {
+        (spec["partitions"], spec["security"]) = (json!(1), json!({"tls": {"type": "PlainText"}}));
         let group = json!({
             "apiVersion": synod_api::API_VERSION,
             "kind": "PartitionGroup",
             "metadata": {"name": "sample"},
-            "spec": {"partitions": 1, "security": {"tls": {"type": "PlainText"}}},
+            "spec": spec,
         });
         let group = serde_json::from_value(group).unwrap();
         self.simulation.runtime.block_on(self.groups().create(&PostParams::default(), &group)).unwrap();
@@ -89,6 +96,44 @@ impl TestCluster {
             && members.all(|member| member.ready)
     }
 
+    pub(crate) fn group(&self) -> PartitionGroup {
+        self.simulation.runtime.block_on(self.groups().get("sample")).unwrap()
+    }
+
+    /// Waits until a condition of the current generation has this reason and a message that contains a text.
+    pub(crate) fn wait_for(&self, type_: &str, reason: &str, text: &str) -> Condition {
+        let started = Instant::now();
+        loop {
+            let group = self.group();
+            let conditions = group.status.unwrap_or_default().conditions;
+            let is_expected = |it: &&Condition| {
+                (it.type_.as_str(), it.reason.as_str()) == (type_, reason)
+                    && it.message.contains(text)
+                    && it.observed_generation == group.metadata.generation
+            };
+            if let Some(condition) = conditions.iter().find(is_expected) {
+                return condition.clone();
+            }
+            assert!(
+                started.elapsed() < TIMEOUT,
+                "no {type_} {reason} {text:?}: {conditions:#?}\n{}",
+                self.plane.log()
+            );
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// A field of each object of a kind, in the order of their names.
+    pub(crate) fn each(&self, kind: &str, pointer: &str) -> Vec<Value> {
+        let list = self.plane.find(kind).unwrap();
+        list["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it.pointer(pointer).cloned().unwrap_or_default())
+            .collect()
+    }
+
     /// Whether the `Ready` condition of each primitive has this reason.
     pub(crate) fn primitives_have_reason(&self, reason: &str) -> bool {
         let list = self.primitives();
@@ -110,7 +155,7 @@ impl TestCluster {
     }
 
     /// Triggers a reconciliation of the group and waits until it has started.
-    fn trigger_reconciliation(&self) {
+    pub(crate) fn trigger_reconciliation(&self) {
         let before = self.simulation.members.status_requests(NODE);
         let patch = Patch::Merge(json!({"metadata": {"annotations": {"trigger": before.to_string()}}}));
         let sets: Api<k8s_openapi::api::apps::v1::StatefulSet> =

@@ -40,17 +40,12 @@ fn new_replicas_get_the_expanded_volume_size() {
     cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
     assert_eq!(requested_sizes(&cluster), ["10Gi"; 3]);
     bind(&cluster, 0..3);
-    cluster.patch_group(json!({"spec": {"storage": {"size": "20Gi"}}}));
-    cluster.eventually("the claims request the new size", || requested_sizes(&cluster) == ["20Gi"; 3]);
-
-    cluster.patch_group(json!({"spec": {"replicas": 5}}));
+    let pods = cluster.each("pods", "/metadata/uid");
+    cluster.patch_group(json!({"spec": {"replicas": 5, "storage": {"size": "20Gi"}}}));
     cluster.eventually("the group is ready with more members", || cluster.is_group_ready_with(5));
-    // A StatefulSet creates claims with the original size, and unbound claims cannot be expanded.
-    assert_eq!(requested_sizes(&cluster), ["20Gi", "20Gi", "20Gi", "10Gi", "10Gi"]);
-    cluster.assert_no_writes();
-    assert!(is_not_degraded(&cluster), "{:?}", cluster.plane.find("partitiongroup/sample"));
+    assert_eq!(requested_sizes(&cluster), ["20Gi"; 5], "unbound claims cannot be expanded");
+    assert_eq!(cluster.each("pods", "/metadata/uid")[..3], pods, "no replica restarts");
     bind(&cluster, 3..5);
-    cluster.eventually("the new claims request the new size", || requested_sizes(&cluster) == ["20Gi"; 5]);
     cluster.eventually("the group is ready and not degraded", || {
         is_not_degraded(&cluster) && cluster.is_group_ready_with(5)
     });
@@ -70,11 +65,14 @@ fn volumes_that_cannot_grow_do_not_affect_the_rest_of_the_group() {
     let conditions = group["status"]["conditions"].as_array().unwrap();
     let degraded = conditions.iter().find(|it| it["type"] == "Degraded").unwrap();
     assert_eq!(degraded["reason"], "VolumesNotExpanded", "{degraded}");
+    cluster.wait_for("Ready", "NotApplied", "delete --wait=false pvc/data-sample-p0-0 pod/sample-p0-0");
     cluster.patch_group(json!({"spec": {"replicas": 5}}));
-    cluster.eventually("the group is still managed", || cluster.is_group_ready_with(5));
+    cluster.eventually("the group is still managed", || cluster.group().status.unwrap().ready_members == 5);
 
     cluster.patch_group(json!({"spec": {"storage": {"size": "10Gi"}}}));
-    cluster.eventually("the group is not degraded", || is_not_degraded(&cluster));
-    assert_eq!(requested_sizes(&cluster), ["10Gi"; 5]);
+    cluster.eventually("the group is not degraded", || {
+        is_not_degraded(&cluster) && cluster.is_group_ready_with(5)
+    });
+    assert_eq!(requested_sizes(&cluster), ["10Gi", "10Gi", "10Gi", "20Gi", "20Gi"]);
     cluster.assert_no_writes();
 }

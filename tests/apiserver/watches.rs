@@ -13,7 +13,7 @@ use crate::proxy::{Decision, RecordedRequest};
 use crate::test_cluster::TestCluster;
 
 /// Number of resource kinds that the operator watches.
-const KINDS: usize = 11;
+const KINDS: usize = 13;
 
 /// Several primitives, so that lists have several pages.
 const PRIMITIVES: [&str; 4] = ["a", "b", "c", "d"];

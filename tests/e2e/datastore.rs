@@ -10,10 +10,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
-use crate::kubectl::{Namespace, condition};
-
 /// The ports of the replicas, as in `cluster/up`.
 const PORTS: [u16; 3] = [2379, 2389, 2399];
 
@@ -50,28 +46,6 @@ pub(crate) fn is_interruption(error: &str) -> bool {
         "Too large resource version",
     ];
     directory().is_some() && texts.iter().any(|text| error.contains(text))
-}
-
-/// Does what `docs/troubleshooting.md` advises if the empty volume of a new pod is on the node of another replica.
-///
-/// A kill can fail the request with which the scheduler selects the node of a volume, although the request is executed. The
-/// scheduler then gives that node to another replica. This also happens with etcd.
-pub(crate) fn replace_misplaced_volume(namespace: &Namespace, group: &Value) {
-    let is_misplaced =
-        |text: &str| text.contains("topology spread") && text.contains("PersistentVolume's node affinity");
-    let (.., message) = condition(group, "Ready");
-    if directory().is_none() || !is_misplaced(&message) || !message.contains("cannot bootstrap") {
-        return;
-    }
-    let Some(pod) = message.strip_prefix("pod ").and_then(|rest| rest.split(' ').next()) else { return };
-    // The status of the group might be outdated.
-    let (_, current) =
-        namespace.try_kubectl(&["get", "pod", pod, "--output=jsonpath={.status.conditions}"], None);
-    if is_misplaced(&current) {
-        println!("replacing the misplaced volume of {pod}");
-        namespace.try_kubectl(&["delete", &format!("pvc/data-{pod}"), "--timeout=10s"], None);
-        namespace.try_kubectl(&["delete", "pod", pod, "--wait=false"], None);
-    }
 }
 
 /// Kills the leader and a follower in turn, until it is dropped.

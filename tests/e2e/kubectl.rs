@@ -88,7 +88,6 @@ impl Namespace {
                 return Err(text);
             }
             let object = serde_json::from_str(&text).unwrap_or(Value::Null);
-            crate::datastore::replace_misplaced_volume(self, &object);
             if condition(&object) { Ok(()) } else { Err(object["status"].to_string()) }
         })
     }

@@ -15,6 +15,7 @@ mod lifecycle;
 mod many_objects;
 mod node_failures;
 mod operator;
+mod placement;
 mod protocols;
 mod quorum;
 mod reconciliation;

@@ -142,11 +142,9 @@ fn volume_expansion_is_reported_if_forbidden_and_done_once_allowed() {
     namespace.wait_ready("small", 60);
     namespace.patch("partitiongroup/small", &json!({"spec": {"storage": {"size": "20Gi"}}}));
     namespace.wait_for_message("small", "Degraded", "True", "must support resize", 20);
-    assert_eq!(
-        condition(&namespace.get("partitiongroup/small"), "Ready").0,
-        "True",
-        "the group stays available"
-    );
+    let group = namespace.get("partitiongroup/small");
+    assert_eq!(condition(&group, "Ready").1, "NotApplied");
+    assert_eq!(group["status"]["readyMembers"], 3, "the group stays available");
     namespace.apply(&class(true).to_string());
     namespace.wait("persistentvolumeclaims", 90, |claims| {
         claims["items"]

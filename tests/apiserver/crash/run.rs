@@ -248,7 +248,7 @@ impl<'a> Run<'a> {
             let generation = group.status.and_then(|status| status.observed_generation);
             let sets = snapshot::take(&self.client(), &self.namespace).await;
             let count = sets.keys().filter(|name| name.starts_with("StatefulSet")).count();
-            if count == 2 && generation.is_some() {
+            if count == 2 && generation == group.metadata.generation {
                 Ok(())
             } else {
                 Err(format!("{count} StatefulSets, {generation:?}"))

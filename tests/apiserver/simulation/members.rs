@@ -14,8 +14,8 @@ use synod_proto::admin::v1::{
     ConfigureResponse, DiscardRequest, DiscardResponse, MemberStatus, Phase, PrepareRequest, PrepareResponse,
     PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest,
     RecoverResponse, RemoveRequest, RemoveResponse, Replica, Role, SetLimitsRequest, SetLimitsResponse,
-    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, TransferLeadershipRequest,
-    TransferLeadershipResponse,
+    SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, StoredReplica,
+    TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};
@@ -60,6 +60,10 @@ struct State {
     started: u32,
     /// The content of the volume of each node.
     volumes: HashMap<String, Volume>,
+    /// The replica in another directory on the volume of each node.
+    other_data: HashMap<String, StoredReplica>,
+    /// The size of the state of every replica.
+    state_bytes: u64,
     partitions: HashMap<Partition, Membership>,
     last_id: u64,
     /// Number of status requests for each node.
@@ -132,6 +136,28 @@ impl Members {
             let Volume { id, partition } = state.volumes.remove(*node).unwrap();
             state.partitions.get_mut(&partition).unwrap().lose(id);
         }
+    }
+
+    /// Deletes the volumes of all replicas of a group.
+    pub(crate) fn forget_group(&self, group: &str) {
+        let mut state = self.state();
+        state.volumes.retain(|_, volume| volume.partition.0 != group);
+        state.partitions.retain(|partition, _| partition.0 != group);
+    }
+
+    /// Puts partition 0 of a group into another directory on the volume of a node.
+    pub(crate) fn store_other_data(&self, node: &str, directory: &str, group: &str) {
+        let stored = StoredReplica { directory: directory.to_owned(), group: group.to_owned(), partition: 0 };
+        self.state().other_data.insert(node.to_owned(), stored);
+    }
+
+    pub(crate) fn set_state_bytes(&self, bytes: u64) {
+        self.state().state_bytes = bytes;
+    }
+
+    /// The limit of the state of partition 0.
+    pub(crate) fn state_limit(&self, group: &str) -> Option<u64> {
+        Some(self.state().partitions.get(&(group.to_owned(), 0))?.limits?.state_bytes)
     }
 
     /// Powers off the Kubernetes node of a replica. The pod object stays until it is deleted by force, and is then
@@ -239,6 +265,7 @@ impl State {
             applied_log_index: 1,
             members: members.collect(),
             limits: membership.limits,
+            state_bytes: self.state_bytes,
             ..uninitialized
         }
     }
@@ -263,7 +290,8 @@ impl Admin for Service {
         let replicas = state.volumes.get(&node).cloned().map(|volume| state.describe(&volume));
         let replicas = replicas.into_iter().collect();
         let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
-        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas: Vec::new() }))
+        let stored_replicas = state.other_data.get(&node).cloned().into_iter().collect();
+        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {

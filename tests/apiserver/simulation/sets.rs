@@ -1,4 +1,4 @@
-//! Simulated StatefulSet controller, disruption controller and kubelets. Pods start and terminate immediately.
+//! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,9 @@ pub(super) async fn run(client: Client, members: Arc<Members>) {
 async fn reconcile(set: &StatefulSet, context: &Context) -> Result<(), kube::Error> {
     let reconciler = Reconciler { set, context, namespace: set.namespace().unwrap_or_default() };
     let replicas = set.spec.replicas.unwrap_or(1);
+    if set.metadata.deletion_timestamp.is_some() {
+        return reconciler.orphan_pods(replicas).await;
+    }
     let mut running = 0;
     for ordinal in 0..replicas {
         reconciler.claim(ordinal).await?;
@@ -108,6 +111,9 @@ impl Reconciler<'_> {
             Some(pod) => pod,
             None => self.pods().create(&PostParams::default(), &self.template(ordinal)).await?,
         };
+        if pod.owner_references().is_empty() {
+            self.adopt(&name).await?;
+        }
         if pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running") {
             return Ok(true);
         }
@@ -120,6 +126,33 @@ impl Reconciler<'_> {
         });
         let patch = Patch::Merge(json!({"status": status}));
         self.pods().patch_status(&name, &PatchParams::default(), &patch).await.map(|_| true)
+    }
+
+    fn sets(&self) -> Api<StatefulSet> {
+        Api::namespaced(self.context.client.clone(), &self.namespace)
+    }
+
+    async fn adopt(&self, pod: &str) -> Result<(), kube::Error> {
+        let current = self.sets().get(&self.set.name_any()).await?;
+        if current.uid() != self.set.uid() || current.metadata.deletion_timestamp.is_some() {
+            return Ok(());
+        }
+        let patch = json!({"metadata": {"ownerReferences": [self.set.controller_owner_ref(&())]}});
+        self.pods().patch(pod, &PatchParams::default(), &Patch::Merge(patch)).await.map(drop)
+    }
+
+    /// Completes a deletion with the propagation policy `Orphan`, as the garbage collector does.
+    async fn orphan_pods(&self, replicas: i32) -> Result<(), kube::Error> {
+        let parameters = PatchParams::default();
+        for ordinal in 0..replicas {
+            let patch = Patch::Merge(json!({"metadata": {"ownerReferences": null}}));
+            match self.pods().patch(&self.name(ordinal), &parameters, &patch).await {
+                Err(kube::Error::Api(status)) if status.code == 404 => {}
+                patched => drop(patched?),
+            }
+        }
+        let patch = Patch::Merge(json!({"metadata": {"finalizers": null, "uid": self.set.uid()}}));
+        self.sets().patch(&self.set.name_any(), &parameters, &patch).await.map(drop)
     }
 
     /// Allows the eviction of one pod if all pods are running, as the disruption controller of Kubernetes does. Without
@@ -159,7 +192,9 @@ impl Reconciler<'_> {
             ..ObjectMeta::default()
         };
         let mut spec = template.spec.unwrap_or_default();
-        spec.node_name = Some(format!("worker-{ordinal}"));
+        let selected =
+            spec.node_selector.as_ref().and_then(|labels| labels.get("kubernetes.io/hostname")).cloned();
+        spec.node_name = selected.or(Some(format!("worker-{ordinal}")));
         let claim = format!("data-{}", self.name(ordinal));
         let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": claim}});
         spec.volumes = Some(vec![serde_json::from_value(claim).unwrap()]);
@@ -195,9 +230,8 @@ impl Reconciler<'_> {
             "replicas": self.set.spec.replicas,
             "updateRevision": revision,
         });
-        let sets: Api<StatefulSet> = Api::namespaced(self.context.client.clone(), &self.namespace);
         let patch = Patch::Merge(json!({"status": status}));
-        match sets.patch_status(&self.set.name_any(), &PatchParams::default(), &patch).await {
+        match self.sets().patch_status(&self.set.name_any(), &PatchParams::default(), &patch).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             done => done.map(drop),
         }

@@ -109,11 +109,13 @@ pub(super) struct Writer {
     pub(super) field_manager: &'static str,
     pub(super) namespace: String,
     pub(super) owner: OwnerReference,
+    /// Whether [`Self::apply`] only compares.
+    pub(super) is_dry_run: bool,
 }
 
 impl Writer {
     /// Applies `desired`, which must have a name, unless the live object matches it. `cache` holds the objects with the
-    /// labels of the operator. Returns whether the object was written.
+    /// labels of the operator. Returns whether the object differed.
     pub(super) async fn apply<K: ManagedObject + 'static>(
         &self,
         cache: &Store<K>,
@@ -142,6 +144,9 @@ impl Writer {
             {
                 return Ok(false);
             }
+        }
+        if self.is_dry_run {
+            return Ok(true);
         }
         let parameters = PatchParams::apply(self.field_manager).force();
         api.patch(&name, &parameters, &Patch::Apply(&desired)).await.map_err(failed)?;

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt as _};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, PersistentVolumeClaim, Pod, PodSpec, Secret, Service, ServiceAccount,
+    ConfigMap, Container, LimitRange, Node, PersistentVolumeClaim, Pod, PodSpec, Secret, Service,
+    ServiceAccount,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{ApiResource, DynamicObject};
+use kube::api::{ApiResource, DynamicObject, ObjectMeta, PartialObjectMeta};
 use kube::runtime::reflector::store::Writer;
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::watcher::{self, Event};
@@ -25,8 +26,12 @@ use synod_api::{PartitionGroup, Primitive, labels};
 use tokio::task::JoinSet;
 
 use super::directory::ClusterDirectory;
+use super::group_changes::GroupChanges;
 use super::unreadable::{Unreadable, without_unreadable};
 use super::work_queue::WorkQueue;
+
+/// Label of a Kubernetes node with its zone.
+pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Groups to reconcile.
 pub(super) type GroupQueue = Arc<WorkQueue<ObjectRef<PartitionGroup>>>;
@@ -47,6 +52,9 @@ pub(super) struct Cache {
     pub(super) sets: Store<StatefulSet>,
     pub(super) pods: Store<Pod>,
     pub(super) claims: Store<PersistentVolumeClaim>,
+    pub(super) limit_ranges: Store<LimitRange>,
+    /// Only their names and zones.
+    nodes: Store<PartialObjectMeta<Node>>,
 }
 
 /// Receivers of watch events.
@@ -68,13 +76,18 @@ impl Cache {
     ) -> Arc<Self> {
         let Listeners { groups, primitives, unreadable, directory } = listeners;
         let mut watches = Watches { client, namespace, tasks };
-        let queue = groups.clone();
+        let queue = primitives.clone();
+        let primitive_store = watches.custom_resources(&unreadable, move |event, store| {
+            for_each_changed(event, store, |primitive| queue.push(ObjectRef::from_obj(primitive)));
+        });
+        let (queue, declared, mut changes) =
+            (groups.clone(), primitive_store.clone(), GroupChanges::default());
         let group_store = watches.custom_resources(&unreadable, move |event, store| {
             directory.update(event, store);
             for_each_changed(event, store, |group| queue.push(ObjectRef::from_obj(group)));
-        });
-        let primitive_store = watches.custom_resources(&unreadable, move |event, store| {
-            for_each_changed(event, store, |primitive| primitives.push(ObjectRef::from_obj(primitive)));
+            for primitive in changes.affected_primitives(event, store, &declared) {
+                primitives.push(ObjectRef::from_obj(&*primitive));
+            }
         });
         Arc::new(Self {
             primitives: primitive_store,
@@ -87,8 +100,15 @@ impl Cache {
             sets: watches.owned_objects(&groups, &group_store),
             pods: watches.owned_objects(&groups, &group_store),
             claims: watches.owned_objects(&groups, &group_store),
+            limit_ranges: watches.all(watches.api()),
+            nodes: watches.all(Api::all(client.clone())),
             groups: group_store,
         })
+    }
+
+    /// The zone of a Kubernetes node, if it is known.
+    pub(super) fn zone_of(&self, node: &str) -> Option<String> {
+        self.nodes.get(&ObjectRef::new(node))?.labels().get(ZONE).cloned()
     }
 
     /// Waits until every kind has been listed. If a kind cannot be listed, this waits forever and the log has the
@@ -106,6 +126,9 @@ impl Cache {
             sets,
             pods,
             claims,
+            limit_ranges,
+            // Zones are only reported, so the operator also works without access to nodes.
+            nodes: _,
         } = self;
         // This cannot fail: the tasks that own the writers never end.
         let _ = tokio::join!(
@@ -120,6 +143,7 @@ impl Cache {
             sets.wait_until_ready(),
             pods.wait_until_ready(),
             claims.wait_until_ready(),
+            limit_ranges.wait_until_ready(),
         );
     }
 }
@@ -160,13 +184,24 @@ where
     }
 }
 
-/// Drops fields that the operator does not read, to save memory. Managed fields are the larger part of an object, and a
-/// pod's containers and volumes are known from its StatefulSet.
+/// Drops fields that the operator does not read, to save memory. Managed fields are the larger part of an object.
 fn drop_unused_fields<K: Resource + 'static>(object: &mut K) {
     object.meta_mut().managed_fields = None;
-    if let Some(spec) = (object as &mut dyn Any).downcast_mut::<Pod>().and_then(|pod| pod.spec.as_mut()) {
-        let (node_name, readiness_gates) = (spec.node_name.take(), spec.readiness_gates.take());
-        *spec = PodSpec { node_name, readiness_gates, ..PodSpec::default() };
+    let object = object as &mut dyn Any;
+    if let Some(spec) = object.downcast_mut::<Pod>().and_then(|pod| pod.spec.as_mut()) {
+        let PodSpec { node_name, readiness_gates, containers, .. } = std::mem::take(spec);
+        let with_resources = containers.into_iter().filter(|container| container.resources.is_some());
+        let containers = with_resources.map(|Container { name, resources, .. }| Container {
+            name,
+            resources,
+            ..Container::default()
+        });
+        *spec =
+            PodSpec { node_name, readiness_gates, containers: containers.collect(), ..PodSpec::default() };
+    } else if let Some(node) = object.downcast_mut::<PartialObjectMeta<Node>>() {
+        node.labels_mut().retain(|label, _| label == ZONE);
+        let ObjectMeta { name, labels, .. } = std::mem::take(&mut node.metadata);
+        node.metadata = ObjectMeta { name, labels, ..ObjectMeta::default() };
     }
 }
 
@@ -211,6 +246,16 @@ impl Watches<'_> {
             futures::future::ready(event)
         });
         self.run(reader, writer, events, listen)
+    }
+
+    /// Watches all objects of a kind. A change takes effect at the next periodic reconciliation.
+    fn all<K>(&mut self, api: Api<K>) -> Store<K>
+    where
+        K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static,
+    {
+        let events = kube::runtime::watcher(api, watcher::Config::default()).default_backoff();
+        let (reader, writer) = reflector::store();
+        self.run(reader, writer, events, |_, _| {})
     }
 
     /// Updates the store from the events of a watch.
@@ -274,11 +319,12 @@ mod tests {
     #[test]
     fn drop_unused_fields_keeps_the_fields_that_the_operator_reads() {
         let metadata = json!({"name": "a", "managedFields": [{"manager": "kubelet"}]});
+        let resources = json!({"limits": {"memory": "1Gi"}});
         let mut pod: Pod = serde_json::from_value(json!({
             "metadata": metadata,
             "spec": {
                 "nodeName": "m", "readinessGates": [{"conditionType": "c"}],
-                "containers": [{"name": "synod", "image": "i"}], "volumes": [{"name": "data"}],
+                "containers": [{"name": "synod", "image": "i", "resources": resources}], "volumes": [{"name": "data"}],
             },
             "status": {"podIP": "10.0.0.1"},
         }))
@@ -286,7 +332,10 @@ mod tests {
         drop_unused_fields(&mut pod);
         let left = json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"},
-            "spec": {"containers": [], "nodeName": "m", "readinessGates": [{"conditionType": "c"}]},
+            "spec": {
+                "containers": [{"name": "synod", "resources": resources}],
+                "nodeName": "m", "readinessGates": [{"conditionType": "c"}],
+            },
             "status": {"podIP": "10.0.0.1"},
         });
         assert_eq!(serde_json::to_value(&pod).unwrap(), left);

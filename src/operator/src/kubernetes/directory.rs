@@ -9,6 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt as _};
+use synod_api::conditions::reasons;
 use synod_api::{
     AccessType, MemberRole, MemberStatus, PartitionGroup, PartitionStatus, TlsType, conditions, names,
 };
@@ -16,7 +17,7 @@ use synod_proto::controller::v1 as wire;
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode, PartitionId, slot_count};
 use tokio::sync::watch;
 
-use super::certificates::{CertificateAuthority, TlsCredentials};
+use super::certificates::{CaBundle, CertificateAuthority, TlsCredentials};
 use super::group::{ADMIN_PORT, ATOMIX_2019_PORT};
 use synod_controller::service::{Catalog, ClientCertificate, Directory, GroupKey, Groups, TtlCache};
 
@@ -28,8 +29,9 @@ const CERTIFICATES_MAX: usize = 1_024;
 pub(super) struct ClusterDirectory {
     catalog: Catalog,
     client: Client,
-    /// The certificates of the operator for groups. Each grant needs one.
-    certificates: TtlCache<GroupKey, ClientCertificate>,
+    /// The certificates of the operator for groups. Each grant needs one. The key includes the CA certificates of the
+    /// group, because a group that is created again has others.
+    certificates: TtlCache<(GroupKey, String), ClientCertificate>,
 }
 
 impl ClusterDirectory {
@@ -101,15 +103,20 @@ impl Directory for ClusterDirectory {
 
     async fn operator_certificate(&self, namespace: &str, name: &str) -> Result<ClientCertificate, Error> {
         let group = (namespace.to_owned(), name.to_owned());
+        let trusted = self.groups().borrow().get(&group).map(|it| it.ca_pem.clone()).unwrap_or_default();
+        let group = (group, trusted);
         if let Some(known) = self.certificates.get(&group) {
             return Ok(known);
         }
         let secret_name = names::admin_secret(name);
         let credentials = TlsCredentials::read(&self.secret(namespace, &secret_name).await?);
-        let TlsCredentials { certificate, key, .. } =
+        let TlsCredentials { certificate, key, ca } =
             credentials.map_err(|problem| unavailable(&secret_name, &problem))?;
         let found = ClientCertificate { certificate, key };
-        self.certificates.put(group, found.clone(), CERTIFICATE_TTL);
+        // The Secret of a deleted group exists until Kubernetes has collected it.
+        if CaBundle::of(&group.1).contains(&CaBundle::of(&ca)) {
+            self.certificates.put(group, found.clone(), CERTIFICATE_TTL);
+        }
         Ok(found)
     }
 }
@@ -142,7 +149,10 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
         return None;
     }
     let ready = status.conditions.iter().find(|condition| condition.type_ == conditions::READY);
-    let is_ready = ready.is_some_and(|ready| ready.status == "True");
+    // Clients need ready members, not the latest spec.
+    let is_ready = ready.is_some_and(|ready| {
+        ready.status == "True" || [reasons::APPLYING, reasons::NOT_APPLIED].contains(&ready.reason.as_str())
+    });
     Some(wire::Group {
         namespace: namespace_of(group),
         name: group.name_any(),

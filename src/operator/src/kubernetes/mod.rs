@@ -24,6 +24,7 @@ mod create_or_replace;
 mod difference;
 mod directory;
 mod group;
+mod group_changes;
 mod health;
 mod installations;
 mod lease;

@@ -32,6 +32,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay until the next reconciliation of a ready primitive, which a client might have deleted.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(3_600);
 
+/// Number of objects that one request lists.
+const PAGE: u32 = 500;
+
 /// Shared by the reconciliations of all primitives.
 pub(super) struct Context {
     pub(super) client: Client,
@@ -154,8 +157,17 @@ async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Res
 
 /// Asks the API server: the cache might lack an object that was just created, for example by a rename.
 async fn is_declared_by_another(context: &Context, primitive: &Primitive) -> Result<bool, PrimitiveError> {
-    let all = api(context, primitive).list(&ListParams::default()).await.map_err(PrimitiveError::List)?;
-    Ok(all.iter().any(|other| declares_too(other, primitive)))
+    let (api, mut page) = (api(context, primitive), ListParams::default().limit(PAGE));
+    loop {
+        let listed = api.list(&page).await.map_err(PrimitiveError::List)?;
+        if listed.iter().any(|other| declares_too(other, primitive)) {
+            return Ok(true);
+        }
+        page.continue_token = listed.metadata.continue_.filter(|token| !token.is_empty());
+        if page.continue_token.is_none() {
+            return Ok(false);
+        }
+    }
 }
 
 async fn set_finalizer(

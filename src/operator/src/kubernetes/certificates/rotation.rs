@@ -78,7 +78,7 @@ impl CaBundle {
         self.0.is_empty()
     }
 
-    fn contains(&self, other: &Self) -> bool {
+    pub(in super::super) fn contains(&self, other: &Self) -> bool {
         other.0.iter().all(|block| self.0.contains(block))
     }
 

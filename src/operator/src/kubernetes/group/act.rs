@@ -14,33 +14,38 @@ use super::super::apply::{ApplyError, Writer};
 use super::super::cache::Cache;
 use super::Scope;
 use super::build::DesiredObjects;
-use super::lookup::PartitionObjects;
+use super::lookup::{PartitionObjects, has_same_spec};
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use synod_controller::membership::{Action, Step, carry_out, is_rejection};
 
-/// Applies all objects that differ from the desired state, dependencies first.
+/// Applies all objects that differ from the desired state, dependencies first. Returns whether any differed.
 ///
 /// # Errors
 /// The first failure. The remaining objects are not written.
-pub(super) async fn apply(writer: &Writer, cache: &Cache, desired: DesiredObjects) -> Result<(), ApplyError> {
+pub(super) async fn apply(
+    writer: &Writer,
+    cache: &Cache,
+    desired: DesiredObjects,
+) -> Result<bool, ApplyError> {
     let DesiredObjects { account, services, budgets, policies, sets } = desired;
+    let mut differed = false;
     if let Some(account) = account {
-        writer.apply(&cache.accounts, account).await?;
+        differed |= writer.apply(&cache.accounts, account).await?;
     }
     for service in services {
-        writer.apply(&cache.services, service).await?;
+        differed |= writer.apply(&cache.services, service).await?;
     }
     for budget in budgets {
-        writer.apply(&cache.budgets, budget).await?;
+        differed |= writer.apply(&cache.budgets, budget).await?;
     }
     for policy in policies {
-        writer.apply(&cache.policies, policy).await?;
+        differed |= writer.apply(&cache.policies, policy).await?;
     }
     for set in sets {
-        writer.apply(&cache.sets, set).await?;
+        differed |= writer.apply(&cache.sets, set).await?;
     }
-    Ok(())
+    Ok(differed)
 }
 
 /// A partition with its observed state and its plan.
@@ -70,7 +75,7 @@ impl Task<'_> {
         let Some(observed) = self.objects.set.as_deref() else { return false };
         let api: Api<StatefulSet> = Api::namespaced(client.clone(), &scope.namespace);
         let current = api.get(&observed.name_any()).await;
-        current.is_ok_and(|current| current.metadata.generation == observed.metadata.generation)
+        current.is_ok_and(|current| has_same_spec(&current, observed))
     }
 
     /// Executes the plan. Returns whether a step was taken, so that the next one can follow soon.

@@ -3,6 +3,7 @@
 use synod_api::{Configuration, ProtocolType};
 
 use super::observe::ObservedPartition;
+use super::placement::{Domain, Sharing};
 use synod_controller::membership::tolerated_failures;
 
 /// Describes the partition that tolerates the fewest failures. `stored` is the register of a group with protocol `Log`.
@@ -12,7 +13,22 @@ pub(super) fn describe(
     observed: &[ObservedPartition],
 ) -> String {
     let tolerated = observed.iter().map(|partition| tolerated_failures(&partition.observation));
-    describe_minimum(protocol, stored, tolerated)
+    let replicas = describe_minimum(protocol, stored, tolerated);
+    if replicas.starts_with("none") {
+        return replicas;
+    }
+    let mut parts = vec![replicas];
+    for domain in [Domain::Node, Domain::Zone] {
+        let Some(sharing) = Sharing::worst(observed, domain) else { continue };
+        let (noun, cause) = (domain.noun(), sharing.describe());
+        parts.push(match (sharing.tolerated, domain) {
+            (0, Domain::Node) => return format!("none: {cause}"),
+            (0, Domain::Zone) => format!("not the loss of a zone: {cause}"),
+            (1, _) => format!("the loss of only 1 {noun}: {cause}"),
+            (count, _) => format!("the loss of only {count} {noun}s: {cause}"),
+        });
+    }
+    parts.join("; ")
 }
 
 fn describe_minimum(

@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt as _};
-use synod_api::{PartitionGroup, names};
+use synod_api::{PartitionGroup, REPLICAS_MAX, names};
 use synod_types::PartitionId;
 
 use super::super::cache::Cache;
@@ -64,29 +64,44 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
         let set = cache.sets.get(&ObjectRef::new(&partition).within(&namespace));
         let set = set.filter(|set| belongs_to(&**set, &uid));
         let set_uid = set.as_ref().and_then(|set| set.uid()).unwrap_or_default();
-        let existing = set.as_ref().map_or(0, |set| replica_count(set));
+        let existing = set.as_ref().map_or_else(|| pods_with_members(group, id), |set| replica_count(set));
+        let config_map = cache.configurations.get(&ObjectRef::new(&partition).within(&namespace));
+        let config_map = config_map.filter(|config_map| belongs_to(&**config_map, &uid));
         let replica = |ordinal| {
             let pod_name = names::pod(&name, id, ordinal);
             let pod = cache.pods.get(&ObjectRef::new(&pod_name).within(&namespace));
             let claim_name = names::volume_claim(&name, id, ordinal);
             ReplicaObjects {
                 ordinal,
-                pod: pod.filter(|pod| belongs_to(&**pod, &set_uid)),
+                // The pods of a bootstrapped partition continue while their StatefulSet is replaced.
+                pod: pod.filter(|pod| config_map.is_some() || belongs_to(&**pod, &set_uid)),
                 claim: cache.claims.get(&ObjectRef::new(&claim_name).within(&namespace)),
                 desired: ordinal < group.spec.replicas,
                 warning: None,
             }
         };
-        let config_map = cache.configurations.get(&ObjectRef::new(&partition).within(&namespace));
-        let config_map = config_map.filter(|config_map| belongs_to(&**config_map, &uid));
+        let replicas = (0..existing.max(group.spec.replicas)).map(replica).collect();
         PartitionObjects {
             id,
-            replicas: (0..existing.max(group.spec.replicas)).map(replica).collect(),
+            replicas,
             bootstrap_configuration: config_map.map(|config_map| read_configuration(&config_map)).transpose(),
             set,
         }
     };
     (0..group.spec.partitions).map(PartitionId).map(find).collect()
+}
+
+/// The number of pods that a new StatefulSet needs for the members in the status.
+fn pods_with_members(group: &PartitionGroup, id: PartitionId) -> u32 {
+    let partitions = group.status.iter().flat_map(|status| &status.partitions);
+    let members = partitions.filter(|it| it.id == id.get()).flat_map(|partition| &partition.members);
+    let ordinals = members.filter_map(|member| member.node.rsplit('-').next()?.parse::<u32>().ok());
+    ordinals.filter(|ordinal| *ordinal < REPLICAS_MAX).max().map_or(0, |last| last + 1)
+}
+
+/// Whether these are versions of one StatefulSet with the same spec.
+pub(super) fn has_same_spec(a: &StatefulSet, b: &StatefulSet) -> bool {
+    (&a.metadata.uid, a.metadata.generation) == (&b.metadata.uid, b.metadata.generation)
 }
 
 /// The number of replicas in the spec of a StatefulSet.

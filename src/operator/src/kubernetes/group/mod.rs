@@ -15,22 +15,27 @@
 
 mod access;
 mod act;
+mod adoption;
 mod bootstrap;
 mod build;
 mod certificates;
 mod events;
 mod fault_tolerance;
+mod generation;
 mod limits;
 mod lookup;
 mod observe;
+mod placement;
 mod plan;
 mod pod_problem;
 pub(super) mod registers;
+mod replacement;
 mod restore;
 mod retention;
 mod state_pressure;
 mod status;
 mod volumes;
+mod write;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,12 +47,11 @@ use kube::runtime::controller::Action as Next;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::{PartitionGroup, PartitionGroupStatus, VolumePolicy, conditions, names};
+use synod_api::{PartitionGroup, PartitionGroupStatus, conditions, names};
 use synod_types::{MemberId, PartitionId};
 
 use self::act::{Rejected, Task};
 use self::bootstrap::{BootstrapError, BootstrapStore};
-use self::build::PartitionSize;
 use self::certificates::Certificates;
 pub(super) use self::events::EventCache;
 use self::lookup::{PartitionObjects, find_objects};
@@ -55,10 +59,14 @@ pub(super) use self::observe::Connections;
 use self::observe::{ObservedPartition, observe};
 use self::plan::{Plan, PlanInputs, Rollout, plan};
 use self::status::Report;
-use super::apply::{ApplyError, Writer};
+use self::write::Writes;
+use super::apply::ApplyError;
 use super::backoff::jittered;
 use super::cache::Cache;
 use synod_controller::membership::{BootstrapConfiguration, Step, register, with_limits};
+
+/// Name of the container that runs Synod. Admission can add others.
+const CONTAINER: &str = "synod";
 
 /// Port of a replica for clients.
 const CLIENT_PORT: u16 = 5678;
@@ -123,7 +131,7 @@ struct Scope {
     namespace: String,
     name: String,
     uid: String,
-    /// UID of the group whose data it has: its own, or that of a deleted group.
+    /// UID of the group whose data it has: its own, or that of a deleted or restored group.
     data_of: String,
 }
 
@@ -160,51 +168,51 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         context.connections.forget(&scope.namespace, &scope.name);
         return Ok(Next::await_change());
     }
+    let adopted_from = adoption::adopted_from(&context.cache, &scope, &group);
+    let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
     let mut objects = find_objects(&context.cache, &group);
-    events::add_warnings(&context.client, &context.events, &scope, &mut objects).await;
     let problems: Vec<_> = group.validate().iter().map(ToString::to_string).collect();
-    let rejected = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
-    let is_read_only = group.spec.paused || rejected.is_some();
-    let now = Timestamp::now();
-    let mut certificates =
-        certificates::reconcile(&context, &scope, &group, is_read_only, now.as_second()).await;
-    let mut observed = observe(&scope, &context.connections, &objects, &certificates).await;
-    forget_lost_configurations(&context, &group, &mut observed);
-    let mut plans = plan_all(&scope, &group, &objects, &observed);
-    let bootstrapped = if is_read_only {
-        Ok(())
-    } else {
-        bootstrap(&context, &group, &mut objects, &observed, &plans).await
-    };
-    if bootstrapped.is_ok() {
-        plans = plan_all(&scope, &group, &objects, &observed);
-    }
+    let invalid = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
     let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
         .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
-    let outcome = match bootstrapped {
-        Ok(()) if is_read_only => Ok(false),
-        Ok(()) => {
-            let state = State {
-                objects: &objects,
-                observed: &observed,
-                plans: &plans,
-                certificates: &certificates,
-                can_create_sets: kept_volumes.is_none(),
-            };
-            write_and_act(&context, &scope, &group, state).await
+    let mut error = None;
+    if kept_volumes.is_none() && invalid.is_none() {
+        match adoption::adopt(&context, &scope, &group).await {
+            Ok(true) => return Ok(Next::requeue(AFTER_STEP)),
+            adopted => error = adopted.err().map(GroupError::from),
         }
-        Err(error) => Err(error),
+    }
+    events::add_warnings(&context.client, &context.events, &scope, &mut objects).await;
+    let mut certificates = renew_certificates(&context, &scope, &group, invalid.is_some()).await;
+    let certificate_error = certificates.error.take().map(GroupError::from);
+    let mut observed = observe(&scope, &context, &objects, &certificates).await;
+    forget_lost_configurations(&context, &group, &mut observed);
+    let rejected = invalid.or_else(|| limits::memory_problem(&group.spec, &objects, &observed));
+    let is_read_only = group.spec.paused || rejected.is_some();
+    let can_create_sets = kept_volumes.is_none();
+    let kept_volumes = kept_volumes.or_else(|| unused_data(&scope, &objects, &observed));
+    if !is_read_only && error.is_none() {
+        error = bootstrap(&context, &scope, &group, &mut objects, &observed).await.err();
+    }
+    let plans = plan_all(&scope, &group, &objects, &observed);
+    let tasks = tasks(&objects, &observed, &plans);
+    let writes = Writes {
+        context: &context,
+        scope: &scope,
+        group: &group,
+        tasks: &tasks,
+        certificates: &certificates,
+        can_create_sets,
     };
-    let outcome = match certificates.error.take() {
-        Some(error) if outcome.is_ok() => Err(error.into()),
-        _ => outcome,
+    let mut changes = match error {
+        Some(error) => Changes { error: Some(error), ..Changes::default() },
+        None => change(&writes, is_read_only).await,
     };
-    let owned = retention::set_owners(&context, &group, &objects, is_read_only).await;
-    let outcome = outcome.and_then(|acted| owned.map(|()| acted).map_err(GroupError::Claim));
-    let volume_problem = match is_read_only {
-        true => None,
-        false => volumes::resize(&context.client, &scope, &objects, &group.spec.storage.size).await,
-    };
+    let owned =
+        retention::set_owners(&context, &scope, &group, &tasks, is_read_only, kept_volumes.is_some()).await;
+    let error = changes.error.take().or(certificate_error).or(owned.err().map(GroupError::Claim));
+    let resize = volumes::resize(&context.client, &scope, &objects, &observed, &group.spec.storage.size);
+    let volume_problem = if is_read_only { None } else { resize.await };
     let report = Report {
         scope: &scope,
         group: &group,
@@ -215,13 +223,78 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         rejected,
         kept_volumes,
         volume_problem,
-        write_error: outcome.as_ref().err().map(ToString::to_string),
+        write_error: error.as_ref().map(ToString::to_string),
+        pending: changes.pending,
         now: Timestamp::now(),
     };
     let is_written = write_status(&context, &group, report.status()).await?;
-    let acted = outcome?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
-    Ok(Next::requeue(if is_written { delay(acted, &plans) } else { jittered(UNSETTLED) }))
+    let delay = if is_written { delay(changes.acted, &plans) } else { jittered(UNSETTLED) };
+    error.map_or(Ok(Next::requeue(delay)), Err)
+}
+
+/// Certificates also expire while a group is paused or invalid. Such a group only gets no first ones.
+async fn renew_certificates(
+    context: &Context,
+    scope: &Scope,
+    group: &PartitionGroup,
+    is_invalid: bool,
+) -> Certificates {
+    let has_certificates = group.status.as_ref().is_some_and(|status| status.ca_pem.is_some());
+    let is_read_only = (group.spec.paused || is_invalid) && !has_certificates;
+    certificates::reconcile(context, scope, group, is_read_only, Timestamp::now().as_second()).await
+}
+
+/// The result of the changes of one reconciliation.
+#[derive(Default)]
+struct Changes {
+    /// Whether a step was taken.
+    acted: bool,
+    /// What must still happen until the spec is applied.
+    pending: Option<String>,
+    error: Option<GroupError>,
+}
+
+/// Writes the objects that differ, then executes the planned steps. If `is_read_only`, it only finds out what is pending.
+async fn change(writes: &Writes<'_>, is_read_only: bool) -> Changes {
+    let Writes { context, scope, group, tasks, .. } = *writes;
+    let (differed, acted) = if is_read_only {
+        // An object that cannot be compared does not match.
+        (Ok(!generation::was_applied(group) && writes.compare().await.unwrap_or(true)), Ok(false))
+    } else {
+        // Execute the plans even if an object could not be written.
+        (writes.write().await, act::act(&context.client, scope, tasks).await)
+    };
+    let pending = match differed {
+        Ok(false) => generation::pending(scope, group, tasks),
+        _ => Some("the objects of the group do not match the spec yet".to_owned()),
+    };
+    Changes {
+        acted: matches!(acted, Ok(true)),
+        pending,
+        error: differed.err().or(acted.err().map(GroupError::from)),
+    }
+}
+
+fn tasks<'a>(
+    objects: &'a [PartitionObjects],
+    observed: &'a [ObservedPartition],
+    plans: &'a [Plan],
+) -> Vec<Task<'a>> {
+    let partitions = objects.iter().zip(observed).zip(plans);
+    partitions.map(|((objects, observed), plan)| Task { objects, observed, plan }).collect()
+}
+
+/// Why the first partition whose volumes have other data must not start.
+fn unused_data(
+    scope: &Scope,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<String> {
+    objects
+        .iter()
+        .zip(observed)
+        .find_map(|(objects, observed)| restore::unused_data(scope, objects, observed))
 }
 
 /// A partition without a primary cannot rely on a configuration that the status has lost, or that is not verified.
@@ -253,16 +326,20 @@ fn plan_all(
     observed: &[ObservedPartition],
 ) -> Vec<Plan> {
     let update = group.spec.update_policy.update_type;
-    let limits = limits::limits(&group.spec);
+    let has_unused_data = unused_data(scope, objects, observed).is_some();
     let known = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
     let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {
         let is_this = |id: u32| id == objects.id.get();
-        let bootstrapped = group.spec.storage.restore_from.is_some()
+        let bootstrapped = scope.data_of != scope.uid
             || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
         let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
         let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);
         let inputs = PlanInputs { update, bootstrapped, survivor, level_max: group.spec.feature_level_max() };
         let plan = plan(scope, objects, &observed.observation, inputs);
+        if has_unused_data && observed.observation.running().next().is_none() {
+            return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
+        }
+        let limits = limits::limits(&group.spec, objects, &observed.observation);
         Plan { step: with_limits(plan.step, &observed.observation, &limits), ..plan }
     };
     objects.iter().zip(observed).map(plan_one).collect()
@@ -272,12 +349,12 @@ fn plan_all(
 /// was deleted, this stores one without initial members, so that the partition is never bootstrapped again.
 async fn bootstrap(
     context: &Context,
+    scope: &Scope,
     group: &PartitionGroup,
     objects: &mut [PartitionObjects],
     observed: &[ObservedPartition],
-    plans: &[Plan],
 ) -> Result<(), GroupError> {
-    let scope = Scope::of(group);
+    let plans = plan_all(scope, group, objects, observed);
     let owner = owner(group);
     let store = BootstrapStore {
         client: &context.client,
@@ -294,7 +371,7 @@ async fn bootstrap(
             _ => continue,
         };
         let bootstrapped_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        let limits = limits::limits(&group.spec);
+        let limits = limits::limits(&group.spec, partition, &observed.observation);
         let bootstrap_configuration = BootstrapConfiguration {
             accept_quorum: group.spec.protocol.accept_quorum,
             ..BootstrapConfiguration::new(initial_members, group.spec.partitions, &limits, bootstrapped_ms)?
@@ -303,65 +380,6 @@ async fn bootstrap(
             Ok(Some(store.create_or_read(partition.id, &bootstrap_configuration).await?));
     }
     Ok(())
-}
-
-/// The state of a group in one reconciliation.
-struct State<'a> {
-    objects: &'a [PartitionObjects],
-    observed: &'a [ObservedPartition],
-    plans: &'a [Plan],
-    certificates: &'a Certificates,
-    can_create_sets: bool,
-}
-
-/// Writes the objects that differ, then executes the planned steps. Returns whether there were any.
-async fn write_and_act(
-    context: &Context,
-    scope: &Scope,
-    group: &PartitionGroup,
-    State { objects, observed, plans, certificates, can_create_sets }: State<'_>,
-) -> Result<bool, GroupError> {
-    let sizes: Vec<_> = objects.iter().zip(plans).map(|(objects, plan)| size(objects, plan)).collect();
-    let mut desired = build::build(scope, &group.spec, &context.image, &context.operator_namespace, &sizes);
-    // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
-    let startable = objects.iter().map(|objects| {
-        let has_certificate = !certificates.without_certificate.contains(&objects.id);
-        has_certificate && (can_create_sets || objects.set.is_some())
-    });
-    let mut startable = startable.collect::<Vec<_>>().into_iter();
-    desired.sets.retain(|_| startable.next().unwrap_or(true));
-    let writer = Writer {
-        client: context.client.clone(),
-        field_manager: names::PARTITION_GROUP_FIELD_MANAGER,
-        namespace: scope.namespace.clone(),
-        owner: owner(group),
-    };
-    let tasks: Vec<_> = objects
-        .iter()
-        .zip(observed)
-        .zip(plans)
-        .map(|((objects, observed), plan)| Task { objects, observed, plan })
-        .collect();
-    let deleted = match group.spec.storage.when_scaled {
-        VolumePolicy::Delete => retention::delete_unneeded(context, scope, &tasks).await,
-        VolumePolicy::Retain => Ok(()),
-    };
-    let applied = act::apply(&writer, &context.cache, desired).await;
-    // Execute the plans even if an object could not be written.
-    let acted = act::act(&context.client, scope, &tasks).await;
-    deleted.map_err(GroupError::Claim)?;
-    applied?;
-    Ok(acted?)
-}
-
-fn size(objects: &PartitionObjects, plan: &Plan) -> PartitionSize {
-    let template = objects.set.as_ref().and_then(|set| set.spec.volume_claim_templates.as_ref()?.first());
-    let is_unannotated = template.is_some_and(|template| template.annotations().is_empty());
-    let claimed = template.and_then(|template| {
-        let requests = template.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-        requests.get("storage").map(|size| size.0.clone())
-    });
-    PartitionSize { id: objects.id, pods: plan.pods, claimed, is_unannotated }
 }
 
 fn owner(group: &PartitionGroup) -> OwnerReference {
@@ -423,7 +441,8 @@ fn event_of(condition: Condition) -> Event {
         conditions::READY | conditions::CERTIFICATES_READY | conditions::ACCESS_CONTROLLED
     );
     let is_problem = should_be_true != (condition.status == "True");
-    let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED);
+    let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED)
+        || condition.reason == conditions::reasons::APPLYING;
     Event {
         type_: if is_problem && !is_neutral { EventType::Warning } else { EventType::Normal },
         reason: condition.reason,

@@ -8,12 +8,12 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use synod_api::names;
-use synod_proto::admin::v1::StatusResponse;
+use synod_proto::admin::v1::{StatusResponse, StoredReplica};
 use synod_types::PartitionId;
 
 use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
-use super::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, Scope};
+use super::{ADMIN_PORT, CLIENT_PORT, Context, PEER_PORT, Scope};
 use synod_controller::channel::NodeTls;
 use synod_controller::membership::{AdminChannel, Node, Nodes, Observation, Replica};
 
@@ -31,6 +31,21 @@ pub(super) struct ObservedPartition {
     pub(super) nodes: Nodes,
     /// The Synod version of each pod.
     pub(super) versions: BTreeMap<String, String>,
+    /// Where each pod runs.
+    pub(super) locations: BTreeMap<String, Location>,
+    /// The replicas that pods have found on their volumes, with the ordinal of the pod.
+    pub(super) stored: Vec<(u32, StoredReplica)>,
+    /// The size of the largest state of a replica.
+    pub(super) state_bytes: u64,
+}
+
+/// Where a pod runs.
+#[derive(Debug)]
+pub(super) struct Location {
+    pub(super) ordinal: u32,
+    /// Name of the Kubernetes node.
+    pub(super) node: String,
+    pub(super) zone: Option<String>,
 }
 
 /// A connection, and the pod UID, pod IP and certificates for which it was created.
@@ -72,7 +87,7 @@ impl Connections {
 /// Requests the status of all replicas of a group.
 pub(super) async fn observe(
     scope: &Scope,
-    connections: &Connections,
+    context: &Context,
     objects: &[PartitionObjects],
     certificates: &Certificates,
 ) -> Vec<ObservedPartition> {
@@ -80,7 +95,7 @@ pub(super) async fn observe(
     for (partition, replica) in
         objects.iter().flat_map(|objects| objects.replicas.iter().map(move |replica| (objects, replica)))
     {
-        let channel = connection(scope, connections, partition.id, replica, certificates);
+        let channel = connection(scope, &context.connections, partition.id, replica, certificates);
         requests.push(request_status(channel, scope.node(partition.id, replica.ordinal)));
     }
     let mut responses = futures::stream::iter(requests).buffered(CONCURRENT_REQUESTS);
@@ -90,6 +105,11 @@ pub(super) async fn observe(
         for replica in &partition.replicas {
             let (channel, status) = responses.next().await.unwrap_or_default();
             state.add(scope, partition, replica, channel, status);
+            if let Some(node) = replica.pod.as_ref().and_then(|pod| pod.spec.as_ref()?.node_name.clone()) {
+                let location =
+                    Location { ordinal: replica.ordinal, zone: context.cache.zone_of(&node), node };
+                state.locations.insert(scope.node(partition.id, replica.ordinal), location);
+            }
         }
         observed.push(state);
     }
@@ -178,6 +198,9 @@ impl ObservedPartition {
         }
         if let Some(status) = status {
             self.versions.insert(name, status.version);
+            self.stored.extend(status.stored_replicas.into_iter().map(|stored| (replica.ordinal, stored)));
+            self.state_bytes =
+                status.replicas.iter().map(|it| it.state_bytes).fold(self.state_bytes, u64::max);
         }
     }
 }

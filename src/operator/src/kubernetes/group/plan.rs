@@ -102,9 +102,7 @@ pub(super) fn plan(
     if bootstrap_configuration.is_none() && bootstrapped && matches!(step, Step::Bootstrap { .. }) {
         step = Step::Stuck {
             problem: "the partition was bootstrapped before, but no replica has its data".to_owned(),
-            next: "if the old volumes still exist, bind them to the volume claims again; otherwise delete the group \
-                   and create it again, empty"
-                .to_owned(),
+            next: "bind the volumes that have its data to the volume claims again".to_owned(),
         };
     }
     if matches!(step, Step::Stuck { .. } | Step::Wait(_)) && observation.leader().is_none() {
@@ -186,7 +184,7 @@ fn pods_needed(
     objects.replicas.iter().rev().find(is_needed).map_or(0, |replica| replica.ordinal + 1)
 }
 
-fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &ReplicaObjects) -> PodState {
+pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &ReplicaObjects) -> PodState {
     let pod = replica.pod.as_deref().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     PodState {
         ordinal: replica.ordinal,

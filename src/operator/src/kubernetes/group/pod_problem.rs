@@ -6,42 +6,47 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::CONTAINER;
 use super::lookup::ReplicaObjects;
 use synod_controller::message::join_names;
 
 /// A pod is stuck if it still exists this long after the end of its grace period.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 
-/// The problem of a pod, with the fix. `None` if no problem is known.
-pub(super) fn pod_problem(replica: &ReplicaObjects, now: Timestamp) -> Option<String> {
+/// How long a lack of memory explains why a container that has started again is not ready.
+const KILLED_WITHIN_SECONDS: i64 = 600;
+
+/// The problem of a pod, with the fix. `None` if no problem is known. `replace` is the command that replaces the member,
+/// if the partition can do without its data.
+pub(super) fn pod_problem(replica: &ReplicaObjects, replace: Option<&str>, now: Timestamp) -> Option<String> {
     if let Some(claim) = replica.claim_in("Lost") {
-        let name = claim.name_any();
-        let pods = replica.pod.as_ref().map(|pod| format!(" pod/{}", pod.name_any())).unwrap_or_default();
-        return Some(format!(
-            "the volume of {name} is lost: to replace the member, run `kubectl -n {} delete --wait=false \
-             pvc/{name}{pods}`",
-            claim.namespace().unwrap_or_default()
-        ));
+        let fix = match replace {
+            Some(command) => format!("to replace the member, run {command}"),
+            None => "the partition might need its data, so create its PersistentVolume again".to_owned(),
+        };
+        return Some(format!("the volume of {} is lost: {fix}", claim.name_any()));
     }
     let warning = || replica.warning.clone();
     let Some(pod) = replica.pod.as_deref() else { return warning() };
-    let problem =
-        deleted_claim(replica, pod).or_else(|| unresponsive_node(pod, now)).or_else(|| container(pod));
-    problem.or_else(warning).or_else(|| scheduling(pod))
+    let problem = deleted_claim(replica, pod, replace).or_else(|| unresponsive_node(pod, now));
+    problem.or_else(|| containers(pod, now)).or_else(warning).or_else(|| scheduling(replica, pod))
 }
 
 /// A volume claim that was deleted, but still exists because its pod does.
-fn deleted_claim(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
+fn deleted_claim(replica: &ReplicaObjects, pod: &Pod, replace: Option<&str>) -> Option<String> {
     let claim = replica.claim.as_ref().filter(|claim| claim.metadata.deletion_timestamp.is_some())?;
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
+    let fix = match replace {
+        Some(command) => format!("to replace the member, run {command}"),
+        None => "the partition might need this data, so keep the pod, and set the reclaim policy of the volume to Retain"
+            .to_owned(),
+    };
     Some(format!(
-        "{claim} was deleted, and its data is removed together with pod {pod}: when the other members are ready, run \
-         `kubectl -n {namespace} delete pod/{pod}`",
-        claim = claim.name_any(),
-        namespace = pod.namespace().unwrap_or_default(),
-        pod = pod.name_any()
+        "{} was deleted, and its data is removed together with pod {}: {fix}",
+        claim.name_any(),
+        pod.name_any()
     ))
 }
 
@@ -105,22 +110,47 @@ fn kept_by_finalizers(pod: &Pod) -> Option<String> {
     })
 }
 
-fn container(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?.container_statuses.as_ref()?.first()?;
-    let ContainerStatus { state, last_state, .. } = status;
-    let waiting = state.as_ref()?.waiting.as_ref()?;
-    let reason = waiting.reason.as_deref().filter(|reason| *reason != "ContainerCreating")?;
-    let last = last_state.as_ref().and_then(|state| state.terminated.as_ref());
-    let exit = last.map(|last| format!(" (last exit code {})", last.exit_code)).unwrap_or_default();
-    let message = waiting.message.as_deref().map(|message| format!(": {message}")).unwrap_or_default();
-    Some(format!("pod {}: {reason}{exit}{message}", pod.name_any()))
+/// The problem of the Synod container, or else of a container that admission has added.
+fn containers(pod: &Pod, now: Timestamp) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let all = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    let problems = all.filter_map(|status| Some((&status.name, container(status, now)?)));
+    let (name, problem) = problems.min_by_key(|(name, _)| *name != CONTAINER)?;
+    let which = if name == CONTAINER { String::new() } else { format!(", container {name}") };
+    Some(format!("pod {}{which}: {problem}", pod.name_any()))
 }
 
-fn scheduling(pod: &Pod) -> Option<String> {
+fn container(status: &ContainerStatus, now: Timestamp) -> Option<String> {
+    let ContainerStatus { name, state, last_state, ready, .. } = status;
+    let state = state.as_ref()?;
+    let last = state.terminated.as_ref().or_else(|| last_state.as_ref()?.terminated.as_ref());
+    if let Some(last) = last.filter(|last| !ready && last.reason.as_deref() == Some("OOMKilled")) {
+        let age = last.finished_at.as_ref().map_or(0, |at| now.as_second() - at.0.as_second());
+        if age < KILLED_WITHIN_SECONDS {
+            let limit =
+                if name == CONTAINER { "spec.pod.resources.limits.memory" } else { "its memory limit" };
+            return Some(format!("OOMKilled, because it ran out of memory: raise {limit}"));
+        }
+    }
+    let waiting = state.waiting.as_ref()?;
+    let reason =
+        waiting.reason.as_deref().filter(|it| !["ContainerCreating", "PodInitializing"].contains(it))?;
+    let exit = last.map(|last| format!(" (last exit code {})", last.exit_code)).unwrap_or_default();
+    let message = waiting.message.as_deref().map(|message| format!(": {message}")).unwrap_or_default();
+    Some(format!("{reason}{exit}{message}"))
+}
+
+fn scheduling(replica: &ReplicaObjects, pod: &Pod) -> Option<String> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let scheduled = conditions.iter().find(|condition| condition.type_ == "PodScheduled")?;
     let message = scheduled.message.as_deref().filter(|_| scheduled.status == "False")?;
-    Some(format!("pod {} cannot be scheduled: {message}", pod.name_any()))
+    let fix = match replica.claim_in("Bound") {
+        Some(_) if message.contains("topology spread constraints") => {
+            " To let it start where its volume is, use ScheduleAnyway in spec.pod.topologySpreadConstraints"
+        }
+        _ => "",
+    };
+    Some(format!("pod {} cannot be scheduled: {message}{fix}", pod.name_any()))
 }
 
 #[cfg(test)]
@@ -145,7 +175,7 @@ mod tests {
             desired: true,
             warning: None,
         };
-        pod_problem(&replica, Timestamp::from_second(NOW).unwrap())
+        pod_problem(&replica, Some("`COMMAND`"), Timestamp::from_second(NOW).unwrap())
     }
 
     fn waiting(reason: &str, exit_code: Option<i32>) -> Value {
@@ -219,6 +249,31 @@ mod tests {
     }
 
     #[test]
+    fn pod_problem_names_failed_sidecars_and_a_recent_lack_of_memory() {
+        let mut pod = waiting("PodInitializing", None);
+        assert_eq!(problem_of(pod.clone(), json!({})), None);
+        let mut init = waiting("ErrImagePull", None)["status"]["containerStatuses"].clone();
+        init[0]["name"] = json!("proxy");
+        pod["status"]["initContainerStatuses"] = init;
+        assert_eq!(problem_of(pod, json!({})).unwrap(), "pod p, container proxy: ErrImagePull: try again");
+
+        for (ago, is_ready, is_named) in [(5, false, true), (5, true, false), (700, false, false)] {
+            let mut pod = waiting("", None);
+            let at = Timestamp::from_second(NOW - ago).unwrap().to_string();
+            let status = &mut pod["status"]["containerStatuses"][0];
+            status["lastState"] =
+                json!({"terminated": {"exitCode": 137, "reason": "OOMKilled", "finishedAt": at}});
+            (status["state"], status["ready"]) = (json!({"running": {}}), json!(is_ready));
+            let message = problem_of(pod, json!({}));
+            assert_eq!(
+                message.is_some_and(|it| it.starts_with("pod p: OOMKilled")),
+                is_named,
+                "{ago}, {is_ready}"
+            );
+        }
+    }
+
+    #[test]
     fn pod_problem_prefers_events_to_the_scheduling_condition() {
         let unscheduled = json!({"metadata": {"name": "p"}, "status": {"conditions": [
             {"type": "PodScheduled", "status": "False", "message": "unbound claims"},
@@ -231,7 +286,7 @@ mod tests {
             let warning = Some("quota".to_owned());
             let replica =
                 ReplicaObjects { ordinal: 0, pod: pod.map(Arc::new), claim: None, desired: true, warning };
-            let message = pod_problem(&replica, Timestamp::from_second(NOW).unwrap());
+            let message = pod_problem(&replica, None, Timestamp::from_second(NOW).unwrap());
             assert_eq!(message.as_deref(), Some(expected));
         }
     }
@@ -256,10 +311,7 @@ mod tests {
             (
                 json!({"metadata": {"name": "p"}}),
                 lost,
-                Some(
-                    "the volume of data-p is lost: to replace the member, run `kubectl -n n delete --wait=false \
-                     pvc/data-p pod/p`",
-                ),
+                Some("the volume of data-p is lost: to replace the member, run `COMMAND`"),
             ),
             (
                 json!({"metadata": {"name": "p"}}),

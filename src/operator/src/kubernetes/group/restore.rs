@@ -1,15 +1,69 @@
-//! Volumes of a deleted group with the same name. Pure.
+//! Volumes with the data of another group. Pure.
 //!
-//! A StatefulSet uses every volume claim that has the right name. So a new group would start on the volumes of the
+//! A StatefulSet uses every volume claim that has the right name. So a new group would start on the volumes of a
 //! deleted one. Each claim is annotated with the UID of the group whose data it has, and the operator creates no pods
 //! until the user has decided: `spec.storage.restoreFrom` brings the data back, and deleting the claims starts empty.
+//!
+//! An annotation can be missing or wrong. So pods also report what is on their volumes, before a partition is bootstrapped.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::{ProtocolSpec, labels};
+use synod_api::{PartitionGroupSpec, ProtocolSpec, labels, names};
+use synod_proto::admin::v1::StoredReplica;
 
 use super::Scope;
 use super::lookup::PartitionObjects;
+use super::observe::ObservedPartition;
+use synod_controller::membership::{Node, Replica};
+
+/// How to start empty without a loss of data.
+const START_EMPTY: &str = "to start empty, use another name for the group";
+
+/// Whether a new StatefulSet could use the claims of a partition.
+pub(super) fn has_own_claims(scope: &Scope, objects: &PartitionObjects, spec: &PartitionGroupSpec) -> bool {
+    let mut claims = objects.replicas.iter().filter_map(|replica| replica.claim.as_deref());
+    claims.all(|it| {
+        problem(scope, it, spec.partitions).or_else(|| protocol_problem(it, &spec.protocol)).is_none()
+    })
+}
+
+/// Why a partition must not start, with the fix: none of its replicas has data, but a volume has other data.
+pub(super) fn unused_data(
+    scope: &Scope,
+    objects: &PartitionObjects,
+    observed: &ObservedPartition,
+) -> Option<String> {
+    let is_empty = |node: &Node| matches!(node.replica, Replica::Uninitialized | Replica::Waiting { .. });
+    let is_own = |it: &StoredReplica| {
+        it.directory == scope.data_of && it.group == scope.label() && it.partition == objects.id.get()
+    };
+    let mut desired =
+        observed.observation.nodes.iter().filter(|node| node.desired || node.running().is_some());
+    if !desired.all(is_empty) || observed.stored.iter().any(|(_, stored)| is_own(stored)) {
+        return None;
+    }
+    let (ordinal, stored) = observed.stored.iter().min_by_key(|(_, it)| it.directory != scope.data_of)?;
+    let StoredReplica { directory, group, partition } = stored;
+    let claim = names::volume_claim(&scope.name, objects.id, *ordinal);
+    Some(if *group != scope.label() {
+        let (namespace, name) = group.split_once('/').unwrap_or_default();
+        format!(
+            "{claim} has the data of group \"{name}\" in namespace \"{namespace}\", and data cannot move to another name \
+             or namespace: restore the volumes there, and create that group with spec.storage.restoreFrom: {directory}; \
+             to start empty, use other volumes"
+        )
+    } else if *partition != objects.id.get() {
+        format!(
+            "{claim} has the data of partition {partition}: bind each volume to the claim that it had before"
+        )
+    } else {
+        format!(
+            "{claim} has the data of a deleted group with the same name: to bring the data back, delete this group and \
+             create it again with the earlier spec.partitions and spec.protocol, and with spec.storage.restoreFrom: \
+             {directory}; {START_EMPTY}"
+        )
+    })
+}
 
 /// Why no StatefulSet can be created, with the options of the user. `None` if there are no volumes of another group.
 pub(super) fn kept_volumes(scope: &Scope, objects: &[PartitionObjects], partitions: u32) -> Option<String> {
@@ -50,7 +104,7 @@ fn protocol_problem(claim: &PersistentVolumeClaim, spec: &ProtocolSpec) -> Optio
 }
 
 fn problem(scope: &Scope, claim: &PersistentVolumeClaim, partitions: u32) -> Option<String> {
-    let Scope { namespace, name, data_of, .. } = scope;
+    let data_of = &scope.data_of;
     // Claims without this annotation were created by the user.
     let owner = claim.annotations().get(labels::DATA_OF)?;
     let of_owner = claim.annotations().get(labels::PARTITIONS).cloned().unwrap_or_default();
@@ -64,9 +118,7 @@ fn problem(scope: &Scope, claim: &PersistentVolumeClaim, partitions: u32) -> Opt
     }
     Some(format!(
         "{claim_name} has the data of a deleted group with the same name: to bring the data back, delete this group and \
-         create it again with spec.partitions: {of_owner} and spec.storage.restoreFrom: {owner}; to start empty, run \
-         `kubectl -n {namespace} delete pvc --selector {}={name}`",
-        labels::GROUP
+         create it again with spec.partitions: {of_owner} and spec.storage.restoreFrom: {owner}; {START_EMPTY}"
     ))
 }
 
@@ -117,8 +169,8 @@ mod tests {
         assert_eq!(
             message,
             "data-sample-p0-0 has the data of a deleted group with the same name: to bring the data back, delete this \
-             group and create it again with spec.partitions: 3 and spec.storage.restoreFrom: old; to start empty, run \
-             `kubectl -n shop delete pvc --selector synod.dev/group=sample`"
+             group and create it again with spec.partitions: 3 and spec.storage.restoreFrom: old; to start empty, use \
+             another name for the group"
         );
         assert_eq!(kept("old", claim("old", "3"), false), None, "the user has decided");
         let other = kept("old", claim("old", "5"), false).unwrap();

@@ -12,46 +12,55 @@ use serde_json::json;
 use synod_api::{PartitionGroup, REPLICAS_MAX, VolumePolicy, labels, names};
 
 use super::act::Task;
-use super::lookup::{PartitionObjects, belongs_to};
+use super::lookup::belongs_to;
 use super::{Context, Scope};
 
 /// Sets the owners of all claims of the group, also of those that were retained without a pod. A group that is paused or
 /// invalid only gives up claims.
+///
+/// `has_other_data`: the volumes have the data of another group. The status then advises to delete this group, so it gives
+/// up its claims, and no longer marks them as its own.
 pub(super) async fn set_owners(
     context: &Context,
+    scope: &Scope,
     group: &PartitionGroup,
-    objects: &[PartitionObjects],
+    tasks: &[Task<'_>],
     is_read_only: bool,
+    has_other_data: bool,
 ) -> Result<(), kube::Error> {
-    let scope = Scope::of(group);
-    let deletes = group.spec.storage.when_deleted == VolumePolicy::Delete;
+    let deletes = group.spec.storage.when_deleted == VolumePolicy::Delete && !has_other_data;
     if deletes && is_read_only {
         return Ok(());
     }
-    let owner = group.owner_ref(&()).filter(|_| deletes);
-    // Without a StatefulSet, the user might still have to decide about the claims of a deleted group.
-    for (partition, set) in
-        objects.iter().filter_map(|partition| Some((partition, partition.set.as_deref()?)))
-    {
+    for Task { objects, observed, .. } in tasks {
+        // Without a StatefulSet, the user might still have to decide about the claims of a deleted group.
+        let Some(set) = objects.set.as_deref() else { continue };
         // Until the operator has changed the policy of a StatefulSet from an earlier release, Kubernetes adds it again.
         let is_unwanted = |it: &OwnerReference| {
             it.uid == scope.uid || (!is_read_only && Some(&it.uid) == set.meta().uid.as_ref())
         };
         for ordinal in 0..REPLICAS_MAX {
-            let name = names::volume_claim(&scope.name, partition.id, ordinal);
+            let name = names::volume_claim(&scope.name, objects.id, ordinal);
             let claim = context.cache.claims.get(&ObjectRef::new(&name).within(&scope.namespace));
-            let Some(claim) = claim.filter(|claim| has_data_of(claim, &scope)) else { continue };
+            let Some(claim) = claim.filter(|claim| has_data_of(claim, scope)) else { continue };
+            let is_owned = belongs_to(&*claim, &scope.uid);
+            let is_marked = claim.annotations().get(labels::DATA_OF) == Some(&scope.uid);
+            // Only a leader shows that a claim which this group has not created is in its use.
+            let owns = deletes && (is_owned || is_marked || observed.observation.leader().is_some());
+            let is_mismarked = is_marked && has_other_data && objects.bootstrap_configuration == Ok(None);
             let mut owners = claim.owner_references().to_vec();
             owners.retain(|it| !is_unwanted(it));
-            owners.extend(owner.clone());
-            if owners.len() == claim.owner_references().len() && deletes == belongs_to(&*claim, &scope.uid) {
+            owners.extend(group.owner_ref(&()).filter(|_| owns));
+            if owners.len() == claim.owner_references().len() && owns == is_owned && !is_mismarked {
                 continue;
             }
+            let removed = if is_mismarked { json!({labels::DATA_OF: null}) } else { json!({}) };
             // A merge patch replaces the whole list, so it must apply to the version that was read.
-            let patch =
-                json!({"metadata": {"ownerReferences": owners, "resourceVersion": claim.resource_version()}});
+            let patch = json!({"metadata": {
+                "ownerReferences": owners, "annotations": removed, "resourceVersion": claim.resource_version(),
+            }});
             let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER);
-            unless_changed(api(context, &scope).patch(&name, &parameters, &Patch::Merge(patch)).await)?;
+            unless_changed(api(context, scope).patch(&name, &parameters, &Patch::Merge(patch)).await)?;
         }
     }
     Ok(())

@@ -13,11 +13,11 @@ use synod_proto::controller::v1 as wire;
 
 use super::super::condition::merge;
 use super::certificates::Certificates;
-use super::lookup::PartitionObjects;
+use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use super::pod_problem::pod_problem;
-use super::{Scope, fault_tolerance, registers};
+use super::{Scope, fault_tolerance, generation, registers, replacement};
 use synod_controller::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
@@ -40,6 +40,8 @@ pub(super) struct Report<'a> {
     pub(super) volume_problem: Option<String>,
     /// Why an object could not be written.
     pub(super) write_error: Option<String>,
+    /// What must still happen until the spec is applied.
+    pub(super) pending: Option<String>,
     pub(super) now: Timestamp,
 }
 
@@ -56,8 +58,16 @@ impl Report<'_> {
             .map(|(position, partition)| self.partition(position, partition, before.partitions.get(position)))
             .collect();
         let versions = self.observed.iter().flat_map(|observed| observed.versions.values());
+        let is_applied = generation::was_applied(self.group) || (view.ready && self.unapplied().is_none());
+        let is_adopted = spec.storage.restore_from.is_none() && self.scope.data_of != self.scope.uid;
         let mut status = PartitionGroupStatus {
             observed_generation: self.group.metadata.generation,
+            applied_generation: if is_applied {
+                self.group.metadata.generation
+            } else {
+                before.applied_generation
+            },
+            adopted_from: is_adopted.then(|| self.scope.data_of.clone()),
             selector: labels::pod_selector(&self.scope.name),
             version: oldest(versions).cloned(),
             feature_level: self.feature_level().or(before.feature_level),
@@ -90,6 +100,28 @@ impl Report<'_> {
             matches!(step, Some(Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }))
         };
         !problems.is_empty() && problems.iter().all(raises)
+    }
+
+    /// The reason and the message if the current generation of the spec is not applied.
+    fn unapplied(&self) -> Option<(&'static str, String)> {
+        if generation::was_applied(self.group) {
+            return None;
+        }
+        let obstacle = [&self.rejected, &self.write_error, &self.volume_problem].into_iter().flatten().next();
+        match (obstacle, &self.pending) {
+            (Some(obstacle), _) => Some((reasons::NOT_APPLIED, truncated(obstacle))),
+            (None, Some(pending)) if self.group.spec.paused => {
+                Some((reasons::NOT_APPLIED, truncated(&format!("{pending}: set spec.paused to false"))))
+            }
+            (None, pending) => pending.as_ref().map(|pending| (reasons::APPLYING, truncated(pending))),
+        }
+    }
+
+    /// The problem of the pod of a replica in the partition at this position.
+    fn problem_of_pod(&self, position: usize, replica: &ReplicaObjects) -> Option<String> {
+        let (objects, observed) = self.objects.get(position).zip(self.observed.get(position))?;
+        let replace = replacement::command(self.scope, objects.id, replica.ordinal, &observed.observation);
+        pod_problem(replica, replace.as_deref(), self.now)
     }
 
     /// The group as clients see it, and its problems.
@@ -182,7 +214,7 @@ impl Report<'_> {
                 .replicas
                 .iter()
                 .find(|replica| self.scope.node(objects.id, replica.ordinal) == member.node);
-            pod_problem(replica?, self.now)
+            self.problem_of_pod(position, replica?)
         });
         let message = Some(member.message.clone()).filter(|message| !message.is_empty());
         let versions = self.observed.get(position).map(|observed| &observed.versions);
@@ -252,10 +284,11 @@ impl Report<'_> {
     /// The first problem of a pod, if a member is not ready.
     fn pod_problem(&self, partitions: &[PartitionStatus]) -> Option<String> {
         let mut members = partitions.iter().flat_map(|partition| &partition.members);
-        let mut pods = self.objects.iter().flat_map(|objects| &objects.replicas);
+        let objects = self.objects.iter().enumerate();
+        let mut pods = objects.flat_map(|(position, it)| it.replicas.iter().map(move |pod| (position, pod)));
         members
             .any(|member| !member.ready)
-            .then(|| pods.find_map(|replica| pod_problem(replica, self.now)))
+            .then(|| pods.find_map(|(position, replica)| self.problem_of_pod(position, replica)))
             .flatten()
     }
 }

@@ -1,49 +1,93 @@
 //! Sizes of the volumes.
 //!
 //! A volume that cannot be expanded does not affect the rest of the group: the condition `Degraded` has the cause and the
-//! fix, and everything else continues.
+//! fix, and everything else continues. New claims have the size of the spec, so such volumes grow when their members are
+//! replaced.
 
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use synod_api::names;
 
-use super::super::apply::api_message;
+use super::super::apply::{ApplyError, api_message};
 use super::super::difference::thousandths;
-use super::Scope;
 use super::lookup::PartitionObjects;
+use super::observe::ObservedPartition;
+use super::{Scope, replacement};
 
 /// Types of the conditions that Kubernetes sets while it retries a failed expansion.
 const EXPANSION_FAILED: [&str; 2] = ["ControllerResizeError", "NodeResizeError"];
 
-/// Requests `size` for all volumes that can have it. This includes volumes of new replicas, because the claim template
-/// of a StatefulSet is immutable. Returns the first problem, with the fix.
+/// Requests `size` for all volumes that can have it. Returns the first problem, with the fix.
 pub(super) async fn resize(
     client: &Client,
     scope: &Scope,
     objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
     size: &str,
 ) -> Option<String> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &scope.namespace);
     let mut problem = None;
-    // An unbound claim cannot be changed.
-    let replicas = objects.iter().flat_map(|partition| &partition.replicas);
-    for claim in replicas.filter_map(|replica| replica.claim_in("Bound")) {
-        let failure = if needs_request(claim, size) {
-            let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
-            let parameters = PatchParams {
-                field_manager: Some(names::PARTITION_GROUP_FIELD_MANAGER.to_owned()),
-                ..PatchParams::default()
+    for (partition, observed) in objects.iter().zip(observed) {
+        for replica in &partition.replicas {
+            // An unbound claim cannot be changed.
+            let Some(claim) = replica.claim_in("Bound") else { continue };
+            let failure = if needs_request(claim, size) {
+                let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+                let parameters = PatchParams {
+                    field_manager: Some(names::PARTITION_GROUP_FIELD_MANAGER.to_owned()),
+                    ..PatchParams::default()
+                };
+                let patched = api.patch(&claim.name_any(), &parameters, &Patch::Merge(patch)).await;
+                patched.err().map(|error| api_message(&error))
+            } else {
+                expansion_failure(claim, size)
             };
-            let patched = api.patch(&claim.name_any(), &parameters, &Patch::Merge(patch)).await;
-            patched.err().map(|error| api_message(&error))
-        } else {
-            expansion_failure(claim, size)
-        };
-        problem = problem.or_else(|| failure.map(|why| describe(claim, size, &why)));
+            if problem.is_none()
+                && let Some(why) = failure
+            {
+                let has_size = partition.set.as_deref().is_some_and(|set| creates_claims_of(set, size));
+                let replace =
+                    replacement::command(scope, partition.id, replica.ordinal, &observed.observation);
+                problem = Some(describe(claim, size, &why, replace.filter(|_| has_size)));
+            }
+        }
     }
     problem
+}
+
+/// The size in the claim template of a StatefulSet.
+pub(super) fn template_size(set: &StatefulSet) -> Option<&str> {
+    requested(set.spec.volume_claim_templates.as_ref()?.first()?)
+}
+
+/// Whether the new claims of a StatefulSet have this size.
+pub(super) fn creates_claims_of(set: &StatefulSet, size: &str) -> bool {
+    // The API server can choose another notation, and rounds up fractions of a byte.
+    let bytes = |size| thousandths(size).map(|amount| amount.div_ceil(1_000));
+    template_size(set).and_then(bytes).zip(bytes(size)).is_none_or(|(template, size)| template == size)
+}
+
+/// Deletes a StatefulSet and leaves its pods running, because its claim template is immutable. The next reconciliation
+/// creates another one, which adopts the pods.
+pub(super) async fn delete_set(client: &Client, scope: &Scope, set: &StatefulSet) -> Result<(), ApplyError> {
+    if set.metadata.deletion_timestamp.is_some() {
+        return Ok(());
+    }
+    let (api, name) = (Api::<StatefulSet>::namespaced(client.clone(), &scope.namespace), set.name_any());
+    tracing::info!(
+        group = scope.label(),
+        name,
+        "replacing the StatefulSet to change the size of new volumes"
+    );
+    let preconditions = Some(Preconditions { uid: set.uid(), resource_version: None });
+    match api.delete(&name, &DeleteParams { preconditions, ..DeleteParams::orphan() }).await {
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+        Err(source) => Err(ApplyError::WriteFailed { kind: "StatefulSet".to_owned(), name, source }),
+        Ok(_) => Ok(()),
+    }
 }
 
 /// Whether the claim must request this size: it is larger than the requested one, or replaces a larger request that is
@@ -65,10 +109,11 @@ fn expansion_failure(claim: &PersistentVolumeClaim, size: &str) -> Option<String
     is_smaller.then(|| failed.message.clone().unwrap_or_else(|| failed.type_.clone()))
 }
 
-fn describe(claim: &PersistentVolumeClaim, size: &str, why: &str) -> String {
+fn describe(claim: &PersistentVolumeClaim, size: &str, why: &str, replace: Option<String>) -> String {
     let current = capacity(claim).or_else(|| requested(claim)).unwrap_or("its current size");
+    let replace = replace.map(|command| format!("replace its member with {command}, ")).unwrap_or_default();
     format!(
-        "cannot expand the volume of {} to {size}: set spec.storage.size back to {current}, or fix the cause: {why}",
+        "cannot expand the volume of {} to {size}: {replace}set spec.storage.size back to {current}, or fix the cause: {why}",
         claim.name_any()
     )
 }
@@ -128,7 +173,7 @@ mod tests {
         assert_eq!(expansion_failure(&failed, "10Gi"), None);
         assert_eq!(expansion_failure(&claim("20Gi", "10Gi", "Resizing"), "20Gi"), None);
         assert_eq!(
-            describe(&failed, "20Gi", "no space in the pool"),
+            describe(&failed, "20Gi", "no space in the pool", None),
             "cannot expand the volume of data-sample-p0-0 to 20Gi: set spec.storage.size back to 10Gi, or fix the \
              cause: no space in the pool"
         );

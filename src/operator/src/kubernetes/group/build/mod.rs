@@ -2,7 +2,9 @@
 
 mod network;
 mod pods;
+mod requests;
 mod sets;
+mod spread;
 
 #[cfg(test)]
 mod tests;
@@ -19,6 +21,7 @@ use kube::api::ObjectMeta;
 use synod_api::{PartitionGroupSpec, labels, names};
 use synod_types::PartitionId;
 
+pub(super) use self::requests::with_default_requests;
 use super::{ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope};
 
 /// The desired objects of a group.
@@ -35,8 +38,7 @@ pub(super) struct PartitionSize {
     pub(super) id: PartitionId,
     /// Number of pods.
     pub(super) pods: u32,
-    /// Volume size in the claim template of the existing StatefulSet, which is immutable. Volumes are expanded claim by
-    /// claim.
+    /// Volume size in the claim template of the existing StatefulSet, which is immutable.
     pub(super) claimed: Option<String>,
     /// Whether that template has no annotations, because release `cd5f0c6` created it.
     pub(super) is_unannotated: bool,

@@ -1,13 +1,10 @@
 //! Pod template of a partition.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::api::core::v1::{
     Capabilities, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, ObjectFieldSelector,
-    PodSecurityContext, PodTemplateSpec, Probe, SeccompProfile, SecretVolumeSource, SecurityContext,
-    TopologySpreadConstraint, Volume, VolumeMount,
+    PodSecurityContext, PodTemplateSpec, Probe, SeccompProfile, SecretVolumeSource, SecurityContext, Volume,
+    VolumeMount,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
 use synod_api::{
@@ -16,8 +13,10 @@ use synod_api::{
 };
 use synod_types::PartitionId;
 
-use super::super::{ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope};
-use super::pod_labels;
+use super::super::{
+    ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, CONTAINER, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope,
+};
+use super::spread;
 
 /// Mount path of the data volume.
 const VOLUME_PATH: &str = "/var/lib/synod";
@@ -45,11 +44,6 @@ pub(super) fn template(
     let container = container(scope, spec, &pod, image, partition);
     let volumes = encrypts(spec).then(|| vec![tls_volume(&scope.name, partition)]);
     let account = pod.service_account_name.clone().unwrap_or_else(|| scope.name.clone());
-    let spread = if pod.topology_spread_constraints.is_empty() {
-        spread(&scope.name, partition)
-    } else {
-        pod.topology_spread_constraints
-    };
     let spec = k8s_openapi::api::core::v1::PodSpec {
         containers: vec![container],
         volumes,
@@ -60,9 +54,13 @@ pub(super) fn template(
         security_context: Some(pod.security_context.unwrap_or_else(security)),
         termination_grace_period_seconds: Some(GRACE_SECONDS),
         node_selector: Some(pod.node_selector).filter(|selector| !selector.is_empty()),
-        affinity: pod.affinity,
+        affinity: Some(spread::affinity(&scope.name, partition, pod.affinity)),
         tolerations: some(pod.tolerations),
-        topology_spread_constraints: Some(spread),
+        topology_spread_constraints: some(spread::constraints(
+            &scope.name,
+            partition,
+            pod.topology_spread_constraints,
+        )),
         priority_class_name: pod.priority_class_name,
         ..Default::default()
     };
@@ -101,7 +99,7 @@ fn container(
     let mut env = variables(scope, spec, partition);
     env.extend(pod.env.iter().cloned());
     Container {
-        name: "synod".to_owned(),
+        name: CONTAINER.to_owned(),
         image: Some(pod.image.clone().unwrap_or_else(|| image.to_owned())),
         args: Some(vec!["node".to_owned()]),
         env: Some(env),
@@ -182,6 +180,7 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
         EnvVar { name: "SYNOD_POD".to_owned(), value_from: Some(own_name), ..EnvVar::default() },
         value("SYNOD_NODE_NAME", format!("{}/$(SYNOD_POD)", scope.namespace)),
         value("SYNOD_DATA_DIR", format!("{VOLUME_PATH}/{}", scope.data_of)),
+        value("SYNOD_VOLUME_DIR", VOLUME_PATH.to_owned()),
         value("SYNOD_CLIENT_LISTEN", format!("[::]:{CLIENT_PORT}")),
         value("SYNOD_PEER_LISTEN", format!("[::]:{PEER_PORT}")),
         value("SYNOD_ADMIN_LISTEN", format!("[::]:{ADMIN_PORT}")),
@@ -242,26 +241,4 @@ fn security() -> PodSecurityContext {
         }),
         ..PodSecurityContext::default()
     }
-}
-
-/// Spreads the replicas of a partition over Kubernetes nodes, so that it stays available when one node fails, and over
-/// zones if there are any. The constraints must differ in strictness: the scheduler ignores `ScheduleAnyway`
-/// constraints on nodes that lack one of the topology labels, and few clusters have zones.
-fn spread(group: &str, partition: PartitionId) -> Vec<TopologySpreadConstraint> {
-    let over = |topology_key: &str, when_unsatisfiable: &str| TopologySpreadConstraint {
-        max_skew: 1,
-        topology_key: topology_key.to_owned(),
-        when_unsatisfiable: when_unsatisfiable.to_owned(),
-        // Cordoned and failed nodes accept no pods, so they do not count.
-        node_taints_policy: Some("Honor".to_owned()),
-        label_selector: Some(LabelSelector {
-            match_labels: Some(BTreeMap::from_iter(pod_labels(group, partition))),
-            ..LabelSelector::default()
-        }),
-        ..TopologySpreadConstraint::default()
-    };
-    vec![
-        over("kubernetes.io/hostname", "DoNotSchedule"),
-        over("topology.kubernetes.io/zone", "ScheduleAnyway"),
-    ]
 }

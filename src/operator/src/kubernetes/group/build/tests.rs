@@ -64,27 +64,18 @@ fn pods_comply_with_restricted_pod_security() {
 }
 
 #[test]
-fn pods_spread_over_nodes_unless_the_spec_has_other_constraints() {
-    let spread = |text: &str| {
-        let set = json_of(&built(text).sets[1]);
-        set["spec"]["template"]["spec"]["topologySpreadConstraints"].as_array().unwrap().clone()
-    };
-    let default = spread("{partitions: 2}");
-    let rule = |position: usize| {
-        (default[position]["topologyKey"].as_str(), default[position]["whenUnsatisfiable"].as_str())
-    };
-    assert_eq!(rule(0), (Some("kubernetes.io/hostname"), Some("DoNotSchedule")));
-    assert_eq!(rule(1), (Some("topology.kubernetes.io/zone"), Some("ScheduleAnyway")));
+fn replicas_of_a_partition_prefer_other_nodes_and_zones_and_require_none() {
+    let set = json_of(&built("{partitions: 2}").sets[1]);
+    let pod = &set["spec"]["template"]["spec"];
+    let selector = json!({"matchLabels": {"synod.dev/group": "sample", "synod.dev/partition": "1"}});
+    let preferred = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(
+        |key| json!({"weight": 100, "podAffinityTerm": {"topologyKey": key, "labelSelector": selector}}),
+    );
     assert_eq!(
-        default[0]["labelSelector"]["matchLabels"]["synod.dev/partition"],
-        json!("1"),
-        "each partition alone"
+        pod["affinity"],
+        json!({"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": preferred}})
     );
-    let own = spread(
-        "{partitions: 2, pod: {topologySpreadConstraints: [{maxSkew: 2, topologyKey: rack, whenUnsatisfiable: \
-         ScheduleAnyway}]}}",
-    );
-    assert_eq!((own.len(), &own[0]["topologyKey"]), (1, &json!("rack")));
+    assert_eq!(pod["topologySpreadConstraints"], Value::Null);
 }
 
 /// The ingress rules of partition 1.
@@ -305,6 +296,11 @@ fn pod_template_contains_all_other_pod_settings_of_the_spec() {
     (pod["annotations"], pod["resources"]) = (annotations.clone(), resources.clone());
     let set = json_of(&built(&format!("{{partitions: 2, pod: {pod}}}")).sets[0]);
     let template = &set["spec"]["template"];
+    let mut template = template.clone();
+    let anti_affinity = template["spec"]["affinity"]["podAntiAffinity"].as_object_mut().unwrap();
+    anti_affinity
+        .remove("preferredDuringSchedulingIgnoredDuringExecution")
+        .expect("the operator adds its own");
     for (name, value) in settings.as_object().unwrap() {
         assert_eq!(template["spec"][name], *value, "{name}");
     }

@@ -84,6 +84,7 @@ pub(super) async fn reconcile(
         field_manager: objects::PARTITION_GROUP_FIELD_MANAGER,
         namespace: scope.namespace.clone(),
         owner: super::owner(group),
+        is_dry_run: is_read_only,
     };
     let store = CertificateStore { scope, cache: &context.cache, writer, now };
     let mut certificates = Certificates::default();

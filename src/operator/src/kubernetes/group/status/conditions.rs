@@ -8,7 +8,7 @@ use super::super::access::access_controlled;
 use super::super::certificates::Certificates;
 use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
-use super::super::state_pressure;
+use super::super::{limits, placement, state_pressure};
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
 use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::message::{Problem, join_names, summarize};
@@ -48,7 +48,7 @@ impl Report<'_> {
             None => NewCondition::new(conditions::SPEC_REJECTED, false, reasons::RECONCILED, ""),
         };
         let paused = if self.group.spec.paused {
-            let message = "the operator changes nothing while spec.paused is true";
+            let message = "the operator only renews certificates while spec.paused is true";
             NewCondition::new(conditions::PAUSED, true, reasons::PAUSED_BY_SPEC, message)
         } else {
             NewCondition::new(conditions::PAUSED, false, reasons::RECONCILED, "")
@@ -56,9 +56,9 @@ impl Report<'_> {
         let certificates_ready = self.certificates_ready();
         let access = access_controlled(&self.group.spec.security, self.group.spec.atomix_2019.is_some());
         let partitions_observed = self.objects.iter().zip(self.observed);
-        let state_pressure = state_pressure::condition(
-            partitions_observed.map(|(objects, observed)| (objects.id, &observed.observation)),
-        );
+        let state_pressure = state_pressure::condition(partitions_observed.map(|(objects, observed)| {
+            (objects.id, &observed.observation, limits::limiting_memory(&self.group.spec, objects))
+        }));
         let progressing = self.progressing(partitions);
         vec![
             ready,
@@ -74,10 +74,10 @@ impl Report<'_> {
     }
 
     fn ready(&self, is_ready: bool, reason: &'static str, message: String) -> NewCondition {
-        let ready = if is_ready {
-            NewCondition::new(conditions::READY, true, reasons::RECONCILED, "all members are ready")
-        } else {
-            NewCondition::new(conditions::READY, false, reason, message)
+        let ready = match self.unapplied() {
+            _ if !is_ready => NewCondition::new(conditions::READY, false, reason, message),
+            Some((reason, message)) => NewCondition::new(conditions::READY, false, reason, message),
+            None => NewCondition::new(conditions::READY, true, reasons::RECONCILED, "all members are ready"),
         };
         match &self.certificates.problem {
             _ if let Some(problem) = &self.kept_volumes => {
@@ -126,6 +126,9 @@ impl Report<'_> {
                 reasons::SNAPSHOTS_FAILED,
                 summarize("", &snapshot_problems),
             ),
+            _ if is_ready && let Some(problem) = placement::shared_node(self.scope, self.observed) => {
+                NewCondition::new(conditions::DEGRADED, true, reasons::SHARED_NODE, truncated(&problem))
+            }
             _ => NewCondition::new(conditions::DEGRADED, false, reasons::RECONCILED, ""),
         }
     }
@@ -191,6 +194,9 @@ impl Report<'_> {
                 reasons::BOOTSTRAPPING,
                 "waiting for the first leader of each partition",
             ),
+            false if let Some((reasons::APPLYING, message)) = self.unapplied() => {
+                NewCondition::new(conditions::PROGRESSING, true, reasons::APPLYING, message)
+            }
             false => NewCondition::new(conditions::PROGRESSING, false, reasons::RECONCILED, ""),
         }
     }

@@ -6,7 +6,6 @@ use synod_api::manifest::{self, Object};
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::*;
-use crate::kubernetes::group::lookup::ReplicaObjects;
 use synod_controller::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running,
 };
@@ -113,6 +112,7 @@ fn status_of_all(
         kept_volumes: None,
         volume_problem: None,
         write_error: None,
+        pending: None,
         now: Timestamp::from_second(1_800_000_000).unwrap(),
     };
     report.status()
@@ -287,6 +287,7 @@ fn message_contains_the_pod_problem() {
         message: Some("no such image: mine:2".into()),
     };
     let container = ContainerStatus {
+        name: "synod".into(),
         state: Some(ContainerState { waiting: Some(waiting), ..ContainerState::default() }),
         ..ContainerStatus::default()
     };
@@ -310,6 +311,28 @@ fn message_contains_the_pod_problem() {
 }
 
 #[test]
+fn message_advises_to_delete_a_volume_only_if_a_majority_has_the_data() {
+    let deleted = serde_json::json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
+    let lost = serde_json::json!({"status": {"phase": "Lost"}});
+    for claim in [deleted, lost] {
+        for (available, has_leader, advises) in
+            [(&[0, 1][..], true, true), (&[0, 2], true, false), (&[0], false, false)]
+        {
+            let mut objects = objects(true);
+            objects.replicas[2].pod = Some(std::sync::Arc::default());
+            objects.replicas[2].claim =
+                Some(std::sync::Arc::new(serde_json::from_value(claim.clone()).unwrap()));
+            let wait = plan(Step::Wait("waiting".into()), Rollout::Nothing);
+            let status =
+                status_of(&group("{partitions: 1}"), &objects, &observed(available, has_leader, 0), &wait);
+            let text = message(&status, "Ready");
+            assert_eq!(text.contains("kubectl"), advises, "{available:?}: {text}");
+            assert_eq!(text.contains("might need"), !advises, "{available:?}: {text}");
+        }
+    }
+}
+
+#[test]
 fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
     let group = group("{partitions: 1, paused: true}");
     let (objects, observed) = (objects(true), observed(&[0, 1, 2], true, 0));
@@ -325,19 +348,22 @@ fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
         kept_volumes: None,
         volume_problem: None,
         write_error: Some("Service \"sample\" exists".into()),
+        pending: None,
         now: Timestamp::from_second(1_800_000_000).unwrap(),
     };
     let status = report.status();
-    assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled");
+    assert_eq!(status_and_reason(&status, "Ready"), "False NotApplied");
     assert_eq!(status_and_reason(&status, "SpecRejected"), "True InvalidSpec");
     assert_eq!(status_and_reason(&status, "Degraded"), "True CannotWrite");
     assert_eq!(status_and_reason(&status, "Paused"), "True PausedBySpec");
     let changed: Vec<_> =
         changed_conditions(None, &status).into_iter().map(|condition| condition.type_).collect();
-    assert_eq!(
-        changed,
-        ["Ready", "Degraded", "CertificatesReady", "AccessControlled", "SpecRejected", "Paused"]
-    );
+    assert_eq!(changed, ["Degraded", "CertificatesReady", "AccessControlled", "SpecRejected", "Paused"]);
+
+    let mut applied = group.clone();
+    applied.status = Some(PartitionGroupStatus { applied_generation: Some(4), ..status });
+    let status = Report { group: &applied, ..report }.status();
+    assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled", "this generation was applied before");
 }
 
 #[test]
@@ -356,6 +382,7 @@ fn conditions_report_kept_volumes_and_volumes_that_cannot_grow() {
             kept_volumes: kept.map(str::to_owned),
             volume_problem: problem.map(str::to_owned),
             write_error: None,
+            pending: None,
             now: Timestamp::from_second(1_800_000_000).unwrap(),
         };
         report.status()
@@ -364,7 +391,7 @@ fn conditions_report_kept_volumes_and_volumes_that_cannot_grow() {
     assert_eq!(status_and_reason(&blocked, "Ready"), "False VolumesKept");
     assert_eq!(message(&blocked, "Ready"), "restore or delete them");
     let full = status(observed(&[0, 1, 2], true, 0), None, Some("set the size back"));
-    assert_eq!(status_and_reason(&full, "Ready"), "True Reconciled");
+    assert_eq!(status_and_reason(&full, "Ready"), "False NotApplied");
     assert_eq!(status_and_reason(&full, "Degraded"), "True VolumesNotExpanded");
     assert_eq!(message(&full, "Degraded"), "set the size back");
 }
@@ -386,6 +413,7 @@ fn certificates_ready_is_false_with_the_fix_for_a_rejected_certificate() {
             kept_volumes: None,
             volume_problem: None,
             write_error: None,
+            pending: None,
             now: Timestamp::from_second(1_800_000_000).unwrap(),
         };
         let status = report.status();

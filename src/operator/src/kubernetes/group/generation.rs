@@ -1,0 +1,46 @@
+//! Whether the current spec of a group is applied. Pure.
+//!
+//! A generation that was applied once stays applied. So `Ready` does not change while the operator repairs an object, or
+//! updates the pods to its own version.
+
+use kube::ResourceExt as _;
+use synod_api::{PartitionGroup, UpdateType, conditions};
+
+use super::Scope;
+use super::act::Task;
+use super::plan::pod_state;
+use synod_controller::membership::Step;
+
+/// Whether the status says that the current generation was applied. Earlier releases say so only with `Ready`.
+pub(super) fn was_applied(group: &PartitionGroup) -> bool {
+    let Some((status, generation)) = group.status.as_ref().zip(group.metadata.generation) else {
+        return false;
+    };
+    let mut ready =
+        status.conditions.iter().filter(|it| it.type_ == conditions::READY && it.status == "True");
+    status.applied_generation == Some(generation)
+        || ready.any(|it| it.observed_generation == Some(generation))
+}
+
+/// The next thing that must happen until the members and pods match the objects of the group.
+pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>]) -> Option<String> {
+    let is_rolling = group.spec.update_policy.update_type == UpdateType::Rolling;
+    tasks.iter().find_map(|Task { objects, plan, .. }| {
+        if let Step::Act { reason, .. } = &plan.step {
+            return Some(format!("partition {}: {reason}", objects.id));
+        }
+        let Some(set) = objects.set.as_deref() else {
+            return Some(format!("partition {} has no StatefulSet yet", objects.id));
+        };
+        if set.status.as_ref().and_then(|status| status.observed_generation) != set.metadata.generation {
+            return Some(format!(
+                "Kubernetes has not observed the change of StatefulSet {} yet",
+                set.name_any()
+            ));
+        }
+        let desired = objects.replicas.iter().filter(|replica| replica.desired);
+        let mut pods = desired.map(|replica| pod_state(scope, objects, replica));
+        let pod = pods.find(|pod| !pod.exists || (is_rolling && pod.is_outdated))?;
+        Some(format!("{} does not run with the current spec yet", pod.node))
+    })
+}

@@ -1,0 +1,112 @@
+//! Writes the objects of a group, in an order that loses no volume and no pod.
+
+use kube::ResourceExt as _;
+use kube::runtime::reflector::ObjectRef;
+use synod_api::{PartitionGroup, VolumePolicy, names};
+
+use super::super::apply::{ApplyError, Writer};
+use super::act::{self, Task};
+use super::build::{self, PartitionSize};
+use super::certificates::Certificates;
+use super::lookup::{has_same_spec, replica_count};
+use super::{Context, GroupError, Scope, owner, restore, retention, volumes};
+
+/// The writes of one reconciliation.
+pub(super) struct Writes<'a> {
+    pub(super) context: &'a Context,
+    pub(super) scope: &'a Scope,
+    pub(super) group: &'a PartitionGroup,
+    pub(super) tasks: &'a [Task<'a>],
+    pub(super) certificates: &'a Certificates,
+    pub(super) can_create_sets: bool,
+}
+
+impl Writes<'_> {
+    /// Writes the objects that differ from the spec. Returns whether there were any.
+    pub(super) async fn write(&self) -> Result<bool, GroupError> {
+        let Self { context, scope, group, tasks, .. } = *self;
+        let deleted = match group.spec.storage.when_scaled {
+            VolumePolicy::Delete => retention::delete_unneeded(context, scope, tasks).await,
+            VolumePolicy::Retain => Ok(()),
+        };
+        let applied = self.apply(false, deleted.is_ok()).await;
+        deleted.map_err(GroupError::Claim)?;
+        let differed = applied?;
+        // The API server has accepted the rest of the spec, so it also accepts the next StatefulSet.
+        let outdated = tasks.iter().filter(|task| self.needs_new_set(task));
+        for set in outdated.filter_map(|task| task.objects.set.as_deref()).collect::<Vec<_>>() {
+            volumes::delete_set(&context.client, scope, set).await?;
+        }
+        Ok(differed)
+    }
+
+    /// Returns whether an object differs from the spec.
+    pub(super) async fn compare(&self) -> Result<bool, GroupError> {
+        Ok(self.apply(true, true).await?)
+    }
+
+    async fn apply(&self, is_dry_run: bool, can_shrink: bool) -> Result<bool, ApplyError> {
+        let Self { context, scope, group, tasks, certificates, can_create_sets } = *self;
+        let cache = &context.cache;
+        let ranges = cache.limit_ranges.state_filter(|it| it.metadata.namespace == group.metadata.namespace);
+        let spec = build::with_default_requests(&group.spec, &ranges);
+        let sizes: Vec<_> = tasks.iter().map(|task| self.size(task, can_shrink)).collect();
+        let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &sizes);
+        // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
+        let is_startable = |Task { objects, .. }: &Task<'_>| {
+            !certificates.without_certificate.contains(&objects.id)
+                && (can_create_sets || objects.set.is_some())
+        };
+        desired.sets = desired
+            .sets
+            .into_iter()
+            .zip(tasks)
+            .filter_map(|(set, task)| is_startable(task).then_some(set))
+            .collect();
+        let writer = Writer {
+            client: context.client.clone(),
+            field_manager: names::PARTITION_GROUP_FIELD_MANAGER,
+            namespace: scope.namespace.clone(),
+            owner: owner(group),
+            is_dry_run,
+        };
+        let differed = act::apply(&writer, cache, desired).await?;
+        // The plans are based on earlier versions of the StatefulSets than this comparison.
+        let is_stale = tasks.iter().filter_map(|task| task.objects.set.as_deref()).any(|set| {
+            !cache.sets.get(&ObjectRef::from_obj(set)).is_some_and(|latest| has_same_spec(&latest, set))
+        });
+        Ok(differed || is_stale || tasks.iter().any(|task| self.needs_new_set(task)))
+    }
+
+    /// Whether a StatefulSet creates claims of another size, and a new one would continue with all of its pods and their data.
+    fn needs_new_set(&self, Task { objects, .. }: &Task<'_>) -> bool {
+        let Self { scope, group, .. } = *self;
+        let Some(set) = objects.set.as_deref() else { return false };
+        let adopted_from = group.status.as_ref().and_then(|status| status.adopted_from.as_ref());
+        let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
+        !volumes::creates_claims_of(set, &group.spec.storage.size)
+            && replica_count(set) <= group.spec.replicas
+            && *recorded == scope.data_of
+            && self.can_create_sets
+            && !self.certificates.without_certificate.contains(&objects.id)
+            && restore::has_own_claims(scope, objects, &group.spec)
+    }
+
+    fn size(&self, task: &Task<'_>, can_shrink: bool) -> PartitionSize {
+        let Task { objects, plan, .. } = task;
+        let set = objects.set.as_deref();
+        let existing = set.map_or(0, replica_count);
+        let pods = if self.needs_new_set(task) {
+            // The next StatefulSet creates the claims of further pods.
+            existing
+        } else if can_shrink {
+            plan.pods
+        } else {
+            plan.pods.max(existing)
+        };
+        let template = set.and_then(|set| set.spec.volume_claim_templates.as_ref()?.first());
+        let is_unannotated = template.is_some_and(|template| template.annotations().is_empty());
+        let claimed = set.and_then(volumes::template_size).map(str::to_owned);
+        PartitionSize { id: objects.id, pods, claimed, is_unannotated }
+    }
+}
