@@ -131,7 +131,7 @@ async fn node_with_copied_data_names_the_original_and_rejoins_after_deletion() {
 
     let dev = Dev::start(&data, &[&file]);
     dev.wait_for_stderr("node-1 has failed: its files were copied from partition 0").await;
-    dev.wait_for_stderr("on node-0: delete \"").await;
+    dev.wait_for_stderr("on node-0: move \"").await;
     let members = dev.controller().group("default", "sample").await.unwrap().partitions[0].members.clone();
     assert_eq!(members.len(), 3, "the group has lost a voter: {members:?}");
     std::fs::remove_dir_all(&copy).unwrap();
@@ -158,6 +158,10 @@ async fn replicas_follow_the_manifest() {
         eventually("surplus nodes are removed", || dev.state().groups[0].nodes.len() == replicas as usize)
             .await;
         assert_eq!(group.counter("starts").get().await.unwrap(), count);
+        let names =
+            std::fs::read_dir(dev.group_dir("sample")).unwrap().map(|entry| entry.unwrap().file_name());
+        let kept = names.filter(|name| name.to_string_lossy().contains(".removed-")).count();
+        assert_eq!(kept, if count == 3 { 2 } else { 0 }, "the data of removed nodes is kept");
         client.close().await;
         assert!(dev.stop().await.status.success());
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use synod_api::ProtocolType;
+use synod_api::{ProtocolType, VolumePolicy};
 use synod_controller::membership::{
     AdminChannel, BootstrapConfiguration, NewMember, Node as SeenNode, Nodes, Observation, Replica, Step,
     can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
@@ -22,6 +22,7 @@ use super::console;
 use super::launch::Launch;
 use super::node::{Node, Order, View, forward};
 use super::notices::Notices;
+use super::removed::{dispose, is_redundant};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState, StateFile};
 
@@ -246,7 +247,7 @@ impl Group {
         }
     }
 
-    /// Stops and deletes a leaving node that no partition needs any more.
+    /// Stops a leaving node that no partition needs any more. Keeps its data, unless the spec says otherwise and the leaders have it.
     async fn remove_node(&mut self) -> anyhow::Result<()> {
         let is_free = |node: &&NodeState| {
             node.leaving
@@ -264,12 +265,16 @@ impl Group {
             forward([node.into_runner()].into_iter(), order.subscribe()).await;
         }
         let dir = self.shared.settings.node_dir(&self.state.key(), &name);
-        tokio::fs::remove_dir_all(&dir).await.or_else(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => Ok(()),
-            _ => Err(error).with_context(|| format!("cannot delete \"{}\"", dir.display())),
-        })?;
+        let deletes = self.state.manifest.spec.storage.when_scaled == VolumePolicy::Delete
+            && self.partitions.iter().all(|partition| is_redundant(&partition.observation, &name));
+        let kept =
+            dispose(&dir, deletes).await?.map(|dir| format!("; its data is kept in \"{}\"", dir.display()));
         self.update(|state| state.nodes.retain(|node| node.name != name))?;
-        console::info(format_args!("removed {name} of {}, which is no longer needed", self.label));
+        console::info(format_args!(
+            "removed {name} of {}, which is no longer needed{}",
+            self.label,
+            kept.unwrap_or_default()
+        ));
         Ok(())
     }
 

@@ -27,6 +27,7 @@ mod merge;
 mod node;
 mod notices;
 mod ports;
+mod removed;
 mod settings;
 mod state;
 mod supervisor;

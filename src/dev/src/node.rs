@@ -292,7 +292,10 @@ fn describe(exit: std::io::Result<ExitStatus>) -> String {
 fn is_deleted(dir: &Path, group: &str, status: &StatusResponse) -> bool {
     let is_missing = |path: PathBuf| matches!(path.try_exists(), Ok(false));
     let replicas = dir.join("replicas").join(group);
-    let initialized = status.replicas.iter().filter(|replica| replica.phase() != Phase::Uninitialized);
+    let initialized = status
+        .replicas
+        .iter()
+        .filter(|replica| replica.phase() != Phase::Uninitialized && !replica.is_damaged);
     let mut identities =
         initialized.map(|replica| replicas.join(replica.partition.to_string()).join("identity"));
     is_missing(dir.join("lock")) || identities.any(is_missing)
