@@ -11,16 +11,22 @@ use super::invariants::{Check, Violation};
 use super::node::Mail;
 use super::world::World;
 
+/// A node with such files loses one at one in this many turns of the operator.
+const DAMAGE_ONE_IN: u64 = 24;
+
 /// The background check runs at one in this many turns of the operator, so that other reads often come first.
 const CHECK_ONE_IN: u64 = 48;
 
 impl World {
-    /// Damages or removes a file with a large value or past versions. They are copies, so any number of nodes can lose them.
-    pub(super) fn damage_chunk(&mut self, node: usize) -> bool {
+    /// Sometimes damages or removes a file with a large value or past versions. They are copies, so any number of nodes can lose them.
+    pub(super) fn damage_chunk(&mut self, node: usize) {
+        if !self.nodes[node].has_chunk_files || self.faults_ended || !self.random.one_in(DAMAGE_ONE_IN) {
+            return;
+        }
         let state = &self.nodes[node];
         let (disk, dir) = (state.disk.clone(), state.replica_dir.path().join("chunks"));
         let names = if state.working().is_some() { disk.list(&dir).unwrap_or_default() } else { Vec::new() };
-        let Some(file) = self.random.pick(&names).map(|name| dir.join(name)) else { return false };
+        let Some(file) = self.random.pick(&names).map(|name| dir.join(name)) else { return };
         let offset =
             self.random.below(disk.contents(&file).map_or(1, |contents| contents.len().max(1) as u64));
         let done = match self.random.below(3) {
@@ -32,7 +38,6 @@ impl World {
         if let Some(process) = self.nodes[node].process_mut() {
             process.has_chunk_fault = true;
         }
-        done.is_ok()
     }
 
     /// Checks the files of a damaged node from time to time, and always when the faults have ended.

@@ -60,7 +60,7 @@ impl World {
                 self.fail_disk(node, operation, DiskErrorKind::Io)
             }
             Fault::NoSpace => self.fill_disk(node),
-            Fault::BitFlip | Fault::Truncation => self.damage(node, fault) || self.damage_chunk(node),
+            Fault::BitFlip | Fault::Truncation => self.damage(node, fault),
             Fault::SlowDisk => {
                 let pace = Pace { sync_us: (20_000, 400_000), ..self.nodes[node].pace };
                 self.slow_down(node, pace)
@@ -413,6 +413,7 @@ impl World {
     /// Does the work of the environment: restarts failed processes and replaces damaged volumes.
     pub(super) fn maintain_nodes(&mut self) {
         for node in 0..self.nodes.len() {
+            self.damage_chunk(node);
             self.check_files(node);
             let state = &self.nodes[node];
             let has_failed = match &state.stage {
