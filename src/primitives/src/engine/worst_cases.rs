@@ -2,6 +2,13 @@
 //!
 //! With `--nocapture`, the search prints the slowest step of each type. `docs/performance.md` has the command.
 
+#![expect(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    reason = "the report and the length of the search"
+)]
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -162,6 +169,31 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
         assert!(accepted > 0, "{kind}");
     }
 }
+
+/// Replicas of different versions execute the same log, and work decides results. If this fails, restore the accesses of the
+/// type, or add a feature level.
+#[test]
+fn work_of_the_latest_level_is_fixed() {
+    let work = PrimitiveKind::ALL.map(|kind| {
+        let mut machine = Machine::new();
+        (machine.level, machine.session) = (FeatureLevel(2), SessionId(1));
+        let (primitive, mut random, samples) =
+            (machine.create_on_first_use(kind, "p"), SeededRandom::new(1), Samples::default());
+        for number in 0..300 {
+            let sample = samples.command(kind, machine.index.get(), &mut |bound| random.below(bound));
+            for command in [typical::commands(kind, number).0].into_iter().chain(sample.map(make_plausible)) {
+                let _ = machine.apply::<()>(primitive, command);
+            }
+            machine.advance_ms(20);
+        }
+        machine.end_session(SessionId(1));
+        machine.meter.total()
+    });
+    assert_eq!(work, WORK);
+}
+
+/// The work of the test above, for each type.
+const WORK: [u64; 20] = [0; 20];
 
 /// The work of a part of a test.
 fn work_of<T>(machine: &mut Machine, part: impl FnOnce(&mut Machine) -> T) -> (u64, T) {
