@@ -265,7 +265,7 @@ fn limits(random: &mut SeededRandom, request_bytes: u64, rejects_writes: bool) -
 fn replica_options(random: &mut SeededRandom, rejects_writes: bool) -> synod_replica::Options {
     let default = synod_replica::Options::default();
     let lowered = |low: u64, default| if rejects_writes { low as usize } else { default };
-    synod_replica::Options {
+    let options = synod_replica::Options {
         reads_in_flight_max: random.between(16, 64) as usize,
         client_reply_bytes_max: lowered(random.between(1, 20_000), default.client_reply_bytes_max),
         writes_in_flight_max: lowered(random.between(3, 30), default.writes_in_flight_max),
@@ -278,5 +278,9 @@ fn replica_options(random: &mut SeededRandom, rejects_writes: bool) -> synod_rep
         progress_interval: random.ms(200, 3_000),
         state_check_interval: random.ms(50, 3_000),
         ..default
-    }
+    };
+    // In a third of the runs, a step has work for only a few entries and reads.
+    let is_short = options.batch_bytes_max.is_multiple_of(3);
+    let step_work_max = if is_short { 5 * options.batch_bytes_max as u64 } else { options.step_work_max };
+    synod_replica::Options { step_work_max, ..options }
 }
