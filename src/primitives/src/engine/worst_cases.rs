@@ -369,6 +369,36 @@ fn bug_fetches_and_waiting_requests_stay_within_the_reserve() {
 }
 
 #[test]
+fn bug_full_partition_delivers_messages_but_lets_no_request_wait() {
+    let mut machine = Machine::new();
+    let stream = machine.create(PrimitiveKind::Stream, "s");
+    machine.apply::<()>(stream, create_consumer(0, Default::default())).unwrap();
+    machine.apply::<()>(stream, publish("a", 100)).unwrap();
+    machine
+        .apply::<()>(
+            stream,
+            create_consumer(
+                1,
+                stream::v1::ConsumerOptions { filters: vec!["b".into()], ..Default::default() },
+            ),
+        )
+        .unwrap();
+    machine.limits.state_bytes = machine.store.bytes();
+    let fetch = |consumer: &str| {
+        let (request_id, consumer) = (consumer.to_owned(), consumer.to_owned());
+        Operation::StreamFetch(stream::v1::FetchRequest {
+            request_id,
+            consumer,
+            max_wait_ms: Some(1_000),
+            ..Default::default()
+        })
+    };
+    let fetched: stream::v1::FetchResponse = machine.apply(stream, fetch("0")).unwrap();
+    assert_eq!(fetched.deliveries.len(), 1);
+    assert_eq!(machine.apply::<()>(stream, fetch("1")), Err(ErrorCode::ResourceExhausted));
+}
+
+#[test]
 fn bug_large_dead_letters_are_moved_in_steps() {
     let mut machine = Machine::new();
     let queue = machine.create(PrimitiveKind::Queue, "q");

@@ -79,9 +79,11 @@ pub(crate) fn is_repeated(context: &Context<'_>, request_id: &str) -> Outcome<bo
     Err(Failure::rejected(ErrorCode::AlreadyExists, "another session uses the request ID: use a new one"))
 }
 
-/// Rejects a request with `ResourceExhausted` if too many wait already, or the partition is full.
+/// Rejects a request with `ResourceExhausted` if too many wait already, or at the first level if the partition is full.
 pub(crate) fn check(context: &Context<'_>, waiting: u64) -> Outcome<()> {
-    context.check_space(WAITER_BYTES)?;
+    if context.environment.is_first_level() {
+        context.check_space(WAITER_BYTES)?;
+    }
     let most = context.limits().waiters;
     if waiting < most {
         return Ok(());
@@ -90,13 +92,14 @@ pub(crate) fn check(context: &Context<'_>, waiting: u64) -> Outcome<()> {
     Err(Failure::rejected(ErrorCode::ResourceExhausted, message))
 }
 
-/// Adds a request at the end of a line.
+/// Adds a request at the end of a line. It cannot use the reserve of a full partition.
 pub(crate) fn join(
     context: &mut Context<'_>,
     line: &[u8],
     mut waiter: Waiter,
     max_wait_ms: u64,
 ) -> Outcome<()> {
+    context.environment.meter.note_added_data();
     let place = [line, &context.environment.index.get().to_be_bytes()].concat();
     waiter.guard = context.guard;
     waiter.wait = Some(context.set_timer(context.now().plus_ms(max_wait_ms), &place)?.into());
