@@ -503,8 +503,9 @@ fn bug_full_partition_prepares_a_transaction_that_only_removes() {
 fn bug_large_result_is_not_stored_beyond_the_reserve_unless_it_replaces_data() {
     let (mut machine, map) = full_map();
     (machine.limits.state_bytes, machine.session) = (1_000, SessionId(1));
-    let read = Part::Read(map::v1::ReadRequest { key: "k".into(), ..Default::default() });
-    let read = Operation::MapTransact(map::v1::TransactRequest { operations: of_key(read) });
+    let read = Part::Read(map::v1::ReadRequest { key: "k".into() });
+    let read =
+        Operation::MapTransact(map::v1::TransactRequest { operations: of_key(read), ..Default::default() });
     assert_eq!(machine.apply::<()>(map, read), Err(ErrorCode::ResourceExhausted));
     let remove = Operation::MapRemove(map::v1::RemoveRequest { key: "k".into(), ..Default::default() });
     let removed = machine.apply_encoded(Command {
