@@ -871,10 +871,10 @@ spec:
                     x-kubernetes-validations:
                     - fieldPath: .limits
                       message: 'cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi'
-                      rule: '!has(self.limits) || ((!(''cpu'' in self.limits) || type(self.limits[''cpu'']) == int || isQuantity(self.limits[''cpu''])) && (!(''memory'' in self.limits) || type(self.limits[''memory'']) == int || isQuantity(self.limits[''memory''])) && (!(''ephemeral-storage'' in self.limits) || type(self.limits[''ephemeral-storage'']) == int || isQuantity(self.limits[''ephemeral-storage''])))'
+                      rule: '!has(self.limits) || ((!(''cpu'' in self.limits) || self.limits[''cpu''] != string(self.limits[''cpu'']) || isQuantity(self.limits[''cpu''])) && (!(''memory'' in self.limits) || self.limits[''memory''] != string(self.limits[''memory'']) || isQuantity(self.limits[''memory''])) && (!(''ephemeral-storage'' in self.limits) || self.limits[''ephemeral-storage''] != string(self.limits[''ephemeral-storage'']) || isQuantity(self.limits[''ephemeral-storage''])))'
                     - fieldPath: .requests
                       message: 'cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi'
-                      rule: '!has(self.requests) || ((!(''cpu'' in self.requests) || type(self.requests[''cpu'']) == int || isQuantity(self.requests[''cpu''])) && (!(''memory'' in self.requests) || type(self.requests[''memory'']) == int || isQuantity(self.requests[''memory''])) && (!(''ephemeral-storage'' in self.requests) || type(self.requests[''ephemeral-storage'']) == int || isQuantity(self.requests[''ephemeral-storage''])))'
+                      rule: '!has(self.requests) || ((!(''cpu'' in self.requests) || self.requests[''cpu''] != string(self.requests[''cpu'']) || isQuantity(self.requests[''cpu''])) && (!(''memory'' in self.requests) || self.requests[''memory''] != string(self.requests[''memory'']) || isQuantity(self.requests[''memory''])) && (!(''ephemeral-storage'' in self.requests) || self.requests[''ephemeral-storage''] != string(self.requests[''ephemeral-storage'']) || isQuantity(self.requests[''ephemeral-storage''])))'
                   securityContext:
                     description: Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`.
                     properties:

@@ -165,11 +165,11 @@ fn is_size(text: &str) -> String {
 }
 
 /// `field` is `limits` or `requests`. The rule names the resources, because the map has no bound for the cost estimate of
-/// the API server.
+/// the API server. Only an integer differs from its text: the evaluator of `synod dev` has no function `type`.
 pub(super) fn resources_are_quantities(field: &str) -> Rule {
     let is_valid = |name: &str| {
         let value = format!("self.{field}['{name}']");
-        format!("(!('{name}' in self.{field}) || type({value}) == int || isQuantity({value}))")
+        format!("(!('{name}' in self.{field}) || {value} != string({value}) || isQuantity({value}))")
     };
     let all = ["cpu", "memory", "ephemeral-storage"].map(is_valid).join(" && ");
     rule(

@@ -120,8 +120,10 @@ async fn bloom_merge_adds_all_items_once_and_keeps_the_error_rate() {
     b.add(items(700..1_000)).await.unwrap();
     a.merge(&b).await.unwrap();
     let version = a.version().await.unwrap();
-    a.clone().if_version(version).merge(&b).await.unwrap();
+    a.merge(&b).await.unwrap();
     assert_eq!(a.version().await.unwrap(), version);
+    a.clone().if_version(version).merge(&b).await.unwrap();
+    assert_eq!(a.clone().if_version(version).merge(&b).await.unwrap_err().code(), ErrorCode::Conflict);
     assert!(!a.contains_each(items(0..1_000)).await.unwrap().contains(&false));
     assert!(a.info().await.unwrap().items.abs_diff(1_000) < 50);
     b.add(items(1_000..2_000)).await.unwrap();

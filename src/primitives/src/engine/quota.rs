@@ -141,14 +141,13 @@ pub(crate) fn check_disk_space(
 /// Whether a command ends something: now, or with a TTL.
 pub(crate) fn ends_something(operation: &Operation) -> bool {
     use Operation::{
-        BloomExpire, CountMinExpire, CounterExpire, HashExpire, HyperloglogExpire, ListExpire,
-        MultimapExpire, TDigestExpire, TopKExpire,
+        BloomExpire, CountMinExpire, HashExpire, HyperloglogExpire, ListExpire, MultimapExpire,
+        TDigestExpire, TopKExpire,
     };
     let sets_ttl = matches!(
         operation,
         BloomExpire(_)
             | CountMinExpire(_)
-            | CounterExpire(_)
             | HashExpire(_)
             | HyperloglogExpire(_)
             | ListExpire(_)
@@ -257,8 +256,9 @@ mod tests {
         };
         machine.apply::<()>(multimap, replace(vec!["a".into()])).unwrap();
         machine.limits.state_bytes = 1;
+        assert_eq!(machine.apply::<()>(multimap, replace(vec!["b".into()])), Ok(()), "this adds nothing");
         assert_eq!(
-            machine.apply::<()>(multimap, replace(vec!["b".into()])),
+            machine.apply::<()>(multimap, replace(vec!["b".into(), "c".into()])),
             Err(ErrorCode::ResourceExhausted)
         );
         assert_eq!(machine.apply::<()>(multimap, replace(Vec::new())), Ok(()));

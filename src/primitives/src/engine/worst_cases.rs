@@ -171,7 +171,7 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
 }
 
 /// Replicas of different versions execute the same log, and work decides results. If this fails, restore the accesses of the
-/// type, or add a feature level.
+/// type, or add a feature level. Only new operations or other samples are a reason to change the numbers.
 #[test]
 fn work_of_the_latest_level_is_fixed() {
     let work = PrimitiveKind::ALL.map(|kind| {
@@ -193,7 +193,11 @@ fn work_of_the_latest_level_is_fixed() {
 }
 
 /// The work of the test above, for each type.
-const WORK: [u64; 20] = [0; 20];
+const WORK: [u64; 20] = [
+    1_153_125, 1_845_883, 1_595_582, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
+    3_251_285, 2_927_628, 5_480_872, 2_617_453, 3_244_014, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
+    2_252_764, 9_933_591,
+];
 
 /// The work of a part of a test.
 fn work_of<T>(machine: &mut Machine, part: impl FnOnce(&mut Machine) -> T) -> (u64, T) {

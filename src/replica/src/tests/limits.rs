@@ -67,6 +67,11 @@ fn watch_from_earlier(partition: &mut Partition, map: PrimitiveId) -> Result<(),
     partition.reply(tag).unwrap().map(drop)
 }
 
+fn put_new_key(partition: &mut Partition, map: PrimitiveId) -> Result<(), ErrorCode> {
+    let key = partition.last_tag.to_string();
+    partition.propose(0, 0, 0, map, put(&key, "")).map(drop)
+}
+
 /// Starts an upload with a chunk that is stored on disk.
 fn append_chunk(partition: &mut Partition, _: PrimitiveId) -> Result<(), ErrorCode> {
     let name = format!("objects of request {}", partition.last_tag);
@@ -103,7 +108,7 @@ fn every_limit_applies_from_the_moment_it_changes() {
         (Limits { waiters: 1, ..default() }, wait_twice, ErrorCode::ResourceExhausted),
         (Limits { history_changes: 2, ..default() }, watch_from_earlier, ErrorCode::Compacted),
         (Limits { history_bytes: 1, ..default() }, watch_from_earlier, ErrorCode::Compacted),
-        (Limits { state_bytes: 1, ..default() }, put_entry, ErrorCode::ResourceExhausted),
+        (Limits { state_bytes: 1, ..default() }, put_new_key, ErrorCode::ResourceExhausted),
         (Limits { object_bytes: 4_096, ..default() }, append_chunk, ErrorCode::ResourceExhausted),
     ];
     let mut partition = Partition::new();

@@ -92,6 +92,11 @@ impl StateMachine for Counter {
         false
     }
 
+    /// Its number is stored only once.
+    fn ends_something(&self, _: &Command) -> bool {
+        true
+    }
+
     fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, _: Vec<u8>) -> Outcome<()> {
         expiry::timer_fired(context, self, timer)
     }

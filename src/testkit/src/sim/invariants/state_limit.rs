@@ -70,7 +70,7 @@ impl StateLimit {
 
 /// The size up to which a command can grow the state. `None` if it might end something, now or with a TTL, which is always possible.
 fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
-    use PrimitiveKind::{Election, Keyspace, Lock, Objects, Semaphore};
+    use PrimitiveKind::{Counter, Election, Keyspace, Lock, Objects, Semaphore};
     match operation {
         Operation::Create(_)
         | Operation::ValueSet(_)
@@ -87,7 +87,6 @@ fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
         | Operation::ObjectsAppend(_) => Some(limits.state_bytes),
         Operation::MapDecide(_)
         | Operation::MapResolve(_)
-        | Operation::CounterExpire(_)
         | Operation::MultimapExpire(_)
         | Operation::HashExpire(_)
         | Operation::ListExpire(_)
@@ -96,7 +95,7 @@ fn ceiling(operation: &Operation, limits: &Limits) -> Option<u64> {
         | Operation::CountMinExpire(_)
         | Operation::TopKExpire(_)
         | Operation::TDigestExpire(_) => None,
-        _ if matches!(operation.kind()?, Election | Keyspace | Lock | Objects | Semaphore) => None,
+        _ if matches!(operation.kind()?, Counter | Election | Keyspace | Lock | Objects | Semaphore) => None,
         _ => Some(state_bytes_with_reserve(limits)),
     }
 }
