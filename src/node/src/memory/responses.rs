@@ -19,6 +19,9 @@ use super::buffers::Buffers;
 /// Maximum total size of unread responses.
 const UNREAD_BYTES_MAX: usize = 128 << 20;
 
+/// The total size at which large reads wait.
+const READS_BYTES_MAX: usize = UNREAD_BYTES_MAX / 2;
+
 /// Maximum size of a small response.
 const SMALL_BYTES: usize = 16 << 10;
 
@@ -43,14 +46,25 @@ impl Responses {
 
     /// Reserves memory for a response. Returns `None` if there is no space: drop the response.
     pub(crate) fn reserve(&self, bytes: usize) -> Option<Unread> {
-        let factor = if bytes <= SMALL_BYTES { 2 } else { 1 };
-        self.reserve_below(factor * self.buffers.bytes(UNREAD_BYTES_MAX), bytes)
+        let max = if bytes <= SMALL_BYTES {
+            self.large_max() + self.buffers.bytes(UNREAD_BYTES_MAX)
+        } else {
+            self.reads_max()
+        };
+        self.reserve_below(max, bytes)
     }
 
     /// Reserves memory for what cannot wait: the response of a write, or a further page. These can be as large as the state.
     pub(crate) fn reserve_more(&self, bytes: usize) -> Option<Unread> {
-        let state_bytes = usize::try_from(self.buffers.state_bytes()).unwrap_or(usize::MAX);
-        self.reserve(bytes).or_else(|| self.reserve_below(state_bytes.min(UNREAD_BYTES_MAX), bytes))
+        self.reserve(bytes).or_else(|| self.reserve_below(self.large_max(), bytes))
+    }
+
+    fn reads_max(&self) -> usize {
+        self.buffers.bytes(READS_BYTES_MAX)
+    }
+
+    fn large_max(&self) -> usize {
+        usize::try_from(self.buffers.state_bytes()).unwrap_or(usize::MAX).min(UNREAD_BYTES_MAX)
     }
 
     fn reserve_below(&self, max: usize, bytes: usize) -> Option<Unread> {
@@ -66,8 +80,7 @@ impl Responses {
     /// Waits until a large response has space.
     pub(crate) async fn has_space(&self) {
         // The sender exists as long as `self`.
-        let _ =
-            self.unread.subscribe().wait_for(|unread| *unread < self.buffers.bytes(UNREAD_BYTES_MAX)).await;
+        let _ = self.unread.subscribe().wait_for(|unread| *unread < self.reads_max()).await;
     }
 }
 
