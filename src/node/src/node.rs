@@ -120,10 +120,7 @@ impl Node {
         let clients = listen(config.client_listen, "clients")?;
         let peers = listen(config.peer_listen, "other nodes")?;
         let administrators = listen(config.admin_listen, "administrators")?;
-        let metrics = match config.metrics_listen {
-            Some(address) => Some(listen(address, "metrics")?),
-            None => None,
-        };
+        let metrics = config.metrics_listen.map(|address| listen(address, "metrics")).transpose()?;
         let (client_address, peer_address) = (bound(&clients), bound(&peers));
         let (admin_address, metrics_address) = (bound(&administrators), metrics.as_ref().map(bound));
         let hello = Hello {
