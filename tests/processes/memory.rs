@@ -44,8 +44,12 @@ impl Stream {
     /// Returns whether the request has succeeded.
     async fn call(&mut self, body: request::Body) -> bool {
         self.send(body);
-        let frame = self.replies.message().await.unwrap().unwrap();
-        matches!(frame.replies[0].body, Some(reply::Body::Result(_)))
+        loop {
+            // A frame can be empty.
+            if let Some(reply) = self.replies.message().await.unwrap().unwrap().replies.pop() {
+                return matches!(reply.body, Some(reply::Body::Result(_)));
+            }
+        }
     }
 }
 

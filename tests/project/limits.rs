@@ -69,7 +69,7 @@ fn page_has_the_fixed_limits_of_a_replica() {
         ("size of the commands in a log entry", options.batch_bytes_max),
         ("timers per log entry", usize::try_from(options.timers_per_entry_max).unwrap()),
     ] {
-        assert_eq!(amount(rows[name][0]), value as u64, "{name}");
+        assert_eq!(amount(rows[name][0].trim_end_matches(" *")), value as u64, "{name}");
     }
 }
 

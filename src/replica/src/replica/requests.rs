@@ -283,6 +283,14 @@ impl Replica {
                 let result = primitives::query(self.machine.store(), environment, &query)?;
                 match self.uses.count_read(&self.machine, &query, result) {
                     Ok(result) => self.reply(client, tag, reply::Body::Result(result)),
+                    // The query is too large. Clients must not take this for overload, and send it again.
+                    Err(error) if error.code() == ErrorCode::ResourceExhausted => {
+                        self.reply(
+                            client,
+                            tag,
+                            reply::Body::Error(WireError { is_final: true, ..error.into() }),
+                        );
+                    }
                     Err(error) => self.reply_error(client, tag, &self.legacy.translate_error(client, error)),
                 }
             }

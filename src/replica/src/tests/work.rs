@@ -108,3 +108,26 @@ fn bug_reads_of_one_client_do_not_delay_those_of_another() {
     partition.flush();
     assert!(tags.into_iter().all(|tag| partition.reply(tag).unwrap().is_ok()));
 }
+
+#[test]
+fn bug_rejection_of_a_query_that_is_too_large_is_final() {
+    let mut partition = partition(Options::default());
+    expensive(&mut partition);
+    let sort_order = etcd::range_request::SortOrder::Descend.into();
+    let range =
+        Some(etcd::RangeRequest { key: "k".into(), range_end: "l".into(), sort_order, ..Default::default() });
+    let operation =
+        Some(query::Operation::KeyspaceRange(keyspace::RangeRequest { range, ..Default::default() }));
+    let primitive = PrimitiveId::of("default", PrimitiveKind::Keyspace, "k").get();
+    let query = Query { primitive, operation, must_exist: true }.encode_to_vec().into();
+    let consistency = Consistency::Sequential.into();
+    let tag = partition.send(request::Body::Query(synod_proto::session::v1::Query {
+        consistency,
+        seen_index: 0,
+        query,
+    }));
+    let (_, reply::Body::Error(error)) = &partition.replies[&(CLIENT, tag)][0] else {
+        panic!("not rejected")
+    };
+    assert_eq!((ErrorCode::from_number(error.code), error.is_final), (ErrorCode::ResourceExhausted, true));
+}

@@ -271,7 +271,7 @@ impl Keyspace {
     /// Deletes keys, and returns how many there were.
     ///
     /// # Errors
-    /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted) for more than 100,000 keys. See also
+    /// [`ErrorCode::ResourceExhausted`](synod_types::ErrorCode::ResourceExhausted) for more than about 15,000 keys. See also
     /// [`Error`](crate::Error).
     pub async fn delete(&self, keys: Keys) -> Result<u64> {
         Ok(self.transaction().then(Step::delete(keys)).await?.deleted)
