@@ -215,7 +215,7 @@ impl Machine {
             }
             Request::EndSession(_, _, session) => {
                 self.change(SessionId(0), |store, environment, changes| {
-                    session_ended(store, environment, session, true, changes).unwrap();
+                    session_ended(store, environment, session, changes).unwrap();
                 });
                 wire::answer(&input, Ok(Bytes::new())).unwrap()
             }

@@ -25,7 +25,7 @@ pub use engine::access::{
     application_of, application_of_command, description_of, descriptions, is_registered, key_of_query,
     keys_of, name_of, required_level, required_level_of_query,
 };
-pub use engine::apply::{apply, fire_timer, session_ended};
+pub use engine::apply::{apply, end_session_later, fire_timer, session_ended};
 pub use engine::change::Change;
 pub use engine::context::{Environment, Placement, UnfinishedTransaction};
 pub use engine::meter::Meter;

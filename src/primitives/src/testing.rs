@@ -211,7 +211,7 @@ impl Machine {
     pub(crate) fn end_session(&mut self, session: SessionId) {
         self.index = self.index.next();
         let (environment, seen) = (self.environment(), self.changes.len());
-        session_ended(&mut self.store, environment, session, true, &mut self.changes).unwrap();
+        session_ended(&mut self.store, environment, session, &mut self.changes).unwrap();
         self.count(seen);
     }
 

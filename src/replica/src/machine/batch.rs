@@ -155,9 +155,12 @@ impl Machine {
         };
         self.open_sessions.closed(owner);
         effects.closed.push(session);
-        let at_once = self.has_work_left(ENTRY_WORK);
         let environment = self.context.environment(self.context.applied.index, session);
-        primitives::session_ended(&mut *self.store, environment, session, at_once, &mut self.changes)?;
+        if self.has_work_left(ENTRY_WORK) {
+            primitives::session_ended(&mut *self.store, environment, session, &mut self.changes)?;
+        } else {
+            primitives::end_session_later(&mut *self.store, environment, session)?;
+        }
         Ok(Ok(()))
     }
 

@@ -298,7 +298,7 @@ fn fire(
 }
 
 /// Removes everything that an ended session owned, primitive by primitive in the order of their IDs. Timers remove
-/// what exceeds `PRIMITIVES_AT_ONCE` primitives or the share of work, and everything unless `at_once` is set.
+/// what exceeds `PRIMITIVES_AT_ONCE` primitives or the share of work.
 ///
 /// # Errors
 /// [`Fault`] if the store fails: the replica must stop.
@@ -306,18 +306,25 @@ pub fn session_ended(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     session: SessionId,
-    at_once: bool,
     changes: &mut Vec<Change>,
 ) -> Result<(), Fault> {
     environment.meter.begin(!environment.is_first_level(), false);
     let store = &mut Metered::new(store, environment.meter);
-    expect_no_rejection(end_session(
-        store,
-        environment,
-        session,
-        if at_once { PRIMITIVES_AT_ONCE } else { 0 },
-        changes,
-    ))
+    expect_no_rejection(end_session(store, environment, session, PRIMITIVES_AT_ONCE, changes))
+}
+
+/// As [`session_ended`], but timers remove everything. For an entry that has no work left.
+///
+/// # Errors
+/// [`Fault`] if the store fails: the replica must stop.
+pub fn end_session_later(
+    store: &mut dyn StateStore,
+    environment: Environment<'_>,
+    session: SessionId,
+) -> Result<(), Fault> {
+    environment.meter.begin(!environment.is_first_level(), false);
+    let store = &mut Metered::new(store, environment.meter);
+    expect_no_rejection(end_session(store, environment, session, 0, &mut Vec::new()))
 }
 
 /// Removes what an ended session owned in the next `max` primitives, and sets a timer for the others.
