@@ -22,6 +22,9 @@ const REFERENCE: &str = ".synod.primitive.v1.PrimitiveReference";
 /// The service between nodes. Its messages carry whole log entries, so the limits of requests do not apply.
 const PEER_PACKAGE: &str = "synod.peer.v1";
 
+/// The services whose methods cannot be called in a batch.
+const UNBATCHED: [&str; 4] = ["Admin", "Controller", "Peer", "Session"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile([files("proto/etcd")?, files("proto/synod")?].concat(), ["proto"])?;
@@ -34,8 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     for message in
         descriptors.file.iter().filter(|file| file.name() == COMMANDS).flat_map(|file| &file.message_type)
     {
-        // Each optional field has a oneof of its own, after the real one.
-        if let Some(oneof) = message.oneof_decl.first() {
+        // Each optional field has a oneof of its own, after the real one. The steps of a transfer have no type.
+        if let Some(oneof) = message.oneof_decl.first().filter(|_| !message.name().starts_with("Transfer")) {
             let name = format!("{}::{}", message.name().to_lowercase(), pascal_case(oneof.name()));
             writeln!(kinds, "kinds! {{ {name}")?;
             for field in message.field.iter().filter(|field| field.oneof_index == Some(0)) {
@@ -99,8 +102,27 @@ impl ServiceGenerator for Services {
             server = server.codec_path("crate::codec::ServerCodec");
         }
         both.build_server(false).service_generator().generate(service.clone(), code);
+        if service.package.starts_with("synod.") && !UNBATCHED.contains(&service.proto_name.as_str()) {
+            code.push_str(&by_name(&service));
+        }
         server.service_generator().generate(service, code);
     }
+}
+
+/// Implements `ByName` of `src/by_name.rs` for the server of a service.
+fn by_name(service: &Service) -> String {
+    let unary = service.methods.iter().filter(|method| !method.client_streaming && !method.server_streaming);
+    let arms = unary.map(|method| {
+        format!("{:?} => crate::by_name::call(request, |it| service.{}(it)),", method.proto_name, method.name)
+    });
+    let (name, module) = (&service.name, snake_case(&service.name));
+    format!(
+        "impl<S: {module}_server::{name}> crate::ByName<S> for {module}_server::{name}Server<S> {{
+            fn call_by_name<'a>(service: &'a S, method: &str, request: tonic::Request<::prost::bytes::Bytes>)
+                -> Option<crate::EncodedCall<'a>> {{ Some(match method {{ {} _ => return None }}) }}
+        }}",
+        arms.collect::<String>()
+    )
 }
 
 /// The `.proto` files in a directory and below it, in a fixed order.
@@ -174,4 +196,11 @@ fn pascal_case(name: &str) -> String {
         (letter != '_').then(|| if first { letter.to_ascii_uppercase() } else { letter })
     });
     letters.collect()
+}
+
+/// The Rust name of a module: `MultiMap` becomes `multi_map`.
+fn snake_case(name: &str) -> String {
+    let words =
+        name.chars().flat_map(|letter| letter.is_uppercase().then_some('_').into_iter().chain([letter]));
+    words.skip(1).collect::<String>().to_lowercase()
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use futures::stream::{self, FuturesUnordered, StreamExt as _};
+use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
 use synod_node::Node;
 use synod_proto::GRANT_METADATA;
@@ -105,6 +105,13 @@ fn with_grant<T>(message: T, signed: Option<&[u8]>) -> Request<T> {
 /// Calls an RPC for a primitive whose name is that of its service.
 async fn call(channel: &Channel, path: &str, rule: Rule, signed: Option<&[u8]>) -> Result<(), Status> {
     let service = path.split('/').nth(1).unwrap();
+    if let Some(method) =
+        path.strip_prefix("/synod.group.v1.Group/").filter(|_| matches!(rule, Rule::Data(_)))
+    {
+        return timeout(TIMEOUT, call_group(channel, method, signed))
+            .await
+            .unwrap_or_else(|_| panic!("timeout: {path}"));
+    }
     let reference = PrimitiveReference { name: service.into(), ..PrimitiveReference::default() };
     let message = AnyRequest { primitive: matches!(rule, Rule::Data(_)).then_some(reference) };
     let mut client = tonic::client::Grpc::new(channel.clone());
@@ -113,6 +120,73 @@ async fn call(channel: &Channel, path: &str, rule: Rule, signed: Option<&[u8]>) 
     let request = with_grant(tokio_stream::iter([message]), signed);
     let called = timeout(TIMEOUT, client.streaming(request, path.parse().unwrap(), codec)).await;
     called.unwrap_or_else(|_| panic!("timeout: {path}")).map(drop)
+}
+
+/// Calls an RPC of the service `Group` for an existing primitive, up to the first response with data.
+async fn call_group(channel: &Channel, method: &str, signed: Option<&[u8]>) -> Result<(), Status> {
+    use synod_proto::group::v1::{self as group, acquire_all_request, consume_request::Source};
+    use synod_proto::types::v1::Kind;
+    use synod_proto::{objects, queue};
+
+    let mut client = group::group_client::GroupClient::new(channel.clone());
+    let primitive = Some(PrimitiveReference { name: method.into(), ..PrimitiveReference::default() });
+    let kind = match method {
+        "Combine" => Kind::Multimap,
+        "Follow" => Kind::Keyspace,
+        "GetObject" | "PutObject" => Kind::Objects,
+        "Consume" => Kind::Queue,
+        _ => Kind::Map,
+    }
+    .into();
+    let create = group::ConfigureRequest { primitive: primitive.clone(), kind, options: None };
+    let created = client.configure(with_grant(create, signed)).await;
+    let whole = with_grant(group::WholeRequest { primitive: primitive.clone(), kind }, signed);
+    macro_rules! stream {
+        ($method:ident, $request:expr) => {
+            client.$method(with_grant($request, signed)).await?.into_inner().try_next().await.map(drop)
+        };
+    }
+    match method {
+        "Configure" => created.map(drop),
+        "GetOptions" => client.get_options(whole).await.map(drop),
+        "Len" => client.len(whole).await.map(drop),
+        "Stats" => client.stats(whole).await.map(drop),
+        "Clear" => client.clear(whole).await.map(drop),
+        "Delete" => client.delete(whole).await.map(drop),
+        "ListPrimitives" => stream!(list_primitives, group::ListPrimitivesRequest::default()),
+        "List" => stream!(list, group::ListRequest { primitive, kind, ..Default::default() }),
+        "Watch" => stream!(watch, group::WatchRequest { primitive, kind, ..Default::default() }),
+        "Combine" => stream!(
+            combine,
+            group::CombineRequest { primitive, operation: 1, keys: vec!["k".into()], after: String::new() }
+        ),
+        "Follow" => stream!(follow, group::FollowRequest { primitive, ..Default::default() }),
+        "GetObject" => stream!(get_object, group::GetObjectRequest { primitive, name: "o".into() }),
+        "AcquireAll" => {
+            let locks = vec![acquire_all_request::Wanted { name: "lock".into(), mode: 0 }];
+            let request = group::AcquireAllRequest {
+                locks,
+                request_id: "r".into(),
+                lease_ms: 60_000,
+                max_wait_ms: Some(0),
+                ..Default::default()
+            };
+            client.acquire_all(with_grant(request, signed)).await.map(drop)
+        }
+        "PutObject" => {
+            let object =
+                Some(objects::v1::CommitRequest { primitive, name: "o".into(), ..Default::default() });
+            let request = group::PutObjectRequest { object, last: true, ..Default::default() };
+            client.put_object(with_grant(stream::iter([request]), signed)).await.map(drop)
+        }
+        "Consume" => {
+            // Without a visibility timeout, a request that is allowed fails as invalid instead of waiting.
+            let source = Some(Source::Queue(queue::v1::ReceiveRequest { primitive, ..Default::default() }));
+            let request = with_grant(stream::iter([group::ConsumeRequest { source, credit: 1 }]), signed);
+            client.consume(request).await?.into_inner().try_collect::<Vec<_>>().await.map(drop)
+        }
+        _ => panic!("no request for {method}"),
+    }
 }
 
 #[tokio::test]

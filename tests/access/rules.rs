@@ -69,6 +69,15 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
         ],
     ),
     ("synod.session.v1.Session", Rule::Users, &["Stream", "Open", "KeepAlive", "Close"]),
+    // Each call of a batch has the rule of its method.
+    ("synod.group.v1.Group", Rule::Users, &["Describe", "KeepAlive", "CloseSession", "Batch"]),
+    (
+        "synod.group.v1.Group",
+        READ,
+        &["ListPrimitives", "GetOptions", "Len", "Stats", "List", "Watch", "Combine", "Follow", "GetObject"],
+    ),
+    ("synod.group.v1.Group", WRITE, &["Configure", "Clear", "AcquireAll", "PutObject", "Consume"]),
+    ("synod.group.v1.Group", ADMINISTER, &["Delete"]),
     ("synod.counter.v1.Counter", READ, &["Get", "Watch"]),
     ("synod.counter.v1.Counter", WRITE, &["Set", "Update", "Increment", "Decrement", "Expire"]),
     ("synod.value.v1.Value", READ, &["Get", "Watch"]),

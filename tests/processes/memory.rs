@@ -1,6 +1,4 @@
 //! A node whose state is limited to 64 MiB stays below 256 MiB of memory, with large requests of every type.
-//!
-//! The buffers of connections have no common limit, so this holds only for some stalled clients: see `docs/limits.md`.
 
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::query::Operation as Read;
@@ -128,7 +126,7 @@ async fn node_with_a_small_state_needs_little_memory_for_every_type() {
     // Clients that read no replies, and writers that do not wait for them.
     let get = Read::MapGet(map::v1::GetRequest { key: "0".into(), ..Default::default() });
     let mut stalled = Vec::new();
-    for number in 0..20 {
+    for number in 0..100 {
         let stream = Stream::open(&address).await;
         (0..20).for_each(|_| stream.send(read(PrimitiveKind::Map, "filler", get.clone())));
         stream.send(put(number));

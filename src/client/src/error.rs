@@ -97,7 +97,9 @@ impl Error {
             ErrorCode::Unavailable | ErrorCode::Timeout => {
                 Some("check that a majority of the group's replicas is running and reachable")
             }
-            ErrorCode::ResourceExhausted => Some("send fewer requests at a time, or retry later"),
+            ErrorCode::ResourceExhausted => {
+                Some("if the message names a limit, stay below it; after an overload, retry later")
+            }
             ErrorCode::SessionNotFound => {
                 Some("the session has ended: acquire its locks and enter its elections again")
             }

@@ -16,6 +16,7 @@ use synod_controller::service::{
 };
 use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
+use synod_proto::controller::v1::controller_server;
 use synod_storage::disk::{Disk as _, RealDisk};
 use synod_types::Clock as _;
 use tokio::net::TcpListener;
@@ -109,8 +110,10 @@ impl Supervisor {
         for key in &run {
             directory.start(key).await?;
         }
-        let reflection =
-            tonic_reflection::server::Builder::configure().register_encoded_file_descriptor_set(DESCRIPTORS);
+        // The descriptors also have the services of the nodes.
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(DESCRIPTORS)
+            .with_service_name(controller_server::SERVICE_NAME);
         let (_health, health) = tonic_health::server::health_reporter();
         let router = synod_controller::service::grpc_server()
             .max_concurrent_streams(STREAMS_MAX)

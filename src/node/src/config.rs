@@ -36,7 +36,7 @@ pub struct Config {
     /// The `host:port` that other nodes use to connect. Defaults to the bound address of `peer_listen`.
     pub peer_address: Option<String>,
     /// The `host:port` of client ports of the partitions that this node does not host, tried in order. `{partition}` stands
-    /// for the number of the partition. Leaders need them to end the map transactions of crashed clients.
+    /// for the number of the partition. The node forwards calls there, and asks about the transactions of crashed clients.
     pub partition_addresses: Vec<String>,
     /// Directory with the files of a `kubernetes.io/tls` Secret: `ca.crt`, `tls.crt` and `tls.key`. The node reloads
     /// them when they change. Without it, connections are not encrypted, and other nodes and administrators are not

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::routing::post;
 use futures::stream::BoxStream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
@@ -30,15 +31,15 @@ use crate::config::{Config, FRAME_BYTES_MAX, ListenError};
 use crate::host::Host;
 use crate::host::driver::Mail;
 use crate::host::handle::ReplicaStatus;
-use crate::memory::{requests, responses};
+use crate::memory::{requests, responses, streams};
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
 use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
 use crate::service::{
-    AdminService, GatewayRoutes, PeerService, Primitives, SessionService, UnaryService, add_services, health,
-    reject_on_client_port, run_command,
+    AdminService, GatewayRoutes, PeerService, Primitives, SERVICE_NAMES, SessionService, UnaryService,
+    add_services, health, reject_on_client_port, run_command, serve_batch,
 };
 use crate::telemetry::http::HttpServer;
 use crate::telemetry::metrics::Metrics;
@@ -391,12 +392,19 @@ fn client_routes(
     health: HealthServer<impl tonic_health::pb::health_server::Health>,
 ) -> Routes {
     let session = SessionService { host: host.clone(), authenticator: authenticator.clone() };
-    let session = SessionServer::new(session).max_decoding_message_size(FRAME_BYTES_MAX);
+    let unary = UnaryService::new(host);
     let mut routes = RoutesBuilder::default();
-    routes.add_service(session);
-    add_services(&mut routes, &UnaryService::new(host));
-    let admin = axum::routing::post(reject_on_client_port);
-    let router = routes.routes().into_axum_router().route("/synod.admin.v1.Admin/{method}", admin);
+    routes.add_service(SessionServer::new(session.clone()).max_decoding_message_size(FRAME_BYTES_MAX));
+    add_services(&mut routes, &unary);
+    let session =
+        move |request| async move { streams::response(session.serve(streams::requests(request)).await) };
+    let batch = move |request| async move {
+        streams::response(serve_batch(&unary, streams::requests(request)).map(tonic::Response::new))
+    };
+    let router = (routes.routes().into_axum_router())
+        .route("/synod.session.v1.Session/Stream", post(session))
+        .route("/synod.group.v1.Group/Batch", post(batch))
+        .route("/synod.admin.v1.Admin/{method}", post(reject_on_client_port));
     let limited = router.layer(MapRequestLayer::new(requests::limit(host.buffers.clone())));
     let authenticated = limited.layer(InterceptorLayer::new(authenticator));
     let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));
@@ -404,9 +412,12 @@ fn client_routes(
     let mut routes = RoutesBuilder::from(authenticated);
     routes.add_service(health);
     let reflection = || {
-        reflection::Builder::configure()
+        let builder = reflection::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
+        // The descriptors also have the services of other ports.
+        let others = ["synod.group.v1.Group", "synod.session.v1.Session", "grpc.health.v1.Health"];
+        SERVICE_NAMES.into_iter().chain(others).fold(builder, reflection::Builder::with_service_name)
     };
     match (reflection().build_v1(), reflection().build_v1alpha()) {
         (Ok(v1), Ok(v1alpha)) => drop(routes.add_service(v1).add_service(v1alpha)),

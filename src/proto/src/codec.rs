@@ -5,7 +5,7 @@
 
 use std::marker::PhantomData;
 
-use bytes::Buf as _;
+use bytes::{Buf as _, Bytes};
 use prost::{Message, Name};
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
@@ -50,16 +50,20 @@ impl<Response, Request: Name + Default> Decoder for ServerCodec<Response, Reques
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Request>, Status> {
-        let encoded = buffer.copy_to_bytes(buffer.remaining());
-        known_fields::check(Request::PACKAGE, Request::NAME, &encoded).map_err(rejected)?;
-        let request = decode_request(encoded).map_err(rejected)?;
-        // gRPC specifies this code for messages that cannot be decoded.
-        request.map(Some).map_err(|error| Status::internal(error.to_string()))
+        decode(buffer.copy_to_bytes(buffer.remaining())).map(Some)
     }
 
     fn buffer_settings(&self) -> BufferSettings {
         BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
     }
+}
+
+/// Checks and decodes a request.
+pub(crate) fn decode<Request: Name + Default>(encoded: Bytes) -> Result<Request, Status> {
+    known_fields::check(Request::PACKAGE, Request::NAME, &encoded).map_err(rejected)?;
+    let request = decode_request(encoded).map_err(rejected)?;
+    // gRPC specifies this code for messages that cannot be decoded.
+    request.map_err(|error| Status::internal(error.to_string()))
 }
 
 fn rejected(error: synod_types::Error) -> Status {

@@ -33,6 +33,7 @@ impl From<Error> for wire::Error {
             may_have_happened: error.may_have_happened(),
             leader: None,
             is_final: false,
+            min_session_time_ms: 0,
         }
     }
 }
@@ -157,7 +158,8 @@ mod status {
     impl From<wire::Error> for Status {
         fn from(error: wire::Error) -> Self {
             let code = grpc_code(ErrorCode::from_number(error.code));
-            let mut status = Self::new(code, error.message.clone());
+            let details = crate::status_details::of(code, &error);
+            let mut status = Self::with_details(code, error.message.clone(), details.into());
             let encoded = MetadataValue::from_bytes(&error.encode_to_vec());
             status.metadata_mut().insert_bin(ERROR_METADATA, encoded);
             status

@@ -14,6 +14,8 @@ pub mod atomix_2019;
 pub mod atomix_source;
 pub mod atomix_v4;
 #[cfg(feature = "grpc")]
+mod by_name;
+#[cfg(feature = "grpc")]
 mod codec;
 mod convert;
 mod envelopes;
@@ -24,7 +26,11 @@ mod limited;
 mod options;
 #[cfg(feature = "samples")]
 pub mod samples;
+#[cfg(feature = "grpc")]
+mod status_details;
 
+#[cfg(feature = "grpc")]
+pub use by_name::{ByName, EncodedCall};
 pub use convert::ERROR_METADATA;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
 

@@ -1,4 +1,4 @@
-//! Transactions over several partitions of a map, as seen by those who send the commands: the Rust client for itself, and a
+//! Transactions over several partitions of a map, and moves between two partitions, as seen by those who send the commands: the Rust client for itself, and a
 //! node for callers of its unary services.
 //!
 //! The module `map::transaction` of the crate `synod-primitives` explains the protocol.
@@ -9,6 +9,7 @@ mod commit;
 mod finish;
 mod locks;
 mod read;
+mod transfer;
 
 pub use commit::commit;
 pub use finish::finish;
@@ -17,6 +18,7 @@ pub use locks::{
     unblock,
 };
 pub use read::get;
+pub use transfer::{Side, Sides, transfer};
 
 use std::future::Future;
 

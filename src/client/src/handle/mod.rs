@@ -121,6 +121,12 @@ impl Handle {
         handle
     }
 
+    /// A handle with the same options for another primitive of this type.
+    pub(crate) fn sibling(&self, name: &str) -> Self {
+        let Self { must_exist, timeout, guard, .. } = *self;
+        Self { must_exist, timeout, guard, ..Self::new(&self.group, self.kind, name.to_owned()) }
+    }
+
     /// The same handle, whose writes expect this version.
     pub(crate) fn expecting(&self, if_version: Option<u64>) -> Self {
         Self { if_version, ..self.clone() }

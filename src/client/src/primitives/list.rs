@@ -228,12 +228,13 @@ impl List {
         self.handle.configure(OfType::List(options.into_wire())).await
     }
 
-    /// Moves a value to another list of this application, atomically. Returns it, or `None` if there is none.
+    /// Moves a value to another list of this application. Returns it, or `None` if there is none.
+    ///
+    /// On one partition, this is atomic. If the two names belong to different partitions, the value is in neither list for a moment,
+    /// but it is never lost or duplicated.
     ///
     /// # Errors
-    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the two names belong to different partitions. Nothing is
-    /// moved then. The hash of a name determines its partition, so use another name, or a group with one partition.
-    /// See also [`Error`](crate::Error).
+    /// See [`Error`](crate::Error).
     pub async fn move_to(&self, destination: &str, from: End, to: End) -> Result<Option<Bytes>> {
         super::moves::send(&self.handle, Write::ListMove, destination, (from, to)).await
     }

@@ -203,17 +203,17 @@ async fn element_of_a_set_changes_only_with_its_current_version() {
 }
 
 #[tokio::test]
-async fn move_to_another_partition_names_both_partitions_and_keeps_the_value() {
+async fn move_to_another_partition_checks_its_conditions_and_moves_the_value() {
     let (_client, group) = group(2).await;
     let here = group.partition_of(b"from");
     let mut names = (0..).map(|number| format!("to-{number}"));
     let name = names.find(|name| group.partition_of(name.as_bytes()) != here).unwrap();
-    let there = group.partition_of(name.as_bytes());
-    let from = group.list("from");
-    from.append(["a"]).await.unwrap();
-    let error = from.move_to(&name, End::Front, End::Back).await.unwrap_err();
-    assert_eq!(error.code(), ErrorCode::Invalid);
-    let partitions = format!("on partition {here}, and the destination {name:?} on partition {there}");
-    assert!(error.message().contains(&partitions), "{error}");
-    assert_eq!((from.len().await.unwrap(), group.list(name).len().await.unwrap()), (1, 0));
+    let (from, to) = (group.list("from"), group.list(name.as_str()));
+    from.append(["a", "b"]).await.unwrap();
+    let missing = from.clone().existing().move_to(&name, End::Front, End::Back).await.unwrap_err();
+    assert_eq!((missing.code(), from.len().await.unwrap()), (ErrorCode::NotFound, 2));
+    for moved in [Some("b"), Some("a"), None] {
+        assert_eq!(from.move_to(&name, End::Back, End::Front).await.unwrap(), moved.map(Into::into));
+    }
+    assert_eq!((from.len().await.unwrap(), to.len().await.unwrap()), (0, 2));
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use prost::Message as _;
-use synod_proto::session::v1::{Request, request};
+use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, request};
 use synod_protocol::{Leadership, Message, Role};
 use synod_replica::ClientId;
 use synod_storage::identity::Identity;
@@ -199,7 +199,16 @@ impl ReplicaHandle {
 
 /// Whether a request extends a session.
 pub(crate) const fn is_keep_alive(request: &Request) -> bool {
-    matches!(request.body, Some(request::Body::KeepAlive(_)))
+    matches!(
+        request.body,
+        Some(
+            request::Body::KeepAlive(_)
+                | request::Body::InChosenSession(InChosenSession {
+                    request: Some(in_chosen_session::Request::KeepAlive(_)),
+                    ..
+                })
+        )
+    )
 }
 
 /// A running replica.

@@ -16,7 +16,7 @@ use super::Host;
 use crate::disk::replica_dir::ReplicaDirError;
 use crate::host::handle::ReplicaHandle;
 
-/// Name of the file in the directory of a replica. Without it, the protocol is Raft.
+/// Name of the file in the directory of a replica. Releases wrote none for Raft.
 const PROTOCOL_FILE: &str = "protocol";
 
 /// The content of the file.
@@ -28,8 +28,10 @@ const fn name(protocol: ProtocolKind) -> &'static str {
     }
 }
 
+const KNOWN: [ProtocolKind; 3] = [ProtocolKind::Raft, ProtocolKind::Log, ProtocolKind::Paxos];
+
 fn is_known(recorded: &str) -> bool {
-    [ProtocolKind::Raft, ProtocolKind::Log, ProtocolKind::Paxos].map(name).contains(&recorded)
+    KNOWN.map(name).contains(&recorded)
 }
 
 impl Host {
@@ -65,7 +67,7 @@ impl Host {
     pub(super) fn record_protocol(&self, dir: &Path) -> Result<(), ReplicaDirError> {
         let own = name(self.config.protocol);
         self.disk.create_dir_all(dir)?;
-        if self.recorded_protocol(dir)? != own {
+        if self.recorded_protocol(dir)?.as_deref() != Some(own) {
             replace_file(&*self.disk, dir, PROTOCOL_FILE, own.as_bytes())?;
         }
         Ok(())
@@ -75,9 +77,9 @@ impl Host {
     pub(super) fn check_protocol(&self, handle: &ReplicaHandle) -> Result<(), Error> {
         let Ok(Some(_)) = self.identity_of(handle) else { return Ok(()) };
         let (recorded, own) = (self.recorded_protocol(handle.dir().path())?, name(self.config.protocol));
-        if recorded == own || !is_known(&recorded) {
+        let Some(recorded) = recorded.filter(|recorded| recorded != own && is_known(recorded)) else {
             return Ok(());
-        }
+        };
         let message = format!(
             "replica {} has protocol {recorded}, not {own}: start the node with --protocol {recorded}",
             handle.name()
@@ -87,7 +89,7 @@ impl Host {
 
     /// Checks that this version knows the protocol and the file formats of a replica. Changes nothing.
     pub(super) fn check_versions(&self, handle: &ReplicaHandle) -> Result<(), Error> {
-        if let Ok(recorded) = self.recorded_protocol(handle.dir().path())
+        if let Ok(Some(recorded)) = self.recorded_protocol(handle.dir().path())
             && !is_known(&recorded)
         {
             let message = format!(
@@ -99,14 +101,38 @@ impl Host {
         Ok(handle.dir().check_versions()?)
     }
 
-    fn recorded_protocol(&self, dir: &Path) -> Result<String, ReplicaDirError> {
+    /// Checks that a replica with an identity names its protocol. Nothing else proves it, so without that the replica counts as
+    /// damaged, and is replaced if a majority is healthy.
+    pub(super) fn check_protocol_file(&self, dir: &Path) -> Result<(), Error> {
+        let (path, own) = (dir.join(PROTOCOL_FILE), self.config.protocol);
+        let is_from_release = own == ProtocolKind::Raft && self.disk.exists(&path) == Ok(false);
+        if is_from_release || self.recorded_protocol(dir)?.is_some() {
+            return Ok(());
+        }
+        let message = format!(
+            "\"{}\" is damaged or missing: if the group was created with protocol {own}, write \"{own}\" into it and restart \
+             the node",
+            path.display(),
+            own = name(own)
+        );
+        Err(Error::new(ErrorCode::Corrupt, message))
+    }
+
+    /// The name in the file. `None` if the file is missing, or damaged: it has no word, or a known one that is cut short or has one wrong byte.
+    fn recorded_protocol(&self, dir: &Path) -> Result<Option<String>, ReplicaDirError> {
         let path = dir.join(PROTOCOL_FILE);
         if !self.disk.exists(&path)? {
-            return Ok(name(ProtocolKind::Raft).to_owned());
+            return Ok(None);
         }
         let mut content = vec![0_u8; 16];
         let bytes = self.disk.open(&path)?.read_at(0, &mut content)?;
         content.truncate(bytes);
-        Ok(content.trim_ascii().escape_ascii().to_string())
+        let word = content.trim_ascii();
+        let is_near = |known: &str| {
+            let wrong = known.bytes().zip(word).filter(|(expected, found)| expected != *found).count();
+            known.len() >= word.len() && wrong == usize::from(known.len() == word.len())
+        };
+        let is_intact = word.iter().all(u8::is_ascii_lowercase) && !KNOWN.map(name).into_iter().any(is_near);
+        Ok(is_intact.then(|| word.escape_ascii().to_string()))
     }
 }

@@ -163,6 +163,7 @@ impl Host {
         let member = identity.iter().flatten().map(|identity| identity.member).next();
         let opened = self.check_versions(handle).and(identity).and_then(|identity| {
             let Some(identity) = identity else { return Ok(()) };
+            self.check_protocol_file(handle.dir().path())?;
             let identity = handle.dir().claim(identity, &self.config.name)?;
             if identity.stage == Stage::Waiting {
                 handle.set(State::Waiting(identity));

@@ -32,6 +32,8 @@ pub(super) const SET_ASIDE: &str = ".damaged";
 pub(super) struct Rebuilds {
     started: Mutex<VecDeque<Instant>>,
     is_running: AtomicBool,
+    /// The size of the data that was set aside, once it was measured.
+    aside_bytes: Mutex<Option<u64>>,
 }
 
 impl Rebuilds {
@@ -103,6 +105,8 @@ impl Host {
         let (dir, aside) = (handle.dir().path(), aside_of(handle));
         handle.dir().forget_replica();
         handle.rebuilds.recent().clear();
+        let mut aside_bytes = handle.rebuilds.aside_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        *aside_bytes = None;
         if self.disk.exists(dir)? {
             // If anything remains, the rename reports it.
             let _ = std::fs::remove_dir_all(&aside);
@@ -116,8 +120,9 @@ impl Host {
     /// Deletes data that was set aside, unless the disk has space for as much again. A majority has had the data since.
     fn free_space(&self, handle: &ReplicaHandle) {
         let aside = aside_of(handle);
+        let mut aside_bytes = handle.rebuilds.aside_bytes.lock().unwrap_or_else(PoisonError::into_inner);
         if aside.exists()
-            && !self.has_space_beyond(size_of(&aside))
+            && !self.has_space_beyond(*aside_bytes.get_or_insert_with(|| size_of(&aside)))
             && std::fs::remove_dir_all(&aside).is_ok()
         {
             tracing::info!(replica = handle.name(), "damaged data deleted, because the disk needs the space");

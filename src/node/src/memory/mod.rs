@@ -4,3 +4,4 @@ pub(crate) mod buffers;
 pub(crate) mod outbox;
 pub(crate) mod requests;
 pub(crate) mod responses;
+pub(crate) mod streams;

@@ -42,11 +42,19 @@ const SMALL_BYTES: usize = 16 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A gRPC message starts with one byte of flags and four bytes of length.
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
 
 /// The methods with a stream of requests. The request of any other method is complete only at the end of the body.
-const STREAMS: [&str; 5] =
-    [".Session/Stream", ".Watch/Watch", ".Lease/LeaseKeepAlive", "/Produce", "/ServerReflectionInfo"];
+const STREAMS: [&str; 8] = [
+    ".Session/Stream",
+    ".Group/Batch",
+    ".Group/Consume",
+    ".Group/PutObject",
+    ".Watch/Watch",
+    ".Lease/LeaseKeepAlive",
+    "/Produce",
+    "/ServerReflectionInfo",
+];
 
 /// The total size of the incomplete requests of this process.
 static TOTAL: AtomicUsize = AtomicUsize::new(0);

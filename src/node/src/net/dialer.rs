@@ -13,6 +13,15 @@ use crate::net::tls::{Tls, dial};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 
+/// Who decides how fast the responses of a connection are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reader {
+    /// This node, which reads them at once.
+    Node,
+    /// Its clients. Each stream buffers little, so one that is not read does not stop the others.
+    Client,
+}
+
 /// Connects to other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
@@ -26,7 +35,7 @@ impl Dialer {
 
     /// Connects to the node at `host:port`. The channel does not reconnect.
     pub(crate) async fn connect(&self, address: &str) -> Result<Channel, Error> {
-        self.open(address, None).await
+        self.open(address, None, Reader::Node).await
     }
 
     /// As [`Dialer::connect`], for a node that must host this partition.
@@ -35,16 +44,26 @@ impl Dialer {
         address: &str,
         group: &str,
         partition: u32,
+        reader: Reader,
     ) -> Result<Channel, Error> {
-        self.open(address, Some((group.to_owned(), partition))).await
+        self.open(address, Some((group.to_owned(), partition)), reader).await
     }
 
-    async fn open(&self, address: &str, replica_of: Option<(String, u32)>) -> Result<Channel, Error> {
+    async fn open(
+        &self,
+        address: &str,
+        replica_of: Option<(String, u32)>,
+        reader: Reader,
+    ) -> Result<Channel, Error> {
+        let (stream_bytes, connection_bytes) = match reader {
+            Reader::Node => (4 << 20, 16 << 20),
+            Reader::Client => (64 << 10, 1 << 30),
+        };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
-            .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(16 << 20)
+            .initial_stream_window_size(stream_bytes)
+            .initial_connection_window_size(connection_bytes)
             .http2_keep_alive_interval(Duration::from_secs(2))
             .keep_alive_timeout(Duration::from_secs(3))
             .keep_alive_while_idle(true);

@@ -1,4 +1,4 @@
-//! Ends transactions over several partitions whose client has not done it, on the partitions that this node leads.
+//! Ends transactions and moves over several partitions whose client has not done it, on the partitions that this node leads.
 //!
 //! A leader changes only its own partition, and asks the others about the transaction. If it cannot reach them, the replica reports
 //! the transaction again later, less and less often.
@@ -7,7 +7,6 @@
 //! [`partition_addresses`](crate::Config::partition_addresses), where they can read the outcomes of transactions and nothing else.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use prost::Message;
@@ -15,15 +14,12 @@ use synod_primitives::UnfinishedTransaction;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Query};
-use synod_proto::session::v1::{Consistency, Propose, Query as SessionQuery, Reply, Request, reply, request};
-use synod_proto::types::v1::Error as WireError;
+use synod_proto::session::v1::{Consistency, Propose, Query as SessionQuery, Request, request};
 use synod_transactions::Partitions;
 use synod_types::{Error, ErrorCode, PrimitiveId};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::forward::Destination;
 use super::group_client::{GroupClient, Retry};
 use super::unary::decode_reply;
 use crate::host::Host;
@@ -33,9 +29,6 @@ const AT_ONCE: usize = 16;
 
 /// Maximum number of transactions that wait for it. The replica reports the others again.
 const WAITING_MAX: usize = 1_024;
-
-/// Maximum time to wait for a node of another partition.
-const REMOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Denies every request except a query for the outcome of a transaction, which returns neither keys nor values.
 pub(super) fn check_reads_outcome(request: &Request) -> Result<(), Error> {
@@ -85,7 +78,7 @@ async fn finish(
     UnfinishedTransaction { map, transaction }: UnfinishedTransaction,
 ) -> Result<(), Error> {
     let Some(host) = host.upgrade() else { return Ok(()) };
-    let partitions = MapPartitions { client: GroupClient::of_node(&host, group)?, map };
+    let partitions = MapPartitions { client: GroupClient::of_node(&host, group)?.leaving_node(), map };
     synod_transactions::finish(&partitions, partition, transaction).await
 }
 
@@ -93,45 +86,6 @@ async fn finish(
 struct MapPartitions {
     client: GroupClient,
     map: PrimitiveId,
-}
-
-impl MapPartitions {
-    /// Sends a query to the leader of a partition, whether or not this node hosts the partition.
-    async fn query(&self, partition: u32, body: request::Body) -> Result<Reply, WireError> {
-        let mut result = self.client.call(partition, body.clone(), Retry::Always).await;
-        if !result
-            .as_ref()
-            .is_err_and(|error| ErrorCode::from_number(error.code) == ErrorCode::WrongPartition)
-        {
-            return result;
-        }
-        for address in &self.client.host().config().partition_addresses {
-            let address = address.replace("{partition}", &partition.to_string());
-            result = self.query_at(address, partition, body.clone()).await;
-            if let Err(WireError { leader: Some(leader), .. }) = &result {
-                result = self.query_at(leader.client_address.clone(), partition, body.clone()).await;
-            }
-            if result.is_ok() {
-                break;
-            }
-        }
-        result
-    }
-
-    async fn query_at(
-        &self,
-        address: String,
-        partition: u32,
-        body: request::Body,
-    ) -> Result<Reply, WireError> {
-        let late = Error::new(ErrorCode::Timeout, format!("no response from {address}"));
-        let destination = Destination { address, group: self.client.group().into(), partition, grant: None };
-        let forwarded = timeout(REMOTE_TIMEOUT, self.client.host().forwarder.forward(destination, body));
-        match forwarded.await.unwrap_or(Err(late))? {
-            Reply { body: Some(reply::Body::Error(error)), .. } => Err(error),
-            reply => Ok(reply),
-        }
-    }
 }
 
 impl Partitions for MapPartitions {
@@ -161,7 +115,7 @@ impl Partitions for MapPartitions {
             seen_index: 0,
             query: query.encode_to_vec().into(),
         });
-        decode_reply(self.query(partition, body).await?).map(Some)
+        decode_reply(self.client.call(partition, body, Retry::Always).await?).map(Some)
     }
 
     fn write_later(&self, _: u32, _: Write) {}

@@ -1,4 +1,7 @@
-//! Forwarding of requests to leaders on other nodes: one session stream per leader and grant, shared by all calls.
+//! Forwarding of requests to replicas on other nodes, with the grant of their sender.
+//!
+//! Requests with one reply share a session stream per replica and grant. A watch or scan has a stream of its own, so flow control
+//! reaches from its client to the replica. The streams to a replica share two connections.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,10 +16,11 @@ use synod_types::{Error, ErrorCode};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::Streaming;
 use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Code, Streaming};
 
-use crate::net::dialer::{Dialer, reason};
+use crate::net::dialer::{Dialer, Reader, reason};
 
 /// A stream is closed after this time without requests, because leaders change.
 const IDLE: Duration = Duration::from_secs(60);
@@ -42,10 +46,20 @@ pub(crate) struct Destination {
 /// A stream, or `None` until it is open. The first caller opens it while the others wait for the lock.
 type SharedStream = Arc<tokio::sync::Mutex<Option<mpsc::UnboundedSender<PendingRequest>>>>;
 
-/// The streams to leaders on other nodes.
+/// The streams to replicas on other nodes.
 pub(crate) struct Forwarder {
     dialer: Dialer,
     streams: Mutex<BTreeMap<Destination, SharedStream>>,
+    /// The connections, by destinations without a grant.
+    channels: Mutex<BTreeMap<(Destination, Reader), Channel>>,
+    /// The last known leaders of the partitions that this node does not host.
+    leaders: Mutex<BTreeMap<(Arc<str>, u32), String>>,
+}
+
+/// An open session stream. It ends when this is dropped.
+pub(crate) struct Opened {
+    frames: mpsc::UnboundedSender<ClientFrame>,
+    pub(crate) answers: Streaming<ServerFrame>,
 }
 
 /// A request, and the channel for its response.
@@ -55,8 +69,39 @@ struct PendingRequest {
 }
 
 impl Forwarder {
-    pub(crate) const fn new(dialer: Dialer) -> Self {
-        Self { dialer, streams: Mutex::new(BTreeMap::new()) }
+    pub(crate) fn new(dialer: Dialer) -> Self {
+        let (channels, leaders) = (Mutex::new(BTreeMap::new()), Mutex::new(BTreeMap::new()));
+        Self { dialer, streams: Mutex::new(BTreeMap::new()), channels, leaders }
+    }
+
+    /// The address of the leader of a partition that this node does not host, if it has answered last time.
+    pub(crate) fn leader(&self, group: &Arc<str>, partition: u32) -> Option<String> {
+        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).get(&(group.clone(), partition)).cloned()
+    }
+
+    /// Remembers that a destination is the leader.
+    pub(crate) fn note_leader(&self, Destination { address, group, partition, .. }: Destination) {
+        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).insert((group, partition), address);
+    }
+
+    /// Forgets the connections to a replica that knows no leader. Behind the address of a Service, the next ones can reach another
+    /// replica. Streams in use continue.
+    pub(crate) fn disconnect(&self, destination: &Destination) {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner).remove(destination);
+        let replica = Destination { grant: None, ..destination.clone() };
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner).retain(|(to, _), _| *to != replica);
+    }
+
+    /// Starts a request with many responses on another node.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotLeader`] if the node is unreachable.
+    pub(crate) async fn begin(
+        &self,
+        destination: &Destination,
+        body: request::Body,
+    ) -> Result<Opened, Error> {
+        self.open(destination, Reader::Client, vec![Request { tag: 1, body: Some(body) }]).await
     }
 
     /// Sends a request to a replica on another node and returns the response. The other node does not forward it again.
@@ -99,9 +144,41 @@ impl Forwarder {
         if let Some(open) = stream.as_ref().filter(|stream| !stream.is_closed()) {
             return Ok(open.clone());
         }
-        let opened = timeout(OPEN_TIMEOUT, open(&self.dialer, destination)).await;
-        let opened = opened.unwrap_or_else(|_| Err(unreachable(&destination.address, "timeout")))?;
-        Ok(stream.insert(opened).clone())
+        let Opened { frames, answers } = self.open(destination, Reader::Node, Vec::new()).await?;
+        let (sender, requests) = mpsc::unbounded_channel();
+        tokio::spawn(Stream { frames, answers, requests, waiting: BTreeMap::new(), last_tag: 0 }.run());
+        Ok(stream.insert(sender).clone())
+    }
+
+    /// Opens a session stream. After a failure, the next one uses a new connection.
+    async fn open(
+        &self,
+        destination: &Destination,
+        reader: Reader,
+        requests: Vec<Request>,
+    ) -> Result<Opened, Error> {
+        let Destination { address, group, partition, .. } = destination;
+        let key = (Destination { grant: None, ..destination.clone() }, reader);
+        let channels = || self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = channels().get(&key).cloned();
+        let opening = async {
+            let channel = match known {
+                Some(channel) => channel,
+                None => {
+                    let channel = self.dialer.connect_to_replica(address, group, *partition, reader).await;
+                    let channel = channel.map_err(|error| unreachable(address, reason(&error)))?;
+                    channels().insert(key.clone(), channel.clone());
+                    channel
+                }
+            };
+            open(channel, destination, requests).await
+        };
+        let opened =
+            timeout(OPEN_TIMEOUT, opening).await.unwrap_or_else(|_| Err(unreachable(address, "timeout")));
+        if opened.as_ref().is_err_and(|error| error.code() == ErrorCode::NotLeader) {
+            channels().remove(&key);
+        }
+        opened
     }
 }
 
@@ -117,28 +194,25 @@ fn broken(why: &str) -> Error {
     Error::ambiguous(ErrorCode::Unavailable, format!("no response from the leader: {why}"))
 }
 
-/// Opens a session stream. If this fails, no request was sent.
-async fn open(
-    dialer: &Dialer,
-    destination: &Destination,
-) -> Result<mpsc::UnboundedSender<PendingRequest>, Error> {
+/// Opens a session stream, with requests that change nothing.
+async fn open(channel: Channel, destination: &Destination, requests: Vec<Request>) -> Result<Opened, Error> {
     let Destination { address, group, partition, grant } = destination;
-    let channel = dialer.connect_to_replica(address, group, *partition).await;
-    let channel = channel.map_err(|error| unreachable(address, reason(&error)))?;
     let hello = Hello { group: group.to_string(), partition: *partition, client: "another node".to_owned() };
     let (frames, outbound) = mpsc::unbounded_channel();
     // This cannot fail: `outbound` is still open.
-    let _ = frames.send(ClientFrame { hello: Some(hello), ..ClientFrame::default() });
+    let _ = frames.send(ClientFrame { hello: Some(hello), requests, ..ClientFrame::default() });
     let mut client = SessionClient::new(channel).max_decoding_message_size(ANSWERS_BYTES_MAX);
     let mut request = synod_proto::session_stream(UnboundedReceiverStream::new(outbound));
     if let Some(grant) = grant {
         request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(grant));
     }
     let accepted = client.stream(request).await;
-    let answers = accepted.map_err(|status| unreachable(address, status.message()))?.into_inner();
-    let (sender, requests) = mpsc::unbounded_channel();
-    tokio::spawn(Stream { frames, answers, requests, waiting: BTreeMap::new(), last_tag: 0 }.run());
-    Ok(sender)
+    let answers = accepted.map_err(|status| match status.code() {
+        // The caller must renew its grant.
+        Code::Unauthenticated if grant.is_some() => Error::new(ErrorCode::Unauthenticated, status.message()),
+        _ => unreachable(address, status.message()),
+    })?;
+    Ok(Opened { frames, answers: answers.into_inner() })
 }
 
 struct Stream {
@@ -151,11 +225,13 @@ struct Stream {
 
 impl Stream {
     async fn run(mut self) {
+        let mut is_used = true;
         let why = loop {
             tokio::select! {
-                request = self.requests.recv() => match request {
+                request = self.requests.recv(), if is_used || self.waiting.is_empty() => match request {
                     Some(request) => self.send(request),
-                    None => break "the stream is no longer used".to_owned(),
+                    None if self.waiting.is_empty() => break "the stream is no longer used".to_owned(),
+                    None => is_used = false,
                 },
                 frame = self.answers.next() => match frame {
                     Some(Ok(frame)) => self.answered(frame),

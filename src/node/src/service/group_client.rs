@@ -1,26 +1,30 @@
-//! Requests of unary calls to the partitions of a group. Every replica accepts them, and the leader executes them.
+//! Requests of unary calls to the partitions of a group. Every node accepts them, and the leader executes them.
+//!
+//! A replica on this node knows the leader of its partition. For other partitions, the node asks the one that has answered last
+//! time, then the [`partition_addresses`](crate::Config::partition_addresses), and follows their hints.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_proto::session::v1::{Reply, Request, reply, request};
+use synod_proto::session::v1::in_chosen_session::Request as InSession;
+use synod_proto::session::v1::{InChosenSession, Reply, Request, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::Role;
-use synod_types::{Error, ErrorCode};
+use synod_types::{Error, ErrorCode, Random as _};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
 
+use crate::clock::SystemRandom;
 use crate::host::Host;
 use crate::host::driver::Mail;
-use crate::host::driver::Summary;
 use crate::host::handle::Running;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::PeerIdentity;
-use crate::service::access::Caller;
-use crate::service::forward::Destination;
+use crate::service::access::{Caller, ClientAccess};
+use crate::service::forward::{Destination, Opened};
 use crate::telemetry::audit::Source;
 
 /// Timeout of calls without a `grpc-timeout` header.
@@ -38,6 +42,10 @@ pub(crate) enum Retry {
     IfNotExecuted,
 }
 
+/// The timeout of a call in a batch, in the extensions of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeout(pub(crate) Duration);
+
 /// Sends the requests of one unary call to the partitions of a group.
 #[derive(Clone)]
 pub(crate) struct GroupClient {
@@ -46,11 +54,13 @@ pub(crate) struct GroupClient {
     caller: Caller,
     source: Option<Source>,
     deadline: Instant,
+    /// Whether requests can go to the partitions that this node does not host.
+    leaves_node: bool,
 }
 
 /// The location of the leader.
 enum Route {
-    Local,
+    Local(Arc<Running>),
     Remote(String),
     Unknown,
 }
@@ -68,10 +78,18 @@ impl GroupClient {
         extensions: &Extensions,
     ) -> Result<Self, Error> {
         host.drain.admit_call()?;
-        let deadline = Instant::now() + timeout_of(metadata).unwrap_or(DEFAULT_TIMEOUT);
-        let (group, caller) = (host.resolve(group)?, Caller::of(extensions));
-        let source = caller.source(extensions, host.config().audit);
-        Ok(Self { host: host.clone(), group: group.into(), caller, source, deadline })
+        Ok(Self::of_call(host, host.resolve(group)?.into(), metadata, extensions))
+    }
+
+    fn of_call(host: &Arc<Host>, group: Arc<str>, metadata: &MetadataMap, extensions: &Extensions) -> Self {
+        let timeout = extensions.get().map(|Timeout(timeout)| *timeout).or_else(|| timeout_of(metadata));
+        let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
+        let (caller, config) = (Caller::of(extensions), host.config());
+        let source = caller.source(extensions, config.audit);
+        // Without a grant, another partition would see the certificate of this node, which allows nearly nothing there.
+        let is_open = config.tls_dir.is_none() || config.client_access == ClientAccess::Open;
+        let leaves_node = is_open || caller.user().is_some();
+        Self { host: host.clone(), group, caller, source, deadline, leaves_node }
     }
 
     /// A client with the permissions of this node.
@@ -90,10 +108,28 @@ impl GroupClient {
     /// [`ErrorCode::Unavailable`] during a shutdown.
     pub(crate) fn for_call(&self, metadata: &MetadataMap, extensions: &Extensions) -> Result<Self, Error> {
         self.host.drain.admit_call()?;
-        let deadline = Instant::now() + timeout_of(metadata).unwrap_or(DEFAULT_TIMEOUT);
-        let caller = Caller::of(extensions);
-        let source = caller.source(extensions, self.host.config().audit);
-        Ok(Self { host: self.host.clone(), group: self.group.clone(), caller, source, deadline })
+        Ok(Self::of_call(&self.host, self.group.clone(), metadata, extensions))
+    }
+
+    /// The same client for requests that the certificate of this node allows on all partitions.
+    pub(crate) fn leaving_node(self) -> Self {
+        Self { leaves_node: true, ..self }
+    }
+
+    /// The replica of a partition on this node, or `None` if requests go to other nodes.
+    ///
+    /// # Errors
+    /// [`ErrorCode::WrongPartition`] if they cannot, and [`ErrorCode::Unavailable`] if the replica is not running.
+    pub(crate) fn locate(&self, partition: u32) -> Result<Option<Arc<Running>>, Error> {
+        let error = match self.host.running(&self.group, partition) {
+            Err(error) if error.code() == ErrorCode::WrongPartition => error,
+            running => return running.map(Some),
+        };
+        let exists = self.host.placement(&self.group).is_ok_and(|slots| partition < slots.partitions());
+        if !exists || self.host.config().partition_addresses.is_empty() {
+            return Err(error);
+        }
+        if self.leaves_node { Ok(None) } else { Err(error.context("only calls with a grant are forwarded")) }
     }
 
     /// The full name of the group.
@@ -129,46 +165,79 @@ impl GroupClient {
         retry: Retry,
     ) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
-        let running = self.host.running(&self.group, partition).map_err(WireError::from)?;
-        let mut summary = running.summary();
+        let running = self.locate(partition)?;
+        let mut summary = running.as_ref().map(|running| running.summary());
         let (mut hint, mut is_uncertain) = (None, false);
-        loop {
-            summary.mark_unchanged();
-            let error = match self.try_once(&running, partition, body.clone(), hint.take()).await {
-                Ok(Reply { body: Some(reply::Body::Error(error)), .. }) => error,
-                Ok(reply) => return Ok(reply),
+        for attempt in 0.. {
+            summary.iter_mut().for_each(watch::Receiver::mark_unchanged);
+            let route = match (hint.take(), &running) {
+                (Some(address), _) => Route::Remote(address),
+                (None, Some(running)) => route(running),
+                (None, None) => Route::Remote(self.address_of(partition, attempt)),
+            };
+            // Only the leader answers with anything but a retryable error.
+            let learns = match (&route, &running) {
+                (Route::Remote(address), None) if attempt > 0 => {
+                    Some(self.destination(address.clone(), partition))
+                }
+                _ => None,
+            };
+            let error = match self.try_once(route, partition, body.clone()).await {
+                Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if passes(&error) => error,
+                Ok(reply) => {
+                    learns.into_iter().for_each(|leader| self.host.forwarder.note_leader(leader));
+                    let Some(reply::Body::Error(error)) = reply.body else { return Ok(reply) };
+                    return Err(after_attempts(error, is_uncertain));
+                }
                 Err(error) => error.into(),
             };
-            is_uncertain |= error.may_have_happened && matches!(body, request::Body::Propose(_));
+            is_uncertain |= error.may_have_happened && is_write(&body);
             // A stopped replica does not learn about new leaders: the caller must use another node.
-            let is_over = running.is_gone() || Instant::now() + RETRY_DELAY >= self.deadline;
-            if is_over || !can_retry(&error, retry) {
-                // Only a result from the log counts for all attempts.
-                let may_have_happened = error.may_have_happened || (is_uncertain && !error.is_final);
-                return Err(WireError { may_have_happened, ..error });
+            let is_gone = running.as_ref().is_some_and(|running| running.is_gone());
+            let can_retry = passes(&error) && (retry == Retry::Always || !error.may_have_happened);
+            if is_gone || !can_retry || Instant::now() + RETRY_DELAY >= self.deadline {
+                return Err(after_attempts(error, is_uncertain));
             }
             hint = error.leader.map(|leader| leader.client_address).filter(|address| !address.is_empty());
-            // Retry after a new leader is known or after the delay.
-            let _ = timeout(RETRY_DELAY, summary.changed()).await;
+            match (&mut summary, learns) {
+                // Retry after a new leader is known or after the delay.
+                (Some(summary), _) => drop(timeout(RETRY_DELAY, summary.changed()).await),
+                (None, None) if hint.is_some() => {}
+                (None, asked) => {
+                    asked.iter().filter(|_| hint.is_none()).for_each(|it| self.host.forwarder.disconnect(it));
+                    sleep(RETRY_DELAY * attempt.min(5)).await;
+                }
+            }
         }
+        Err(no_answer().into())
     }
 
-    /// Sends the request once, to the leader that the last response named (`hint`) or that the local replica knows.
-    async fn try_once(
-        &self,
-        running: &Arc<Running>,
-        partition: u32,
-        body: request::Body,
-        hint: Option<String>,
-    ) -> Result<Reply, Error> {
-        let route = hint.map_or_else(|| route(&running.summary()), Route::Remote);
+    /// The node to ask for a partition that this node does not host, if there is no hint.
+    fn address_of(&self, partition: u32, attempt: u32) -> String {
+        let known = (attempt == 0).then(|| self.host.forwarder.leader(&self.group, partition)).flatten();
+        known.unwrap_or_else(|| {
+            // By chance, because failed hints can take every other attempt.
+            let addresses = &self.host.config().partition_addresses;
+            let index =
+                if attempt < 2 { 0 } else { SystemRandom.next_u64() as usize % addresses.len().max(1) };
+            addresses
+                .get(index)
+                .map(|it| it.replace("{partition}", &partition.to_string()))
+                .unwrap_or_default()
+        })
+    }
+
+    fn destination(&self, address: String, partition: u32) -> Destination {
+        Destination { address, group: self.group.clone(), partition, grant: self.caller.signed_grant() }
+    }
+
+    /// Sends the request once.
+    async fn try_once(&self, route: Route, partition: u32, body: request::Body) -> Result<Reply, Error> {
         let answer = async {
             match route {
-                Route::Local => self.begin(running.clone(), body)?.answer().await,
+                Route::Local(running) => self.begin(running, body)?.answer().await,
                 Route::Remote(address) => {
-                    let grant = self.caller.signed_grant();
-                    let destination = Destination { address, group: self.group.clone(), partition, grant };
-                    self.host.forwarder.forward(destination, body).await
+                    self.host.forwarder.forward(self.destination(address, partition), body).await
                 }
                 Route::Unknown => {
                     Err(Error::new(ErrorCode::NotLeader, "no leader known: an election might be in progress"))
@@ -180,18 +249,25 @@ impl GroupClient {
 
     /// Sends a request to the replica on this node and returns its only response.
     pub(crate) async fn call_here(&self, partition: u32, body: request::Body) -> Result<Reply, WireError> {
-        let call = self.stream(partition, body)?;
+        self.caller.check(&self.group, partition)?;
+        let call = self.begin(self.host.running(&self.group, partition)?, body)?;
         let answered = timeout_at(self.deadline, call.answer()).await;
         Ok(answered.unwrap_or_else(|_| Err(no_answer()))?)
     }
 
-    /// Starts a request with many responses, which the local replica serves: a watch or a scan.
+    /// Starts a request with many responses: a watch or a scan. The replica on this node serves it, or else the one that has
+    /// answered the last [call](Self::call).
     ///
     /// # Errors
-    /// If no replica of the partition is running on this node, or its queue is full.
-    pub(crate) fn stream(&self, partition: u32, body: request::Body) -> Result<Call, Error> {
+    /// If that replica is not running or not reachable, or its queue is full.
+    pub(crate) async fn stream(&self, partition: u32, body: request::Body) -> Result<Call, Error> {
         self.caller.check(&self.group, partition)?;
-        self.begin(self.host.running(&self.group, partition)?, body)
+        if let Some(running) = self.locate(partition)? {
+            return self.begin(running, body);
+        }
+        let destination = self.destination(self.address_of(partition, 0), partition);
+        let opened = Box::pin(self.host.forwarder.begin(&destination, body)).await?;
+        Ok(Call { replica: Replica::Remote(Box::new(opened)), expired: Box::pin(self.caller.expired()) })
     }
 
     /// Starts a request to a replica on this node.
@@ -200,25 +276,39 @@ impl GroupClient {
         let (sender, receiver) = outbox();
         running.send(Mail::Connect(client, sender, self.source.clone()));
         self.caller.introduce(client, &running);
-        let call = Call { running, client, receiver, expired: Box::pin(self.caller.expired()) };
-        call.running.send_requests(client, vec![Request { tag: 1, body: Some(body) }])?;
-        Ok(call)
+        let local = Local { running, client, receiver };
+        local.running.send_requests(client, vec![Request { tag: 1, body: Some(body) }])?;
+        Ok(Call { replica: Replica::Local(local), expired: Box::pin(self.caller.expired()) })
     }
 }
 
-fn route(summary: &watch::Receiver<Summary>) -> Route {
+fn route(running: &Arc<Running>) -> Route {
+    let summary = running.summary();
     let summary = summary.borrow();
     if summary.leadership.role == Role::Leader {
-        return Route::Local;
+        return Route::Local(running.clone());
     }
     let leader = summary.leadership.leader.map_or(0, |leader| leader.get());
     let address = summary.members.iter().find(|member| member.id == leader);
     address.map_or(Route::Unknown, |leader| Route::Remote(leader.client_address.clone()))
 }
 
-fn can_retry(error: &WireError, retry: Retry) -> bool {
-    let passes = [ErrorCode::NotLeader, ErrorCode::Unavailable].contains(&ErrorCode::from_number(error.code));
-    passes && (retry == Retry::Always || !error.may_have_happened)
+/// Whether an error is about the way to the leader.
+fn passes(error: &WireError) -> bool {
+    [ErrorCode::NotLeader, ErrorCode::Unavailable].contains(&ErrorCode::from_number(error.code))
+}
+
+const fn is_write(body: &request::Body) -> bool {
+    matches!(
+        body,
+        request::Body::Propose(_)
+            | request::Body::InChosenSession(InChosenSession { request: Some(InSession::Propose(_)), .. })
+    )
+}
+
+/// The error of the last attempt, if an earlier one `is_uncertain`. Only a result from the log counts for all attempts.
+pub(crate) fn after_attempts(error: WireError, is_uncertain: bool) -> WireError {
+    WireError { may_have_happened: error.may_have_happened || (is_uncertain && !error.is_final), ..error }
 }
 
 fn no_answer() -> Error {
@@ -241,13 +331,23 @@ fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
     }
 }
 
-/// A request to a replica on this node. Dropping it cancels the request if possible.
+/// A request to a replica. Dropping it cancels the request if possible.
 pub(crate) struct Call {
+    replica: Replica,
+    /// Completes when the grant of the caller expires.
+    expired: Pin<Box<dyn Future<Output = Error> + Send>>,
+}
+
+enum Replica {
+    Local(Local),
+    Remote(Box<Opened>),
+}
+
+/// The connection to a replica on this node.
+struct Local {
     running: Arc<Running>,
     client: u64,
     receiver: OutboxReceiver,
-    /// Completes when the grant of the caller expires.
-    expired: Pin<Box<dyn Future<Output = Error> + Send>>,
 }
 
 impl Call {
@@ -259,13 +359,34 @@ impl Call {
             .ok_or_else(|| Error::new(ErrorCode::Internal, "the replica sent an empty response"))
     }
 
-    /// The next responses and events. Reports the events as sent.
+    /// The next responses and events.
     pub(crate) async fn next(&mut self) -> Result<Outgoing, Error> {
-        let outgoing = tokio::select! {
-            outgoing = self.receiver.take() => outgoing,
-            error = &mut self.expired => return Err(error),
+        tokio::select! {
+            outgoing = self.replica.next() => outgoing,
+            error = &mut self.expired => Err(error),
+        }
+    }
+}
+
+impl Replica {
+    async fn next(&mut self) -> Result<Outgoing, Error> {
+        let opened = match self {
+            Self::Local(local) => return local.next().await,
+            Self::Remote(opened) => opened,
         };
-        let outgoing = outgoing.ok_or_else(|| {
+        let frame = opened.answers.message().await.map_err(|status| WireError::from_status(&status))?;
+        let frame =
+            frame.ok_or_else(|| Error::ambiguous(ErrorCode::Unavailable, "the replica has stopped"))?;
+        let mut outgoing = Outgoing::of_replies(frame.replies);
+        outgoing.deliveries = frame.deliveries;
+        Ok(outgoing)
+    }
+}
+
+impl Local {
+    /// Reports the events as sent.
+    async fn next(&mut self) -> Result<Outgoing, Error> {
+        let outgoing = self.receiver.take().await.ok_or_else(|| {
             Error::ambiguous(ErrorCode::Unavailable, "the replica on this node has stopped")
         })?;
         let events = outgoing.deliveries.iter().flat_map(|delivery| &delivery.events);
@@ -277,7 +398,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for Local {
     fn drop(&mut self) {
         self.running.send(Mail::Disconnect(self.client));
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::select_all;
+use synod_proto::group::v1::group_server;
 use synod_proto::session::v1::session_server;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -24,7 +25,9 @@ pub(crate) async fn health(host: Arc<Host>) -> (HealthServer<impl Health>, impl 
 
 async fn report(reporter: &HealthReporter, status: ServingStatus) {
     // The empty name is the node itself.
-    for service in SERVICE_NAMES.iter().copied().chain(["", session_server::SERVICE_NAME]) {
+    for service in
+        SERVICE_NAMES.iter().copied().chain(["", group_server::SERVICE_NAME, session_server::SERVICE_NAME])
+    {
         reporter.set_service_status(service, status).await;
     }
 }

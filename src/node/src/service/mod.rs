@@ -29,8 +29,8 @@ pub use gateway::{
 pub(crate) use health::health;
 pub(crate) use peer::PeerService;
 pub(crate) use session::SessionService;
-pub(crate) use unary::add_services;
 pub use unary::{AppliedIndex, UnaryService};
+pub(crate) use unary::{SERVICE_NAMES, add_services, serve_batch};
 
 /// Converts an error into a gRPC status.
 pub(crate) fn status(error: Error) -> Status {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt};
 use synod_proto::CURRENT_IDS_METADATA;
 use synod_proto::session::v1 as wire;
 use synod_proto::session::v1::session_server::Session;
@@ -23,6 +23,7 @@ use crate::host::Host;
 use crate::host::driver::Mail;
 use crate::host::handle::{Running, is_keep_alive};
 use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox};
+use crate::memory::streams::Requests;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
 use crate::service::group_client::{GroupClient, Retry};
@@ -34,18 +35,17 @@ use crate::telemetry::audit::Source;
 const REQUESTS_IN_FLIGHT_MAX: usize = 8_192;
 
 /// The session service of a node.
+#[derive(Clone)]
 pub(crate) struct SessionService {
     pub(crate) host: Arc<Host>,
     pub(crate) authenticator: Authenticator,
 }
 
-#[tonic::async_trait]
-impl Session for SessionService {
-    type StreamStream = ReplyStream;
-
-    async fn stream(
+impl SessionService {
+    /// Serves a session stream.
+    pub(crate) async fn serve(
         &self,
-        request: Request<Streaming<ClientFrame>>,
+        request: Request<Requests<ClientFrame>>,
     ) -> Result<Response<ReplyStream>, Status> {
         self.host.drain.admit_stream().map_err(status)?;
         let caller = Caller::of(request.extensions());
@@ -84,6 +84,18 @@ impl Session for SessionService {
             connection.close();
         });
         Ok(Response::new(replies))
+    }
+}
+
+#[tonic::async_trait]
+impl Session for SessionService {
+    type StreamStream = ReplyStream;
+
+    async fn stream(
+        &self,
+        request: Request<Streaming<ClientFrame>>,
+    ) -> Result<Response<ReplyStream>, Status> {
+        self.serve(request.map(StreamExt::boxed)).await
     }
 
     async fn open(&self, request: Request<OpenRequest>) -> Result<Response<OpenResponse>, Status> {
@@ -161,7 +173,7 @@ impl Connection {
     async fn serve(
         &self,
         first: Vec<wire::Request>,
-        mut frames: Streaming<ClientFrame>,
+        mut frames: Requests<ClientFrame>,
         mut caller: Caller,
         only_outcomes: bool,
         authenticator: &Authenticator,

@@ -17,7 +17,8 @@ use synod_proto::keyspace::v1::Identity;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::primitive::v1::{Command, Query, Scan};
-use synod_proto::session::v1::{Propose, Reply, Request, reply, request, watch};
+use synod_proto::session::v1::in_chosen_session::Request as InSession;
+use synod_proto::session::v1::{InChosenSession, Propose, Reply, Request, reply, request, watch};
 use synod_replica::{ClientId, Tag};
 use synod_types::{Error, ErrorCode, Index, PrimitiveId};
 
@@ -71,7 +72,11 @@ impl Access {
             Some(Self { operation, primitive, name: None, key, etcd_user })
         };
         match request.body.as_ref()? {
-            request::Body::Propose(Propose { command, .. }) => {
+            request::Body::Propose(Propose { command, .. })
+            | request::Body::InChosenSession(InChosenSession {
+                request: Some(InSession::Propose(Propose { command, .. })),
+                ..
+            }) => {
                 let command = decode_request::<Command>(command.clone()).ok()?.ok()?;
                 let operation = command.operation.as_ref()?;
                 access(variant(operation), command.primitive, &keys_of(operation), writer(operation))

@@ -4,6 +4,7 @@ mod budgets;
 mod copies;
 mod discard;
 mod drain;
+mod group;
 mod http;
 mod legacy;
 mod lock;

@@ -1,10 +1,11 @@
-//! Data directories of another protocol.
+//! Data directories of another protocol, or that do not name theirs.
 
 use std::net::SocketAddr;
 
+use synod_proto::admin::v1::{DiscardRequest, Phase};
 use synod_protocol::ProtocolKind::{Log, Paxos, Raft};
 
-use super::Cluster;
+use super::{Cluster, GROUP};
 use crate::{Config, Node, StartError};
 
 #[tokio::test]
@@ -30,5 +31,39 @@ async fn node_starts_only_with_the_protocol_of_its_replicas() {
         assert!(source.to_string().contains(&format!("--protocol {name}")), "{source}");
         cluster.nodes.insert(0, Node::start(config(own)).await.unwrap());
         assert_eq!(cluster.replica(0).await.member_id, member.id);
+    }
+}
+
+#[tokio::test]
+async fn replica_whose_protocol_file_is_damaged_can_be_replaced() {
+    for (protocol, content) in
+        [(Log, None), (Paxos, Some("")), (Paxos, Some("pax")), (Log, Some("lof")), (Raft, Some("\0\0\0\0"))]
+    {
+        let mut cluster = Cluster::new(0).await;
+        let (any, dir) = (SocketAddr::from((cluster.address, 0)), cluster.dir.path().join("0"));
+        let config = Config {
+            protocol,
+            client_listen: any,
+            peer_listen: any,
+            admin_listen: any,
+            metrics_listen: None,
+            ..Config::new("node-0".to_owned(), dir.clone())
+        };
+        cluster.nodes.insert(0, Node::start(config.clone()).await.unwrap());
+        let member = cluster.prepare(0, 0).await;
+        cluster.stop(0).await;
+        let file = dir.join("replicas").join(GROUP).join("0/protocol");
+        content.map_or_else(|| std::fs::remove_file(&file), |it| std::fs::write(&file, it)).unwrap();
+
+        cluster.nodes.insert(0, Node::start(config).await.unwrap());
+        let replica = cluster.replica(0).await;
+        assert_eq!((replica.phase(), replica.member_id), (Phase::Failed, member.id), "{content:?}");
+        let discard = DiscardRequest { group: GROUP.into(), partition: 0, member_id: member.id };
+        cluster.admin(0).await.discard(discard).await.unwrap();
+        assert!(
+            dir.join("replicas").join(GROUP).join("0.damaged").exists(),
+            "only damaged data is set aside"
+        );
+        assert_ne!(cluster.prepare(0, 0).await.id, member.id);
     }
 }

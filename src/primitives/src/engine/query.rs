@@ -11,6 +11,7 @@ use crate::engine::context::{Environment, Failure, Outcome, View};
 use crate::engine::metered::{self, Metered};
 use crate::engine::registry;
 use crate::engine::state_machine::{encode, not_supported, state_machine};
+use crate::features::transfers::{self, TRANSFERS};
 
 /// A query for one primitive type, implemented by its request message.
 pub(crate) trait Execute {
@@ -45,6 +46,9 @@ pub fn query(
 fn dispatch(view: &View<'_>, Query { must_exist, operation, .. }: &Query) -> Outcome<Bytes> {
     match operation.as_ref().ok_or_else(not_supported)? {
         Operation::Describe(describe) => encode(registry::describe(view, describe)),
+        Operation::MapOutcome(request) if view.primitive == TRANSFERS => {
+            encode(transfers::outcome(view, request))
+        }
         query => {
             let kind = query.kind().ok_or_else(not_supported)?;
             registry::check(view.store, view.primitive, kind, *must_exist)?;

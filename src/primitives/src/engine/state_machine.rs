@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use prost::Message;
-use synod_proto::primitive::v1::MoveRequest;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
@@ -73,7 +72,7 @@ pub(crate) trait StateMachine: Sync {
     }
 
     /// How to move a value to another primitive, or `None` if there is no value. See [`crate::features::moves`].
-    fn plan_move(&self, _: &View<'_>, _: &MoveRequest) -> Outcome<Option<Move>> {
+    fn plan_move(&self, _: &View<'_>, _from_back: bool) -> Outcome<Option<Move>> {
         Err(not_supported())
     }
 

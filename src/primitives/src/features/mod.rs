@@ -6,5 +6,6 @@ pub(crate) mod fences;
 pub(crate) mod moves;
 pub(crate) mod options;
 pub(crate) mod sketch;
+pub(crate) mod transfers;
 pub(crate) mod versions;
 pub(crate) mod waiting;

@@ -1,13 +1,13 @@
 //! Commands on two primitives: a value moves from one to the other.
 //!
 //! A move is two ordinary commands at the same index. The one that adds comes first, because only it can be rejected. Both
-//! primitives must be on this partition. They belong to the same application, so the permission for one covers the other.
+//! primitives must be on this partition: otherwise, clients use [`transfers`]. They belong to the same application, so the permission for one covers the other.
 //!
 //! Merges need none of this: the client reads one sketch and writes the other, on any partitions.
 
 use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation;
-use synod_proto::primitive::v1::{Create, FenceGuard, MoveRequest, MoveResponse};
+use synod_proto::primitive::v1::{Create, FenceGuard, MoveRequest, MoveResponse, Transferred};
 use synod_storage::state::StateStore;
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind, PrimitiveName};
 
@@ -16,14 +16,12 @@ use crate::engine::apply::{expect_no_rejection, run};
 use crate::engine::context::{Environment, Failure, Outcome, View};
 use crate::engine::registry;
 use crate::engine::state_machine::{encode, state_machine};
-use crate::features::fences;
+use crate::features::{fences, transfers};
 
-/// The commands that move a value.
+/// The value that moves, and the command that removes it.
 pub(crate) struct Move {
-    pub(crate) value: Bytes,
-    /// For the destination.
-    pub(crate) add: Operation,
-    /// For the source. Must succeed, and must not start new [contents](crate::records::contents): their number is the index.
+    pub(crate) value: Transferred,
+    /// Must succeed, and must not start new [contents](crate::records::contents): their number is the index.
     pub(crate) remove: Operation,
 }
 
@@ -59,12 +57,14 @@ pub(crate) fn apply(
     if let Some(guard) = &guard {
         fences::check(&*store, &environment, destination, guard)?;
     }
-    let planned = state_machine(kind).plan_move(&View::new(&*store, environment, source), request)?;
-    let Some(Move { value, add, remove }) = planned else { return nothing() };
+    let planned =
+        state_machine(kind).plan_move(&View::new(&*store, environment, source), request.from_back)?;
+    let Some(Move { value, remove }) = planned else { return nothing() };
+    let add = transfers::addition(kind, value.clone(), request.to_front);
     let create = Create { application, kind: kind.number(), name, options: None };
     run(store, environment, destination, (Some(create), guard), add, changes)?;
     expect_no_rejection(run(store, environment, source, (None, guard), remove, changes).map(drop))?;
-    encode(Ok(MoveResponse { value: Some(value) }))
+    encode(Ok(MoveResponse { value: Some(value.value) }))
 }
 
 fn check_destination(environment: &Environment<'_>, name: &str) -> Outcome<()> {
@@ -76,7 +76,7 @@ fn check_destination(environment: &Environment<'_>, name: &str) -> Outcome<()> {
     }
     let message = format!(
         "cannot move between partitions: the source is on partition {here}, and the destination {name:?} on partition \
-         {there}. The name determines the partition: use another name, or a group with one partition"
+         {there}. Update the client, which then moves the value in several steps"
     );
     Err(Failure::rejected(ErrorCode::Invalid, message))
 }

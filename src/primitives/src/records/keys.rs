@@ -65,6 +65,7 @@
 //! | counter, list, bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
 //! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
+//! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end} |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //!
 //! In the contents of a primitive:
@@ -107,7 +108,7 @@
 //! the item. Flag 8: the item does not exist. A lease is the message {length ms, deadline ms, index}.
 //!
 //! The timer of primitive 0 ends the session in its subkey. The timer of primitive 1 removes the records with the prefix in its
-//! subkey, that of primitive 2 the chunks, and that of primitive 3 the records of `Archive`.
+//! subkey, that of primitive 2 the chunks, and that of primitive 3 the records of `Archive`. That of primitive 4 has the subkey of a transfer.
 //! The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
 //!
 //! Subkeys in `Ownership` are request IDs, candidates, and the subkeys of requests that wait for a queue or stream. Subkeys in `Timers` depend on the primitive type:

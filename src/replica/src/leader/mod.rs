@@ -14,12 +14,12 @@ use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{CloseSession, Proposal};
 use synod_protocol::Protocol;
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, LogTime, MemberId, Monotonic, SessionId, Term};
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, LogTime, MemberId, Monotonic, Term};
 
 use crate::leader::eviction::{Eviction, Uses};
 use crate::leader::expiry::{ActiveClock, Expiry};
 use crate::leader::wall_time::WallTime;
-use crate::machine::Machine;
+use crate::machine::{Effects, Machine};
 use crate::writes::proposals::{Proposals, Waiter};
 
 /// Delay before a leader retries its own rejected proposals. Proposals are rejected during a leadership transfer.
@@ -165,16 +165,14 @@ impl Leading {
     }
 
     /// Updates the timers and sessions after an entry was applied.
-    pub(crate) fn applied(
-        &mut self,
-        active: Duration,
-        index: LogIndex,
-        opened: &[(SessionId, u64)],
-        closed: &[SessionId],
-    ) {
+    pub(crate) fn applied(&mut self, active: Duration, index: LogIndex, effects: &Effects) {
+        let Effects { opened, used, closed, .. } = effects;
         self.tick = self.tick.filter(|tick| *tick > index);
         for (session, timeout_ms) in opened {
             self.expiry.grant(*session, Duration::from_millis(*timeout_ms), active);
+        }
+        for session in used {
+            self.expiry.renew(*session, active);
         }
         for session in closed {
             self.expiry.remove(*session);

@@ -11,8 +11,9 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, FeatureLevel, LogTime, PrimitiveId, Sequence, SessionId};
+use synod_types::{Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, Sequence, SessionId};
 
+use super::chosen_sessions::{self, Name};
 use super::sessions::{self, Admission};
 use super::{Effects, Machine, Outcome};
 use crate::access;
@@ -36,6 +37,8 @@ struct RequestId {
     sequence: Sequence,
     acknowledged: Sequence,
     user: u64,
+    /// Whether the client has chosen the session.
+    is_chosen: bool,
 }
 
 impl Machine {
@@ -90,10 +93,10 @@ impl Machine {
         command: Option<Command>,
         effects: &mut Effects,
     ) -> Result<Outcome, Fault> {
-        let Proposal { session_id, sequence, acknowledged, body, user, restriction } = proposal;
+        let Proposal { session_id, sequence, acknowledged, body, user, restriction, chosen_session } =
+            proposal;
         let session = SessionId(session_id);
         let (sequence, acknowledged) = (Sequence(sequence), Sequence(acknowledged));
-        let request_id = RequestId { session, sequence, acknowledged, user };
         let result = match (body, command) {
             (Some(Body::Command(_)), Some(_))
                 if !effects.outcomes.is_empty() && !self.has_work_left(ENTRY_WORK) =>
@@ -105,9 +108,22 @@ impl Machine {
             }
             (Some(Body::Command(encoded)), Some(command)) => {
                 self.context.meter.charge(PROPOSAL_WORK + encoded.len() as u64);
-                return self.apply_command(&request_id, &encoded, command, restriction.as_ref());
+                let session = match &chosen_session {
+                    Some(chosen) => self.join_session(chosen, user, effects)?,
+                    None => Ok(session),
+                };
+                match session {
+                    Ok(session) => {
+                        let is_chosen = chosen_session.is_some();
+                        let request_id = RequestId { session, sequence, acknowledged, user, is_chosen };
+                        return self.apply_command(&request_id, &encoded, command, restriction.as_ref());
+                    }
+                    Err(error) => Err(error),
+                }
             }
-            (Some(Body::OpenSession(open)), _) => self.open_session(&open, user, effects)?,
+            (Some(Body::OpenSession(open)), _) => {
+                self.open_session(&open, Bytes::new(), user, effects)?.map(drop)
+            }
             (Some(Body::CloseSession(_)), _) => self.close_session(session, user, effects)?,
             (Some(Body::RaiseFeatureLevel(raise)), _) => {
                 let configuration = &mut self.context.configuration;
@@ -126,21 +142,60 @@ impl Machine {
         self.context.configuration.save(&mut *self.store)
     }
 
-    /// Opens a session. Its ID is the index of the command.
+    /// Opens a session. Its ID is the index of the command. The index skips numbers until it is congruent to the partition, so
+    /// that no other partition has a session with this ID.
     fn open_session(
         &mut self,
         open: &OpenSession,
+        uuid: Bytes,
         user: u64,
         effects: &mut Effects,
-    ) -> Result<Result<(), Error>, Fault> {
+    ) -> Result<Result<SessionId, Error>, Fault> {
+        if !self.query_environment().is_first_level() {
+            let (placement, index) =
+                (&self.context.configuration.placement, self.context.applied.index.get());
+            let (here, partitions) =
+                (u64::from(placement.partition.get()), u64::from(placement.slots.partitions()));
+            self.context.applied.index = Index(index + (here + partitions - index % partitions) % partitions);
+        }
         let session = SessionId(self.context.applied.index.get());
         let limits = &self.context.configuration.limits;
-        let result = sessions::open(&mut *self.store, session, open, user, &self.open_sessions, limits)?;
+        let result =
+            sessions::open(&mut *self.store, session, open, uuid, user, &self.open_sessions, limits)?;
         if result.is_ok() {
             self.open_sessions.opened(user);
             effects.opened.push((session, open.timeout_ms));
         }
-        Ok(result)
+        Ok(result.map(|()| session))
+    }
+
+    /// Finds the session that a client has chosen, or starts it.
+    fn join_session(
+        &mut self,
+        chosen: &wire::ChosenSession,
+        user: u64,
+        effects: &mut Effects,
+    ) -> Result<Result<SessionId, Error>, Fault> {
+        let checked =
+            Name::new(&chosen.uuid, user).and_then(|name| Ok((name, chosen_sessions::check(chosen)?)));
+        let (name, open) = match checked {
+            Ok(checked) => checked,
+            Err(error) => return Ok(Err(error)),
+        };
+        if let Some(session) = self.chosen_session(name)? {
+            effects.used.extend(Some(session).filter(|it| effects.used.last() != Some(it)));
+            return Ok(Ok(session));
+        }
+        if chosen_sessions::might_have_ended(&*self.store, name)? {
+            let message =
+                "the session has ended on this partition, or is too old to start there: use a new UUID";
+            return Ok(Err(Error::new(ErrorCode::SessionNotFound, message)));
+        }
+        let opened = self.open_session(&open, chosen.uuid.clone(), user, effects)?;
+        if let Ok(session) = opened {
+            chosen_sessions::opened(&mut *self.store, name, session)?;
+        }
+        Ok(opened)
     }
 
     /// Closes a session and releases everything bound to it.
@@ -150,10 +205,13 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<(), Error>, Fault> {
-        let Some(owner) = sessions::close(&mut *self.store, &mut self.results, session, user)? else {
+        let Some(record) = sessions::close(&mut *self.store, &mut self.results, session, user)? else {
             return Ok(Err(sessions::not_found()));
         };
-        self.open_sessions.closed(owner);
+        self.open_sessions.closed(record.user);
+        if let Ok(name) = Name::new(&record.uuid, record.user) {
+            self.ended_sessions.add(&mut *self.store, name, &self.context.configuration.limits)?;
+        }
         effects.closed.push(session);
         let environment = self.context.environment(self.context.applied.index, session);
         if self.has_work_left(ENTRY_WORK) {
@@ -178,17 +236,29 @@ impl Machine {
             return Ok(Outcome { index, result, is_final: true });
         }
         let limits = &self.context.configuration.limits;
-        let RequestId { session, sequence, acknowledged, user } = *request_id;
+        let RequestId { session, sequence, acknowledged, user, is_chosen } = *request_id;
         let (store, results) = (&mut *self.store, &mut self.results);
         match sessions::admit(store, results, session, sequence, acknowledged, user, encoded, limits)? {
             Admission::Execute(slot) => {
                 let result = self.execute(request_id, encoded.len(), command, restriction)?;
-                let outcome = Outcome { index, result, is_final: true };
-                self.results.save(&mut *self.store, &slot, &outcome)?;
+                // A node removes these causes, and sends the command again with the same number.
+                let passes =
+                    |error: &Error| matches!(error.code(), ErrorCode::Locked | ErrorCode::UnknownPrimitive);
+                let is_final = !(is_chosen && result.as_ref().is_err_and(passes));
+                let outcome = Outcome { index, result, is_final };
+                if is_final {
+                    self.results.save(&mut *self.store, &slot, &outcome)?;
+                }
                 Ok(outcome)
             }
             Admission::Replay(outcome) => Ok(outcome),
-            Admission::Reject(error) => Ok(Outcome { index, result: Err(error), is_final: false }),
+            Admission::Reject(mut error) => {
+                if error.code() == ErrorCode::SessionNotFound && !self.query_environment().is_first_level() {
+                    error = sessions::not_found_here(session, &self.context.configuration.placement)
+                        .unwrap_or(error);
+                }
+                Ok(Outcome { index, result: Err(error), is_final: false })
+            }
         }
     }
 
@@ -210,7 +280,7 @@ impl Machine {
                 return Ok(Err(error));
             }
         }
-        let RequestId { session, sequence, acknowledged, user } = *request_id;
+        let RequestId { session, sequence, acknowledged, user, .. } = *request_id;
         let environment = primitives::Environment {
             sequence,
             acknowledged,

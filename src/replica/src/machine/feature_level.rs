@@ -35,6 +35,9 @@ pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
 /// What each level after the first one added, in the order of the levels.
 const ADDED: &[Feature] = &[
+    Feature { level: FeatureLevel(2), name: "a session with a UUID", path: &[11], value: None },
+    Feature { level: FeatureLevel(2), name: "a move to another partition", path: &[4, 920], value: None },
+    Feature { level: FeatureLevel(2), name: "a move to another partition", path: &[4, 1120], value: None },
     Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 301, 6], value: None },
     Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 306, 2, 1, 6], value: None },
     Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 308, 2, 1, 6], value: None },

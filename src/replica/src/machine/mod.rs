@@ -11,11 +11,15 @@
 //! | `Meta` | `applied` | 1, `Applied` message, without `state_hash` |
 //! | `Meta` | `membership` | 1, `Membership` message |
 //! | `Meta` | `member/` id(8) | 1, `Member` message |
+//! | `Meta` | `session/open/` UUID(16) user(8) | 1, session(8) |
+//! | `Meta` | `session/ended/` UUID(16) user(8) | 1 |
+//! | `Meta` | `session/floor/` user(8) | 1, UUID(16) |
 //! | `Sessions` | session(8) | 1, `SessionRecord` message |
 //! | `Results` | session(8) sequence(8) | 1, `ResultRecord` message |
 //! | snapshot section 128 | position(8) | 1, `Event` message with the filter key: see [`History`] |
 
 mod batch;
+pub(crate) mod chosen_sessions;
 pub(crate) mod feature_level;
 mod history;
 mod meta;
@@ -71,6 +75,8 @@ pub struct Effects {
     pub outcomes: Vec<Outcome>,
     /// The sessions that were opened, with their timeouts in milliseconds.
     pub opened: Vec<(SessionId, u64)>,
+    /// The chosen sessions that have written, which extends them.
+    pub used: Vec<SessionId>,
     /// The sessions that were closed.
     pub closed: Vec<SessionId>,
     /// The transactions that the leader must end.
@@ -111,6 +117,7 @@ pub struct Machine {
     members: Members,
     history: History,
     open_sessions: OpenSessions,
+    ended_sessions: chosen_sessions::Ended,
     results: Results,
     /// When the first timer fires. Cached because it is read far more often than it changes.
     next_deadline: Option<LogTime>,
@@ -150,6 +157,7 @@ impl Machine {
             ))));
         }
         let open_sessions = OpenSessions::of(&*store)?;
+        let ended_sessions = chosen_sessions::Ended::of(&*store);
         let results = Results::load(&*store)?;
         let next_deadline = synod_primitives::next_deadline(&*store)?;
         let caches = synod_primitives::caches(&*store)?;
@@ -161,6 +169,7 @@ impl Machine {
             members,
             history,
             open_sessions,
+            ended_sessions,
             results,
             next_deadline,
             caches,
@@ -215,6 +224,16 @@ impl Machine {
         let record = sessions::load(&*self.store, session)?;
         let is_own = record.is_some_and(|record| sessions::is_usable(&record, user));
         Ok(if is_own { Ok(()) } else { Err(sessions::not_found()) })
+    }
+
+    /// The open session that a client has chosen.
+    pub(crate) fn chosen_session(&self, name: chosen_sessions::Name) -> Result<Option<SessionId>, Fault> {
+        chosen_sessions::find(&*self.store, name)
+    }
+
+    /// The time that the UUID of a new session of this user must have at least.
+    pub(crate) fn min_session_time_ms(&self, user: u64) -> Result<u64, Fault> {
+        chosen_sessions::min_time_ms(&*self.store, user)
     }
 
     /// All open sessions and their timeouts in milliseconds.

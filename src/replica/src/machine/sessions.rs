@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
+use synod_primitives::Placement;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{OpenSession, ResultRecord, SessionRecord};
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
@@ -44,6 +45,16 @@ pub(super) const fn is_usable(record: &SessionRecord, user: u64) -> bool {
 /// The error for an unknown session, and for one of another user.
 pub(super) fn not_found() -> Error {
     Error::new(ErrorCode::SessionNotFound, "the session is closed or expired")
+}
+
+/// The error for a write in an unknown session whose number belongs to another partition.
+pub(super) fn not_found_here(session: SessionId, placement: &Placement) -> Option<Error> {
+    let (here, there) = (placement.partition, session.get() % u64::from(placement.slots.partitions()));
+    let message = format!(
+        "session {session} is not open on partition {here}: it was opened for partition {there}, or has ended. For \
+         writes to any partition, use a UUID as the session"
+    );
+    (there != u64::from(here.get())).then(|| Error::new(ErrorCode::SessionNotFound, message))
 }
 
 /// Checks the name of a client program.
@@ -132,6 +143,7 @@ pub(super) fn open(
     store: &mut dyn StateStore,
     session: SessionId,
     request: &OpenSession,
+    uuid: Bytes,
     user: u64,
     open: &OpenSessions,
     limits: &Limits,
@@ -140,24 +152,24 @@ pub(super) fn open(
         return Ok(Err(error));
     }
     let OpenSession { timeout_ms, client } = request.clone();
-    let record = SessionRecord { timeout_ms, client, floor: 0, user };
+    let record = SessionRecord { timeout_ms, client, floor: 0, user, uuid };
     store.put(Table::Sessions, &session_key(session), &encode(&record))?;
     Ok(Ok(()))
 }
 
-/// Deletes a session and its results. Returns the user that opened it, or `None` if the user has no such session.
+/// Deletes a session and its results. Returns its record, or `None` if the user has no such session.
 pub(super) fn close(
     store: &mut dyn StateStore,
     results: &mut Results,
     session: SessionId,
     user: u64,
-) -> Result<Option<u64>, Fault> {
+) -> Result<Option<SessionRecord>, Fault> {
     let Some(record) = load(store, session)?.filter(|record| is_usable(record, user)) else {
         return Ok(None);
     };
     store.delete(Table::Sessions, &session_key(session))?;
     results.delete_all(store, session)?;
-    Ok(Some(record.user))
+    Ok(Some(record))
 }
 
 /// Decides how to handle a request, after deleting the results that it acknowledges.

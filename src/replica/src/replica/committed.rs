@@ -102,7 +102,7 @@ impl Replica {
                     self.last_timestamp = (self.machine.applied().time, self.clock.now());
                 }
                 if let Some(leading) = &mut self.leading {
-                    leading.applied(self.clock.now(), entry.index, &effects.opened, &effects.closed);
+                    leading.applied(self.clock.now(), entry.index, &effects);
                     self.effects.extend(effects.unfinished.into_iter().map(Effect::Unfinished));
                 }
                 let waiters = self.proposals.applied(entry.index, entry.term);

@@ -5,8 +5,10 @@ use synod_primitives as primitives;
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
 use synod_proto::primitive::v1::{Command, Create};
-use synod_proto::session::v1::{self as session, Consistency, Request, Watching, reply, request};
-use synod_proto::types::v1::{Error as WireError, LeaderHint};
+use synod_proto::session::v1::{
+    self as session, Consistency, InChosenSession, Request, Watching, in_chosen_session, reply, request,
+};
+use synod_proto::types::v1::{ChosenSession, Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
@@ -16,6 +18,7 @@ use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
 use crate::leader::not_leader;
 use crate::machine::check_open;
+use crate::machine::chosen_sessions::{self, Name};
 use crate::reads::reply_budget::payload_bytes;
 use crate::reads::usage::user_share;
 use crate::reads::watches::{Filter, Keys};
@@ -33,12 +36,20 @@ impl Replica {
     pub(super) fn request(&mut self, client: ClientId, request: Request) {
         let (user, tag) = (self.callers.user_of(client), request.tag);
         self.replies.connect(client, user);
-        let admitted = match request.body {
+        if let Err(error) = self.admit(client, tag, request.body) {
+            self.reject_request(client, tag, &error);
+        }
+    }
+
+    fn admit(&mut self, client: ClientId, tag: Tag, body: Option<request::Body>) -> Result<(), Error> {
+        let user = self.callers.user_of(client);
+        match body {
             _ if self.machine.needs_migration() => Err(Error::new(
                 ErrorCode::Unavailable,
                 "the partition is migrating the data of an earlier release: run this version on all replicas, then try again",
             )),
-            Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose),
+            Some(request::Body::Propose(propose)) => self.propose_command(client, tag, propose, None),
+            Some(request::Body::InChosenSession(chosen)) => self.admit_chosen(client, tag, chosen),
             Some(request::Body::Open(open)) => {
                 let open = OpenSession { timeout_ms: open.timeout_ms, client: open.client };
                 let body = Some(ProposalBody::OpenSession(open));
@@ -74,10 +85,34 @@ impl Replica {
             None => {
                 Err(Error::new(ErrorCode::NotSupported, "this version of Synod does not support the request"))
             }
-        };
-        if let Err(error) = admitted {
-            self.reject_request(client, tag, &error);
         }
+    }
+
+    /// Admits a request in a chosen session. A keep-alive or close becomes that of the session that has the name now.
+    fn admit_chosen(&mut self, client: ClientId, tag: Tag, chosen: InChosenSession) -> Result<(), Error> {
+        let session = chosen.session.unwrap_or_default();
+        let is_close = match chosen.request {
+            Some(in_chosen_session::Request::Propose(propose)) => {
+                chosen_sessions::check(&session)?;
+                return self.propose_command(client, tag, propose, Some(session));
+            }
+            Some(in_chosen_session::Request::KeepAlive(_)) => false,
+            Some(in_chosen_session::Request::Close(_)) => true,
+            None => return self.admit(client, tag, None),
+        };
+        let name = Name::new(&session.uuid, self.callers.user_of(client).unwrap_or_default())?;
+        // Otherwise, the write that has started the session might not be applied here.
+        if self.machine.applied().term != self.protocol.leadership().term {
+            return Err(Error::new(ErrorCode::Unavailable, "the new leader is not ready yet: try again"));
+        }
+        // Without a session, a keep-alive confirms the leadership and then reports that, without a write to the log.
+        let session_id = self.machine.chosen_session(name)?.unwrap_or_default().get();
+        let body = if is_close && session_id != 0 {
+            request::Body::Close(session::Close { session_id })
+        } else {
+            request::Body::KeepAlive(session::KeepAlive { session_id })
+        };
+        self.admit(client, tag, Some(body))
     }
 
     fn propose_command(
@@ -85,6 +120,7 @@ impl Replica {
         client: ClientId,
         tag: Tag,
         mut propose: session::Propose,
+        chosen_session: Option<ChosenSession>,
     ) -> Result<(), Error> {
         let legacy =
             self.legacy.translate_write(&self.machine, self.protocol.leadership(), client, &mut propose)?;
@@ -95,7 +131,8 @@ impl Replica {
             decode_request::<Command>(command.clone()).map(drop)?;
         }
         let body = Some(ProposalBody::Command(command));
-        let proposal = Proposal { session_id, sequence, acknowledged, body, ..Proposal::default() };
+        let proposal =
+            Proposal { session_id, sequence, acknowledged, body, chosen_session, ..Proposal::default() };
         self.queue(client, proposal, waiter)
     }
 
@@ -344,7 +381,13 @@ impl Replica {
     }
 
     pub(super) fn reply_error(&mut self, client: ClientId, tag: Tag, error: &Error) {
-        let body = self.error_body(error);
+        let mut body = self.error_body(error);
+        if let reply::Body::Error(wire) = &mut body
+            && error.code() == ErrorCode::SessionNotFound
+        {
+            let user = self.callers.user_of(client).unwrap_or_default();
+            wire.min_session_time_ms = self.machine.min_session_time_ms(user).unwrap_or_default();
+        }
         self.reply(client, tag, body);
     }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod budgets;
+mod chosen_sessions;
 mod eviction;
 mod expiry;
 mod feature_level;

@@ -1,5 +1,5 @@
-//! Calls with many responses: lists and watches. The replica on this node serves them, after it has applied everything
-//! that the leader had applied when the call started.
+//! Calls with many responses: lists and watches. A replica serves them after it has applied everything that the leader had
+//! applied when the call started: the one on this node, if there is one.
 
 use std::collections::VecDeque;
 
@@ -78,6 +78,15 @@ impl UnaryService {
         wrap: fn(R) -> scan::Operation,
     ) -> Result<Response<Answers<A>>, Status> {
         let (target, operation) = Target::of(&self.host, request, wrap).map_err(status)?;
+        Ok(Response::new(self.scan(&target, operation).await?))
+    }
+
+    /// The chunks of a scan of one partition.
+    pub(super) async fn scan<A: Message + Default + 'static>(
+        &self,
+        target: &Target,
+        operation: scan::Operation,
+    ) -> Result<Answers<A>, Status> {
         let seen_index = target.check().await?.0.index;
         let locks = locks_of_scan(&operation);
         let scan =
@@ -85,9 +94,9 @@ impl UnaryService {
         let consistency = Consistency::Sequential.into();
         let body = SessionScan { consistency, seen_index, scan: scan.encode_to_vec().into() };
         let (call, first) = loop {
-            match begin(&target, request::Body::Scan(body.clone())).await {
+            match begin(target, request::Body::Scan(body.clone())).await {
                 Err(error) if is_locked(&WireError::from_status(&error)) => {
-                    self.unblock(&target, locks.clone()).await?;
+                    self.unblock(target, locks.clone()).await?;
                 }
                 begun => break begun?,
             }
@@ -107,7 +116,7 @@ impl UnaryService {
             let continues = matches!(reply, Ok((_, false)));
             Some((reply.map(|(chunk, _)| chunk), continues.then_some((call, replies))))
         });
-        Ok(Response::new(chunks.boxed()))
+        Ok(chunks.boxed())
     }
 
     /// Watches a primitive: an acknowledgment, then every later change, with progress notices in between.
@@ -192,11 +201,11 @@ pub(crate) async fn watch(
     begin(target, request::Body::Watch(watch)).await
 }
 
-/// Starts a call with many responses on the local replica and waits for the first ones. Fails if the first is an error.
+/// Starts a call with many responses and waits for the first ones. Fails if the first is an error.
 async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing), Status> {
-    let mut call = target.client.stream(target.partition, body).map_err(status)?;
+    let mut call = target.client.stream(target.partition, body).await.map_err(status)?;
     let first = timeout_at(target.client.deadline(), call.next()).await.map_err(|_| {
-        let message = "timeout: the replica on this node lags behind, try another node";
+        let message = "timeout: the replica lags behind, try another node";
         status(Error::new(ErrorCode::Timeout, message))
     })?;
     let first = first.map_err(interrupted)?;
@@ -207,7 +216,7 @@ async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing),
 }
 
 /// The error of a stream whose replica has stopped. Such a stream never changes anything, so the error is unambiguous.
-fn interrupted(error: Error) -> Status {
+pub(super) fn interrupted(error: Error) -> Status {
     status(Error::new(error.code(), error.message()))
 }
 

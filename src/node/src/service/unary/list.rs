@@ -3,6 +3,8 @@
 use synod_proto::list::v1::list_server::List;
 use synod_proto::list::v1::*;
 use synod_proto::primitive::v1::{ExpireRequest, ExpireResponse, MoveRequest, MoveResponse};
+use synod_types::PrimitiveKind;
+use tonic::{Request, Response, Status};
 
 use super::answers::Filter;
 use super::{Routing, primitive_requests, service};
@@ -28,9 +30,11 @@ service! {
         clear: ClearRequest -> ClearResponse = ListClear,
         trim: TrimRequest -> TrimResponse = ListTrim,
         expire: ExpireRequest -> ExpireResponse = ListExpire,
-        r#move: MoveRequest -> MoveResponse = ListMove,
     }
     read {
         get: GetRequest -> GetResponse = ListGet,
+    }
+    async fn r#move(&self, request: Request<MoveRequest>) -> Result<Response<MoveResponse>, Status> {
+        self.move_value(request, PrimitiveKind::List).await
     }
 }

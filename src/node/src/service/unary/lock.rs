@@ -75,9 +75,9 @@ impl UnaryService {
         mut request: Request<AcquireRequest>,
         operations: &'static Operations,
     ) -> Result<Response<AcquireResponse>, Status> {
-        let id = RequestId::of(request.metadata()).map_err(status)?;
+        let id = RequestId::of(&request).map_err(status)?;
         let request_id = request.get_ref().request_id.clone();
-        let call = if id.has_session() { 0 } else { SystemRandom.next_u64().max(1) };
+        let call = if id.has_session() { 0 } else { new_call() };
         request.get_mut().call = call;
         let (target, operation) = Target::of(&self.host, request, operations.acquire).map_err(status)?;
         let mut waiter = Waiter { target, id, request_id, call, operations, withdraw_on_drop: true };
@@ -88,13 +88,18 @@ impl UnaryService {
     }
 }
 
+/// Identifies a call without a session.
+pub(super) fn new_call() -> u64 {
+    SystemRandom.next_u64().max(1)
+}
+
 /// Whether the state of the request is unknown, because the deadline of the call has passed.
 fn is_timeout(status: &Status) -> bool {
     ErrorCode::from_number(WireError::from_status(status).code) == ErrorCode::Timeout
 }
 
 /// A caller that waits for a lock.
-struct Waiter {
+pub(super) struct Waiter {
     target: Target,
     id: RequestId,
     request_id: String,
@@ -102,11 +107,30 @@ struct Waiter {
     call: u64,
     operations: &'static Operations,
     /// Whether to withdraw the request when the caller is gone.
-    withdraw_on_drop: bool,
+    pub(super) withdraw_on_drop: bool,
 }
 
 impl Waiter {
-    async fn acquire(&self, service: &UnaryService, operation: Operation) -> Result<Granted, Status> {
+    /// The waiter of a request for a lock without a session.
+    pub(super) fn of_lock(target: Target, request: &AcquireRequest) -> Self {
+        let (request_id, call) = (request.request_id.clone(), request.call);
+        Self { target, id: RequestId::default(), request_id, call, operations: &LOCK, withdraw_on_drop: true }
+    }
+
+    /// Restarts the lease of a grant without a session.
+    pub(super) async fn renew(&self, fence: u64, lease_ms: u64) -> Result<(), Status> {
+        let request_id = self.request_id.clone();
+        let renew = RenewRequest { primitive: None, request_id, fence, lease_ms: Some(lease_ms) };
+        // The wait in the queue can have lasted longer than the deadline of a single request.
+        self.target.with_new_deadline().propose_idempotent((self.operations.renew)(renew)).await?;
+        Ok(())
+    }
+
+    pub(super) async fn acquire(
+        &self,
+        service: &UnaryService,
+        operation: Operation,
+    ) -> Result<Granted, Status> {
         let reply = service.write_to(&self.target, self.id, operation).await?;
         let index = reply.index;
         let answer: AcquireResponse = decode(result(reply)?)?;
@@ -115,7 +139,7 @@ impl Waiter {
             Some(Outcome::Queued(Queued { position, .. })) => {
                 let pick = |event| self.outcome(event_of!(Some(event), Lock)?.event?);
                 let granted = outcome(&self.target, &self.request_id, (position, index), pick).await?;
-                self.confirm(service, granted).await
+                self.confirm(granted).await
             }
             None => Err(status(Error::new(ErrorCode::Internal, "the replica sent an unexpected response"))),
         }
@@ -123,16 +147,12 @@ impl Waiter {
 
     /// Confirms a grant from the queue. Its lease has begun before the event arrived on this node, so the caller gets a new
     /// lease, or the rest of it if it has a session: only the session can renew it.
-    async fn confirm(&self, service: &UnaryService, granted: Granted) -> Result<Granted, Status> {
+    async fn confirm(&self, granted: Granted) -> Result<Granted, Status> {
         let Granted { fence, lease_ms: Some(lease_ms) } = granted else { return Ok(granted) };
-        // The wait in the queue can have lasted longer than the deadline of a single request.
-        let target = self.target.with_new_deadline();
         if !self.id.has_session() {
-            let request_id = self.request_id.clone();
-            let renew = RenewRequest { primitive: None, request_id, fence, lease_ms: Some(lease_ms) };
-            result(service.write_to(&target, self.id, (self.operations.renew)(renew)).await?)?;
-            return Ok(granted);
+            return self.renew(fence, lease_ms).await.map(|()| granted);
         }
+        let target = self.target.with_new_deadline();
         let found = target.read((self.operations.get)(GetRequest { primitive: None, fence })).await?;
         let found: GetResponse = decode(result(found)?)?;
         let mut holders = found.holders.into_iter();

@@ -1,6 +1,6 @@
 //! Unary calls, for scripts and for clients in other languages: one call per operation of each primitive type.
 //!
-//! Every node that hosts a replica of the partition accepts a call, and the leader executes it. The partition is
+//! Every node of the group accepts a call, and the leader executes it. The partition is
 //! determined by the key in the request, by its field `partition`, or by the name of the primitive. The first write
 //! creates the primitive, unless the request has `existing` set. The request without its reference to the primitive is
 //! also the command in the log. A request with a field that this version does not know is rejected as not supported.
@@ -14,6 +14,7 @@ mod bloom;
 mod count_min;
 mod counter;
 mod election;
+mod group;
 mod hash;
 mod hyperloglog;
 mod indexed_map;
@@ -21,6 +22,7 @@ mod keyspace;
 mod list;
 mod lock;
 mod map;
+mod moves;
 mod multimap;
 mod objects;
 mod queue;
@@ -40,19 +42,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use prost::Message;
+use synod_proto::group::v1::group_server::GroupServer;
 use synod_proto::primitive::v1::{
-    ExpireRequest, KeysRequest, LenRequest, MoveRequest, PrimitiveReference, VersionRequest, command, query,
-    scan,
+    ExpireRequest, KeysRequest, LenRequest, PrimitiveReference, VersionRequest, command, query, scan,
 };
 use synod_proto::session::v1::{Reply, reply};
 use synod_proto::types::v1::Error as WireError;
+use synod_proto::{ByName as _, EncodedCall};
 use synod_transactions::{locks_of_command, locks_of_query};
 use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
 use tokio::time::timeout_at;
+use tonic::server::NamedService;
 use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::answers::{Filter, watch};
+pub(crate) use self::group::serve_batch;
 pub(crate) use self::request_id::RequestId;
 pub(crate) use self::target::Target;
 use self::target::{Addressed, addressed};
@@ -60,6 +65,7 @@ pub(crate) use self::transactions::decode as decode_reply;
 use crate::config::FRAME_BYTES_MAX;
 use crate::host::Host;
 use crate::memory::responses::Unread;
+use crate::service::group_client::after_attempts;
 use crate::service::status;
 
 /// Maximum number of primitives that are remembered as existing.
@@ -126,7 +132,7 @@ macro_rules! primitive_requests {
 use primitive_requests;
 
 primitive_requests!(|request| Routing::Partition(request.partition), KeysRequest, LenRequest);
-primitive_requests!(|_request| Routing::Name, ExpireRequest, MoveRequest);
+primitive_requests!(|_request| Routing::Name, ExpireRequest);
 primitive_requests!(
     |request| if request.key.is_empty() { Routing::Name } else { Routing::Key(&request.key) },
     VersionRequest
@@ -196,11 +202,21 @@ macro_rules! services {
     ($($Server:path),+ $(,)?) => {
         /// The names of the services: one for each type.
         pub(crate) const SERVICE_NAMES: [&str; PrimitiveKind::ALL.len()] =
-            [$(<$Server as tonic::server::NamedService>::NAME),+];
+            [$(<$Server as NamedService>::NAME),+];
 
         /// Adds the services to a server.
         pub(crate) fn add_services(routes: &mut RoutesBuilder, unary: &UnaryService) {
             $(routes.add_service(<$Server>::new(unary.clone()).max_decoding_message_size(FRAME_BYTES_MAX));)+
+            routes.add_service(GroupServer::new(unary.clone()).max_decoding_message_size(FRAME_BYTES_MAX));
+        }
+
+        /// Starts the call of a unary method with a path such as `/synod.map.v1.Map/Put`, if there is one.
+        fn call_by_path<'a>(unary: &'a UnaryService, path: &str, request: Request<Bytes>) -> Option<EncodedCall<'a>> {
+            let (service, method) = path.strip_prefix('/')?.split_once('/')?;
+            $(if service == <$Server as NamedService>::NAME {
+                return <$Server>::call_by_name(unary, method, request);
+            })+
+            (service == <GroupServer<UnaryService>>::NAME).then(|| GroupServer::call_by_name(unary, method, request))?
         }
     };
 }
@@ -255,7 +271,7 @@ impl UnaryService {
     }
 
     async fn write_encoded(&self, request: Addressed<command::Operation>) -> Result<Response<Bytes>, Status> {
-        let id = RequestId::of(request.metadata()).map_err(status)?;
+        let id = RequestId::of(&request).map_err(status)?;
         let (target, operation) = Target::of_operation(&self.host, request).map_err(status)?;
         let reply = self.write_to(&target, id, operation).await?;
         let index = AppliedIndex(Index(reply.index));
@@ -323,51 +339,57 @@ impl UnaryService {
         })
     }
 
-    /// Sends a write to its partition. Waits for transactions that have locked its keys. The caller must then repeat a write of
-    /// a session with the next sequence number, because the session has stored the rejection.
+    /// Sends a write to its partition. Waits for transactions that have locked its keys, and creates a missing primitive.
     async fn write_to(
         &self,
         target: &Target,
         id: RequestId,
         operation: command::Operation,
     ) -> Result<Reply, WireError> {
+        if id.is_for_one_partition() {
+            return Box::pin(self.write_once(target, id, operation)).await;
+        }
+        let (mut is_uncertain, mut has_created) = (false, false);
         loop {
-            match self.send_to(target, id, &operation).await {
-                Err(error) if is_locked(&error) => {
-                    self.unblock(target, locks_of_command(&operation)).await?;
-                    if id.has_session() {
-                        return Err(error);
-                    }
-                }
-                answered => return answered,
-            }
+            let error = match target.propose(id, operation.clone()).await {
+                Ok(reply) => return Ok(reply),
+                Err(error) => error,
+            };
+            is_uncertain |= error.may_have_happened;
+            let resolved = if is_locked(&error) {
+                self.unblock(target, locks_of_command(&operation)).await
+            } else if target.should_create(&error) && !std::mem::replace(&mut has_created, true) {
+                Box::pin(target.create()).await.map(drop)
+            } else {
+                return Err(after_attempts(error, is_uncertain));
+            };
+            // This error is not the result of the write.
+            resolved.map_err(|error| WireError {
+                may_have_happened: is_uncertain,
+                is_final: false,
+                ..error
+            })?;
         }
     }
 
-    /// Sends a write to its partition. A keyed primitive must exist before a write of a session: the session stores
-    /// every outcome under the sequence number, including errors.
-    async fn send_to(
+    /// Sends a write of a session that stores every outcome. So a keyed primitive must exist before. After LOCKED, the caller must
+    /// repeat the write with the next sequence number.
+    async fn write_once(
         &self,
         target: &Target,
         id: RequestId,
-        operation: &command::Operation,
+        operation: command::Operation,
     ) -> Result<Reply, WireError> {
-        if id.has_session() && target.is_keyed() {
+        if target.is_keyed() {
             self.ensure_exists(target).await?;
         }
-        match target.propose(id, operation.clone()).await {
-            Err(error) if id.has_session() => {
-                if is_unknown(&error) {
-                    self.known.forget(target);
-                }
-                Err(error)
-            }
-            Err(error) if target.should_create(&error) => {
-                target.create().await?;
-                target.propose(id, operation.clone()).await
-            }
-            answered => answered,
+        let answered = target.propose(id, operation.clone()).await;
+        match &answered {
+            Err(error) if is_unknown(error) => self.known.forget(target),
+            Err(error) if is_locked(error) => self.unblock(target, locks_of_command(&operation)).await?,
+            _ => {}
         }
+        answered
     }
 
     async fn ensure_exists(&self, target: &Target) -> Result<(), WireError> {

@@ -8,6 +8,7 @@ use synod_proto::primitive::v1::{MoveRequest, MoveResponse, VersionRequest, Vers
 use synod_proto::queue::v1::event::Event as QueueEvent;
 use synod_proto::queue::v1::queue_server::Queue;
 use synod_proto::queue::v1::*;
+use synod_types::PrimitiveKind;
 use tonic::{Request, Response, Status};
 
 use super::answers::Filter;
@@ -42,7 +43,6 @@ service! {
         redrive: RedriveRequest -> RedriveResponse = QueueRedrive,
         clear: ClearRequest -> ClearResponse = QueueClear,
         withdraw: WithdrawRequest -> WithdrawResponse = QueueWithdraw,
-        r#move: MoveRequest -> MoveResponse = QueueMove,
     }
     read {
         list: ListRequest -> ListResponse = QueueList,
@@ -52,10 +52,15 @@ service! {
     async fn receive(&self, request: Request<ReceiveRequest>) -> Result<Response<ReceiveResponse>, Status> {
         self.receive_or_wait(request).await
     }
+    async fn r#move(&self, request: Request<MoveRequest>) -> Result<Response<MoveResponse>, Status> {
+        self.move_value(request, PrimitiveKind::Queue).await
+    }
 }
 
 impl Waits for ReceiveRequest {
     type Answer = ReceiveResponse;
+
+    const KIND: PrimitiveKind = PrimitiveKind::Queue;
 
     fn request_id(&self) -> &str {
         &self.request_id

@@ -7,6 +7,7 @@ use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::stream::v1::event::Event as StreamEvent;
 use synod_proto::stream::v1::stream_server::Stream;
 use synod_proto::stream::v1::*;
+use synod_types::PrimitiveKind;
 use tonic::{Request, Response, Status};
 
 use super::answers::Filter;
@@ -59,6 +60,8 @@ service! {
 
 impl Waits for FetchRequest {
     type Answer = FetchResponse;
+
+    const KIND: PrimitiveKind = PrimitiveKind::Stream;
 
     fn request_id(&self) -> &str {
         &self.request_id

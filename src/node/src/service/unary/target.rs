@@ -6,7 +6,7 @@ use prost::Message as _;
 use synod_proto::primitive::v1::{
     Command, Create, Describe, DescribeResponse, Fence, FenceGuard, PrimitiveReference, Query, command, query,
 };
-use synod_proto::session::v1::{Consistency, Propose, Query as SessionQuery, Reply, reply, request};
+use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_types::{
     Application, Error, ErrorCode, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName, SlotTable,
@@ -46,8 +46,8 @@ pub(crate) struct Target {
     pub(crate) primitive: PrimitiveId,
     pub(crate) partition: u32,
     /// The partition that the name belongs to. It ensures that a name is used for only one primitive type.
-    name_partition: u32,
-    kind: PrimitiveKind,
+    pub(super) name_partition: u32,
+    pub(super) kind: PrimitiveKind,
     pub(crate) application: Arc<Application>,
     name: Arc<PrimitiveName>,
     existing: bool,
@@ -84,7 +84,7 @@ impl Target {
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`] for invalid names and partitions, [`ErrorCode::NotFound`] for an unknown group,
-    /// [`ErrorCode::WrongPartition`] if this node does not host the partition, and those of [`GroupClient::new`].
+    /// [`ErrorCode::WrongPartition`] if this node cannot reach the partition, and those of [`GroupClient::new`].
     pub(super) fn of_kind<O>(
         host: &Arc<Host>,
         kind: PrimitiveKind,
@@ -113,7 +113,7 @@ impl Target {
             if application.is_empty() { Application::default() } else { Application::new(application)? };
         let name = PrimitiveName::new(name)?;
         let name_partition = host.placement(client.group())?.partition_of(name.as_str().as_bytes()).get();
-        host.running(client.group(), partition)?;
+        client.locate(partition)?;
         let id_of = |kind, name: &str| PrimitiveId::of(application.as_str(), kind, name);
         let guard = match if_fence {
             Some(Fence { lock, fence }) => {
@@ -135,6 +135,55 @@ impl Target {
             guard,
             if_version,
         })
+    }
+
+    /// The target of a call about a whole primitive: the partition of its name.
+    pub(super) fn of_whole<T>(
+        host: &Arc<Host>,
+        request: &Request<T>,
+        kind: PrimitiveKind,
+        reference: Option<PrimitiveReference>,
+    ) -> Result<Self, Error> {
+        let reference = reference.unwrap_or_default();
+        let client = GroupClient::new(host, &reference.group, request.metadata(), request.extensions())?;
+        let partition = host.placement(client.group())?.partition_of(reference.name.as_bytes()).get();
+        Self::new(host, client, partition, kind, reference)
+    }
+
+    /// The same primitive on each partition that can have its data. Only the partition of the name must know it.
+    pub(super) fn parts(&self) -> Result<Vec<Self>, Error> {
+        let all = 0..self.client.host().placement(self.client.group())?.partitions();
+        let partitions = all.filter(|partition| self.is_keyed() || *partition == self.name_partition);
+        Ok(partitions.map(|partition| self.at(partition)).collect())
+    }
+
+    /// The same primitive on the partition of a key.
+    pub(super) fn at_key(&self, key: &str) -> Result<Self, Error> {
+        Ok(self.at(self.client.host().placement(self.client.group())?.partition_of(key.as_bytes()).get()))
+    }
+
+    fn at(&self, partition: u32) -> Self {
+        Self { partition, existing: self.existing && partition == self.name_partition, ..self.clone() }
+    }
+
+    /// Another primitive of the same type and application, with the same fencing token.
+    pub(super) fn sibling(&self, name: &str) -> Result<Self, Error> {
+        let (partition, name) = (self.at_key(name)?.partition, Arc::new(PrimitiveName::new(name)?));
+        let primitive = PrimitiveId::of(self.application.as_str(), self.kind, name.as_str());
+        Ok(Self { primitive, partition, name_partition: partition, name, if_version: None, ..self.clone() })
+    }
+
+    /// The same target for commands that can create the primitive. Fails if it must exist and does not.
+    pub(super) async fn checked(&self) -> Result<Self, WireError> {
+        if self.existing {
+            self.check().await?;
+        }
+        Ok(Self { existing: false, ..self.clone() })
+    }
+
+    /// The same target without conditions and with a new deadline, for commands that clean up.
+    pub(super) fn unguarded(&self) -> Self {
+        Self { guard: None, ..self.with_new_deadline() }
     }
 
     /// The same target for another client.
@@ -160,13 +209,11 @@ impl Target {
         !self.existing && is_unknown(error)
     }
 
-    /// Creates the primitive, first on the partition of its name if this node hosts that one. That partition rejects a
+    /// Creates the primitive, first on the partition of its name if this node can reach that one. That partition rejects a
     /// name that another primitive type uses. Even without this check, primitives of different types have different
     /// IDs.
     pub(crate) async fn create(&self) -> Result<Reply, WireError> {
-        if self.name_partition != self.partition
-            && self.client.host().running(self.client.group(), self.name_partition).is_ok()
-        {
+        if self.name_partition != self.partition && self.client.locate(self.name_partition).is_ok() {
             self.create_on(self.name_partition).await?;
         }
         self.create_on(self.partition).await
@@ -211,9 +258,9 @@ impl Target {
         Ok((reply, exists))
     }
 
-    /// Checks that the name does not belong to another primitive type, if this node hosts its partition.
+    /// Checks that the name does not belong to another primitive type, if this node can reach its partition.
     async fn check_name(&self) -> Result<(), WireError> {
-        if self.client.host().running(self.client.group(), self.name_partition).is_ok() {
+        if self.client.locate(self.name_partition).is_ok() {
             let Create { application, name, .. } = self.description();
             let describe = query::Operation::Describe(Describe { application, name, page: 0 });
             self.query(self.name_partition, describe, false).await?;
@@ -239,7 +286,7 @@ impl Target {
     /// Proposes an idempotent command in the background, to clean up after a caller that is gone.
     pub(crate) fn propose_detached(&self, operation: command::Operation) {
         // The fencing token of the caller might be outdated by now.
-        let target = Self { guard: None, ..self.with_new_deadline() };
+        let target = self.unguarded();
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         runtime.spawn(async move {
             if let Err(error) = target.propose_idempotent(operation).await {
@@ -249,7 +296,7 @@ impl Target {
     }
 
     /// Proposes an idempotent command.
-    async fn propose_idempotent(&self, operation: command::Operation) -> Result<Reply, WireError> {
+    pub(super) async fn propose_idempotent(&self, operation: command::Operation) -> Result<Reply, WireError> {
         let body = self.command(RequestId::default(), operation);
         self.client.call(self.partition, body, Retry::Always).await
     }
@@ -268,9 +315,7 @@ impl Target {
         let (primitive, guard) = (self.primitive.get(), self.guard);
         let expected_version = self.if_version.filter(|_| operation.kind().is_some());
         let command = Command { primitive, first_use, guard, expected_version, operation: Some(operation) };
-        let RequestId { session, sequence, acknowledged } = id;
-        let command = command.encode_to_vec().into();
-        request::Body::Propose(Propose { session_id: session, sequence, acknowledged, command })
+        id.propose(command.encode_to_vec().into())
     }
 
     /// Executes a linearizable read. Reads a missing primitive as an empty one, unless it must exist.

@@ -1,5 +1,9 @@
-//! Transactions over several partitions of a map, and the locks that they hold. The node must host a replica of each partition.
+//! Transactions over several partitions of a map, and the locks that they hold.
+//!
+//! In a session, each partition stores the results of `Prepare` and `Decide`. So a retry on any node continues the same transaction,
+//! and has the same outcome, even while the first node is still at work.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -22,6 +26,9 @@ use crate::service::status;
 struct MapPartitions {
     service: UnaryService,
     target: Target,
+    id: RequestId,
+    /// The last error of a command in the session, or `Ok` after the decision. Only such an outcome is that of all attempts.
+    last: Mutex<Option<Result<(), WireError>>>,
 }
 
 impl UnaryService {
@@ -31,7 +38,7 @@ impl UnaryService {
         target: &Target,
         locks: LocksRequest,
     ) -> BoxFuture<'static, Result<(), WireError>> {
-        let partitions = MapPartitions { service: self.clone(), target: target.clone() };
+        let partitions = MapPartitions::new(self, target.clone(), RequestId::default());
         async move {
             let partition = partitions.target.partition;
             Ok(synod_transactions::unblock(&partitions, partition, locks).await?)
@@ -44,7 +51,7 @@ impl UnaryService {
         &self,
         request: Request<TransactRequest>,
     ) -> Result<Response<TransactResponse>, Status> {
-        let id = RequestId::of(request.metadata()).map_err(status)?;
+        let id = RequestId::of(&request).map_err(status)?;
         let (target, operation) = Target::of(&self.host, request, Write::MapTransact).map_err(status)?;
         let slots = self.host.placement(target.client.group()).map_err(status)?;
         let partition_of = |key: &str| slots.partition_of(key.as_bytes()).get();
@@ -55,14 +62,22 @@ impl UnaryService {
             }
             operation => return decoded(self.written(result(self.write_to(&target, id, operation).await?)?)),
         };
-        if id.has_session() {
-            let message = "a session belongs to one partition: send this transaction without a session, or use keys of one \
-                           partition";
-            return Err(status(Error::new(ErrorCode::Invalid, message)));
-        }
-        let partitions = MapPartitions { service: self.clone(), target };
-        let results = commit(&partitions, operations, partition_of).await.map_err(status)?;
+        let partitions = MapPartitions::new(self, target, id.for_any_partition().map_err(status)?);
+        let results =
+            commit(&partitions, operations, partition_of).await.map_err(|error| {
+                match partitions.last.lock().unwrap_or_else(PoisonError::into_inner).take() {
+                    Some(Ok(())) => WireError { is_final: true, ..error.into() },
+                    Some(Err(last)) => WireError { may_have_happened: error.may_have_happened(), ..last },
+                    None => error.into(),
+                }
+            })?;
         decoded(self.written(TransactResponse { results }.encode_to_vec().into()))
+    }
+}
+
+impl MapPartitions {
+    fn new(service: &UnaryService, target: Target, id: RequestId) -> Self {
+        Self { service: service.clone(), target, id, last: Mutex::default() }
     }
 }
 
@@ -74,7 +89,17 @@ impl Partitions for MapPartitions {
         is_guarded: bool,
     ) -> Result<R, Error> {
         let target = self.target.on(partition, is_guarded);
-        match self.service.write_to(&target, RequestId::default(), command).await {
+        let (id, decides) = match &command {
+            Write::MapPrepare(_) => (self.id, false),
+            Write::MapDecide(request) if request.commit => (self.id.of_decision(), true),
+            _ => (RequestId::default(), false),
+        };
+        let reply = self.service.write_to(&target, id, command).await;
+        if id.has_session() && (decides || reply.is_err()) {
+            let last = reply.as_ref().map(drop).map_err(Clone::clone);
+            *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(last);
+        }
+        match reply {
             // If the map was deleted there, nothing is left to do.
             Err(error) if !is_guarded && super::is_unknown(&error) => Ok(R::default()),
             reply => decode(reply?),

@@ -3,20 +3,27 @@
 //! The request of a caller without a session is withdrawn if the caller disconnects, or if the outcome of the call is unknown.
 //! A message that the request has already got is delivered again.
 
+use std::convert::identity;
+
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
+use synod_types::{PrimitiveKind, Random as _};
 use tonic::{Request, Response, Status};
 
 use super::answers::outcome;
-use super::target::Target;
+use super::target::{Target, addressed};
 use super::{PrimitiveRequest, RequestId, UnaryService, decode, result};
+use crate::clock::SystemRandom;
 use crate::service::status;
 
 /// A request that can wait.
 pub(super) trait Waits: PrimitiveRequest {
     /// The response.
     type Answer: Message + Default;
+
+    /// The primitive type.
+    const KIND: PrimitiveKind;
 
     /// The ID of the request.
     fn request_id(&self) -> &str;
@@ -40,32 +47,48 @@ impl UnaryService {
         &self,
         request: Request<R>,
     ) -> Result<Response<R::Answer>, Status> {
-        let id = RequestId::of(request.metadata()).map_err(status)?;
-        let request_id = request.get_ref().request_id().to_owned();
-        let (target, operation) = Target::of(&self.host, request, R::command).map_err(status)?;
+        let id = RequestId::of(&request).map_err(status)?;
+        let (target, request) =
+            Target::of_kind(&self.host, R::KIND, addressed(request, identity)).map_err(status)?;
+        self.receive_from(&target, id, request).await.map(Response::new)
+    }
+
+    /// As [`UnaryService::receive_or_wait`], for a request without its reference.
+    pub(super) async fn receive_from<R: Waits>(
+        &self,
+        target: &Target,
+        id: RequestId,
+        request: R,
+    ) -> Result<R::Answer, Status> {
+        let (request_id, operation) = (request.request_id().to_owned(), request.command());
         // The caller can also disconnect while the request is replicated.
         let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
         let mut withdrawal = Withdrawal { target: target.clone(), withdraw };
-        let reply = self.write_to(&target, id, operation).await;
+        let reply = self.write_to(target, id, operation).await;
         // After an error with an unknown outcome, the request can still be committed, and then wait.
         let is_uncertain = reply.as_ref().is_err_and(|error| error.may_have_happened);
         let withdraw = withdrawal.withdraw.take_if(|_| !is_uncertain);
         let reply = reply?;
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
-        let Some(position) = R::position(&answer) else { return Ok(Response::new(answer)) };
+        let Some(position) = R::position(&answer) else { return Ok(answer) };
         withdrawal.withdraw = withdraw;
         let pick = |event| R::outcome(event).map(Ok);
-        let answer = outcome(&target, &request_id, (position, index), pick).await?;
+        let answer = outcome(target, &request_id, (position, index), pick).await?;
         withdrawal.withdraw = None;
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 }
 
+/// A unique ID for a request that the node makes for its caller.
+pub(super) fn new_request_id() -> String {
+    format!("{:016x}{:016x}", SystemRandom.next_u64(), SystemRandom.next_u64())
+}
+
 /// Withdraws a waiting request when dropped, because its caller is gone.
-struct Withdrawal {
-    target: Target,
-    withdraw: Option<Operation>,
+pub(super) struct Withdrawal {
+    pub(super) target: Target,
+    pub(super) withdraw: Option<Operation>,
 }
 
 impl Drop for Withdrawal {

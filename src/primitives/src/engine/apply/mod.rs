@@ -15,6 +15,7 @@ use crate::engine::state_machine::{encode, not_supported, state_machine};
 use crate::engine::timers::Due;
 use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
+use crate::features::transfers::{TRANSFERS, Transfers};
 use crate::features::{cache, fences, moves, versions};
 use crate::kinds::map;
 use crate::records::keys::{self, Timer};
@@ -88,6 +89,18 @@ fn dispatch(
         expected = versions::check(&View::new(&*store, environment, primitive), operation, version)?;
     }
     let response = match operation.ok_or_else(not_supported)? {
+        // With `first_use`, the permission for any application would allow it.
+        operation if primitive == TRANSFERS && first_use.is_none() && !environment.is_first_level() => {
+            Transfers { store, environment, changes }.finish(operation)
+        }
+        Operation::ListTransfer(request) => {
+            let list = (primitive, PrimitiveKind::List);
+            Transfers { store, environment, changes }.step(list, (first_use, guard), request)
+        }
+        Operation::QueueTransfer(request) => {
+            let queue = (primitive, PrimitiveKind::Queue);
+            Transfers { store, environment, changes }.step(queue, (first_use, guard), request)
+        }
         Operation::Create(create) => {
             let created =
                 registry::create(store, &environment, primitive, create, Lifetime::UntilDeleted, changes)?;
@@ -274,6 +287,10 @@ fn fire(
     if due.primitive == ENDED_SESSIONS {
         let session = keys::subkey_number(&due.subkey).ok_or_else(|| Failure::unreadable("session timer"))?;
         return end_session(store, environment, SessionId(session), 1, changes);
+    }
+    if due.primitive == TRANSFERS {
+        unfinished.extend(Transfers { store, environment, changes }.timer_fired(&due.subkey)?);
+        return Ok(());
     }
     let found = registry::find(store, due.primitive)?;
     let is_cache = found.is_some_and(|found| found.is_cache);

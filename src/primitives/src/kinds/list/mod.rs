@@ -16,8 +16,8 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use synod_proto::list::v1::event::Event as EventKind;
-use synod_proto::list::v1::{Event, InsertRequest, RemoveRequest};
-use synod_proto::primitive::v1::MoveRequest;
+use synod_proto::list::v1::{Event, RemoveRequest};
+use synod_proto::primitive::v1::Transferred;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
@@ -121,7 +121,10 @@ impl StateMachine for List {
     }
 
     fn adds_data(&self, command: &Command) -> bool {
-        matches!(command, Command::ListInsert(_) | Command::ListSet(_) | Command::ListMove(_))
+        matches!(
+            command,
+            Command::ListInsert(_) | Command::ListSet(_) | Command::ListMove(_) | Command::ListTransfer(_)
+        )
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
@@ -144,17 +147,12 @@ impl StateMachine for List {
         Values::read(&context.view())?.write(context).map(drop)
     }
 
-    fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
+    fn plan_move(&self, view: &View<'_>, from_back: bool) -> Outcome<Option<Move>> {
         let values = Values::read(view)?.values;
-        let position = if request.from_back { values.len().saturating_sub(1) } else { 0 };
+        let position = if from_back { values.len().saturating_sub(1) } else { 0 };
         Ok(values.get(view, Place::Position(position))?.map(|Element { value, .. }| Move {
-            add: Command::ListInsert(InsertRequest {
-                position: request.to_front.then_some(0),
-                values: vec![value.clone()],
-                ..Default::default()
-            }),
+            value: Transferred { value, ..Default::default() },
             remove: Command::ListRemove(RemoveRequest { position, ..Default::default() }),
-            value,
         }))
     }
 

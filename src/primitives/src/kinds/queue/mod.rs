@@ -36,13 +36,13 @@ mod tests;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use synod_proto::primitive::v1::MoveRequest;
+use synod_proto::primitive::v1::Transferred;
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::queue::v1::event::Event as EventKind;
-use synod_proto::queue::v1::{Event, PopRequest, PushRequest};
+use synod_proto::queue::v1::{Event, PopRequest};
 
 use self::record::{Header, Stored};
 use self::transition::Transition;
@@ -95,7 +95,7 @@ impl StateMachine for Queue {
 
     /// A full partition can still deliver its messages.
     fn adds_data(&self, command: &Command) -> bool {
-        matches!(command, Command::QueuePush(_) | Command::QueueMove(_))
+        matches!(command, Command::QueuePush(_) | Command::QueueMove(_) | Command::QueueTransfer(_))
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
@@ -128,18 +128,15 @@ impl StateMachine for Queue {
         Header { version: context.version().get(), ..Header::read(&context.view())? }.write(context)
     }
 
-    fn plan_move(&self, view: &View<'_>, request: &MoveRequest) -> Outcome<Option<Move>> {
-        let next = Stored::next(&view.within(Header::read(view)?.contents), request.from_back)?;
+    fn plan_move(&self, view: &View<'_>, from_back: bool) -> Outcome<Option<Move>> {
+        let next = Stored::next(&view.within(Header::read(view)?.contents), from_back)?;
         Ok(next.map(|Stored { value, priority, deadline_ms, .. }| Move {
-            add: Command::QueuePush(PushRequest {
-                values: vec![value.clone()],
-                front: request.to_front,
+            value: Transferred {
+                value,
                 priority,
                 ttl_ms: deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
-                ..Default::default()
-            }),
-            remove: Command::QueuePop(PopRequest { back: request.from_back, ..Default::default() }),
-            value,
+            },
+            remove: Command::QueuePop(PopRequest { back: from_back, ..Default::default() }),
         }))
     }
 

@@ -253,12 +253,17 @@ proptest! {
         drop(wal);
         let path = segment_path(1 + at / 16_384);
         let mut bytes = disk.contents(&path).unwrap();
+        let before = bytes.clone();
         for (to, from) in bytes[(at % 16_384) as usize..].iter_mut().zip(&damage) {
             *to = *from;
         }
+        // A header with another version and more changes looks like one of a newer version, which must not count as damaged.
+        let differs = |range: std::ops::Range<usize>| bytes[range.clone()] != before[range];
+        let can_be_newer = !differs(0..8) && differs(12..16) && (differs(8..12) || differs(16..64));
         disk.write_file(&path, &bytes).unwrap();
         match try_open(&disk) {
             Ok((_, recovered)) => model.check(&recovered),
+            Err(WalError::NewerVersion { offset: 0, .. }) if can_be_newer => {}
             Err(error) => prop_assert!(matches!(error, WalError::Corrupt { .. }), "{error}"),
         }
     }

@@ -1,0 +1,100 @@
+//! Watches of whole primitives: one on each partition, merged.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use synod_proto::group::v1::{Cursor, WatchRequest, WatchResponse};
+use synod_proto::primitive::v1::Event;
+use synod_proto::session::v1::{Reply, reply};
+use synod_proto::types::v1::Error as WireError;
+use synod_types::{Error, ErrorCode};
+use tonic::{Request, Status};
+
+use super::{Answers, Whole as _, invalid, kind_of, until_interrupted};
+use crate::memory::outbox::Outgoing;
+use crate::service::status;
+use crate::service::unary::answers::{self, Filter, interrupted};
+use crate::service::unary::{Target, UnaryService};
+
+/// How often a watch checks that its partitions have a leader. A replica that is cut off delivers nothing, and reports no error.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+
+pub(super) async fn watch(
+    service: &UnaryService,
+    request: Request<WatchRequest>,
+) -> Result<Answers<WatchResponse>, Status> {
+    let WatchRequest { primitive, kind, after, key, prefix } = request.get_ref().clone();
+    let target = request.target(service, kind_of(kind)?, primitive)?.checked().await?;
+    let parts = match &key {
+        Some(key) if target.is_keyed() => target.at_key(key).map(|part| vec![part]),
+        _ => target.parts(),
+    };
+    let parts = parts.map_err(status)?;
+    let mut starts = Vec::new();
+    for part in &parts {
+        let position = after
+            .as_ref()
+            .map_or(Some(0), |it| it.positions.get(&part.partition).copied().filter(|it| *it > 0));
+        let position = position.ok_or_else(|| {
+            invalid(format!(
+                "the cursor has no position for partition {}: use one of the same watch",
+                part.partition
+            ))
+        })?;
+        starts.push(start(part, position, Filter::of(key.as_deref(), prefix.as_deref()).map_err(status)?));
+    }
+    let (positions, mut feeds): (Vec<_>, Vec<_>) = try_join_all(starts).await?.into_iter().unzip();
+    let cursor = Cursor { positions: parts.iter().map(|part| part.partition).zip(positions).collect() };
+    feeds.push(stream::once(until_cut_off(parts)).map(Err).boxed());
+    let first = WatchResponse { cursor: Some(cursor), ..WatchResponse::default() };
+    Ok(stream::iter([Ok(first)]).chain(until_interrupted(&target.client, stream::select_all(feeds))).boxed())
+}
+
+/// Starts the watch of one partition, and returns its position and its later responses.
+pub(super) async fn start(
+    part: &Target,
+    after: u64,
+    filter: Filter,
+) -> Result<(u64, Answers<WatchResponse>), Status> {
+    let seen_index = part.check().await?.0.index;
+    let (call, first) = answers::watch(part, after, filter, seen_index).await?;
+    let position = first.replies.iter().find_map(|reply| match &reply.body {
+        Some(reply::Body::Watching(watching)) => Some(watching.position),
+        _ => None,
+    });
+    let unexpected = || status(Error::new(ErrorCode::Internal, "the replica sent an unexpected response"));
+    let later = stream::try_unfold(call, |mut call| async {
+        Ok::<_, Status>(Some((call.next().await.map_err(interrupted)?, call)))
+    });
+    let partition = part.partition;
+    let responses =
+        stream::iter([Ok(first)]).chain(later).map_ok(move |it| responses(partition, it)).try_flatten();
+    Ok((position.ok_or_else(unexpected)?, responses.boxed()))
+}
+
+/// The events in the output of a replica, then the error that ends the watch.
+fn responses(partition: u32, outgoing: Outgoing) -> impl Stream<Item = Result<WatchResponse, Status>> {
+    let delivered = outgoing.deliveries.into_iter().map(move |delivery| {
+        let events = delivery.events.into_iter().map(Event::decode).collect::<Result<_, _>>();
+        let events = events
+            .map_err(|_| status(Error::new(ErrorCode::Internal, "cannot decode an event of the replica")))?;
+        Ok(WatchResponse { cursor: None, partition, events, position: delivery.position })
+    });
+    let end = outgoing.replies.into_iter().filter_map(|reply| match reply {
+        Reply { body: Some(reply::Body::Error(error)), .. } => Some(Err(error.into())),
+        _ => None,
+    });
+    stream::iter(delivered.chain(end))
+}
+
+/// Waits until a partition has no leader that this node can reach.
+pub(super) async fn until_cut_off(parts: Vec<Target>) -> Status {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let parts: Vec<_> = parts.iter().map(Target::with_new_deadline).collect();
+        if let Err(error) = try_join_all(parts.iter().map(Target::check)).await {
+            return WireError { may_have_happened: false, ..error }.into();
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The standard details of a gRPC status, which the gRPC libraries of all languages can read.
+
+use prost::{Message, Name as _};
+use synod_types::ErrorCode;
+use tonic::Code;
+
+use crate::types::v1::Error;
+
+/// `google.rpc.Status`.
+#[derive(Message)]
+struct Details {
+    #[prost(int32, tag = "1")]
+    code: i32,
+    #[prost(string, tag = "2")]
+    message: String,
+    #[prost(message, repeated, tag = "3")]
+    details: Vec<Any>,
+}
+
+/// `google.protobuf.Any`.
+#[derive(Message)]
+struct Any {
+    #[prost(string, tag = "1")]
+    type_url: String,
+    #[prost(bytes, tag = "2")]
+    value: Vec<u8>,
+}
+
+/// `google.rpc.ErrorInfo`.
+#[derive(Message)]
+struct ErrorInfo {
+    #[prost(string, tag = "1")]
+    reason: String,
+    #[prost(string, tag = "2")]
+    domain: String,
+}
+
+/// The encoded details of an error. The status has its message, so the copy of the error in them has none.
+pub(crate) fn of(code: Code, error: &Error) -> Vec<u8> {
+    let any = |name: &str, value| Any { type_url: format!("type.googleapis.com/{name}"), value };
+    let reason = ErrorCode::from_number(error.code).as_str().to_owned();
+    let info = ErrorInfo { reason, domain: "synod.dev".to_owned() };
+    let details = vec![
+        any("google.rpc.ErrorInfo", info.encode_to_vec()),
+        any(&Error::full_name(), Error { message: String::new(), ..error.clone() }.encode_to_vec()),
+    ];
+    Details { code: code.into(), message: error.message.clone(), details }.encode_to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Status;
+
+    use super::*;
+    use crate::types::v1 as wire;
+
+    #[test]
+    fn details_tell_a_busy_lock_from_a_timeout() {
+        for (code, reason) in [(ErrorCode::Expired, "EXPIRED"), (ErrorCode::Timeout, "TIMEOUT")] {
+            let status = Status::from(Error::from(synod_types::Error::ambiguous(code, "why")));
+            let details = Details::decode(status.details()).unwrap();
+            assert_eq!((details.code, &*details.message), (Code::DeadlineExceeded.into(), "why"));
+            assert_eq!(ErrorInfo::decode(&*details.details[0].value).unwrap().reason, reason);
+            assert!(Error::decode(&*details.details[1].value).unwrap().may_have_happened);
+        }
+    }
+
+    #[test]
+    fn schema_has_every_code_and_type() {
+        for code in ErrorCode::ALL {
+            let listed = wire::ErrorCode::try_from(code.number().cast_signed()).unwrap();
+            assert_eq!(listed.as_str_name(), format!("ERROR_CODE_{code}"));
+        }
+        for kind in synod_types::PrimitiveKind::ALL {
+            let listed = wire::Kind::try_from(kind.number().cast_signed()).unwrap();
+            assert_eq!(
+                listed.as_str_name(),
+                format!("KIND_{}", kind.as_str().to_uppercase().replace('-', "_"))
+            );
+        }
+    }
+}

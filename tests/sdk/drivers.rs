@@ -1,0 +1,146 @@
+//! The drivers of the clients.
+
+use std::collections::BTreeMap;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use futures::future::join_all;
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, Command};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use crate::cluster::Cluster;
+use crate::controller::TOKEN;
+use crate::{rust_driver, soon};
+
+/// The shell commands of the drivers besides that of the Rust client, one in each line, as `name=command`.
+const DRIVERS: &str = "SYNOD_DRIVERS";
+
+/// The lines of a driver with the ID of one request.
+pub(crate) type Lines = UnboundedReceiver<Value>;
+
+/// The `ok` or the `error` of a request.
+pub(crate) type Outcome = Result<Value, Value>;
+
+pub(crate) struct Driver {
+    pub(crate) name: String,
+    input: UnboundedSender<Value>,
+    waiting: Arc<Mutex<BTreeMap<u64, UnboundedSender<Value>>>>,
+    last_id: AtomicU64,
+    _process: Option<Child>,
+}
+
+/// Starts all drivers, which must connect.
+pub(crate) async fn connect(cluster: &Cluster) -> Vec<Driver> {
+    let started = start(cluster, TOKEN).await.into_iter();
+    started
+        .map(
+            |(driver, first)| {
+                if first["ready"] == true { driver } else { panic!("{}: {first}", driver.name) }
+            },
+        )
+        .collect()
+}
+
+/// Starts all drivers, and returns each with its first line.
+pub(crate) async fn start(cluster: &Cluster, token: &str) -> Vec<(Driver, Value)> {
+    let others = std::env::var(DRIVERS).unwrap_or_default();
+    let others =
+        others.lines().map(|line| line.split_once('=').unwrap()).map(|(name, command)| (name, Some(command)));
+    join_all(
+        [("rust", None)]
+            .into_iter()
+            .chain(others)
+            .map(|(name, command)| Driver::start(cluster, token, name, command)),
+    )
+    .await
+}
+
+impl Driver {
+    async fn start(cluster: &Cluster, token: &str, name: &str, command: Option<&str>) -> (Self, Value) {
+        let ((input, requests), (lines, mut output)) = (unbounded_channel(), unbounded_channel());
+        let process = match command {
+            Some(command) => Some(spawn(cluster, token, command, requests, lines)),
+            None => {
+                rust_driver::spawn(cluster, token, requests, lines);
+                None
+            }
+        };
+        let first = soon(name, output.recv()).await.unwrap_or_else(|| panic!("{name} has printed nothing"));
+        let driver = Self {
+            name: name.into(),
+            input,
+            waiting: Arc::default(),
+            last_id: AtomicU64::new(0),
+            _process: process,
+        };
+        let waiting = driver.waiting.clone();
+        tokio::spawn(async move {
+            while let Some(line) = output.recv().await {
+                if let Some(request) = waiting.lock().unwrap().get(&line["id"].as_u64().unwrap()) {
+                    let _ = request.send(line);
+                }
+            }
+            waiting.lock().unwrap().clear();
+        });
+        (driver, first)
+    }
+
+    /// Sends a request. Returns its ID, its outcome and its later lines.
+    pub(crate) async fn begin(&self, op: &str, mut request: Value) -> (u64, Outcome, Lines) {
+        let (id, (sender, mut lines)) =
+            (self.last_id.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
+        self.waiting.lock().unwrap().insert(id, sender);
+        (request["id"], request["op"]) = (id.into(), op.into());
+        let what = format!("{} answers {request}", self.name);
+        self.input.send(request).unwrap();
+        let line =
+            soon(&what, lines.recv()).await.unwrap_or_else(|| panic!("the driver has ended before {what}"));
+        let outcome = line.get("error").cloned().map_or_else(|| Ok(line["ok"].clone()), Err);
+        (id, outcome, lines)
+    }
+
+    pub(crate) async fn call(&self, op: &str, request: Value) -> Outcome {
+        let (id, outcome, _) = self.begin(op, request).await;
+        self.waiting.lock().unwrap().remove(&id);
+        outcome
+    }
+
+    /// A request that must succeed.
+    pub(crate) async fn ok(&self, op: &str, request: Value) -> Value {
+        self.call(op, request.clone())
+            .await
+            .unwrap_or_else(|error| panic!("{}: {op} {request}: {error}", self.name))
+    }
+}
+
+fn spawn(
+    cluster: &Cluster,
+    token: &str,
+    command: &str,
+    mut requests: UnboundedReceiver<Value>,
+    lines: UnboundedSender<Value>,
+) -> Child {
+    let mut shell = Command::new("bash");
+    shell.args(["-c", command]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    shell
+        .env("SYNOD_CONTROLLER", cluster.controller())
+        .env("SYNOD_CONTROLLER_CA", cluster.ca_file())
+        .env("SYNOD_TOKEN", token);
+    let mut process = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let (mut input, mut output) =
+        (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()).lines());
+    tokio::spawn(async move {
+        while let Some(request) = requests.recv().await {
+            input.write_all(format!("{request}\n").as_bytes()).await.unwrap();
+        }
+    });
+    tokio::spawn(async move {
+        while let Ok(Some(line)) = output.next_line().await {
+            let _ = lines.send(serde_json::from_str(&line).unwrap_or_else(|_| panic!("not JSON: {line}")));
+        }
+    });
+    process
+}

@@ -1,0 +1,80 @@
+//! Errors have the same codes in all clients, and a cursor of one client works in the others.
+
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::{drivers, soon};
+
+#[tokio::test]
+async fn clients_agree_on_errors_and_cursors() {
+    let cluster = Cluster::start().await;
+    for (driver, first) in drivers::start(&cluster, "wrong").await {
+        assert_eq!(
+            (&first["error"]["code"], &first["error"]["retryable"]),
+            (&json!("UNAUTHENTICATED"), &json!(false)),
+            "{}",
+            driver.name
+        );
+    }
+    let drivers = drivers::connect(&cluster).await;
+    let version = drivers[0].ok("map.put", json!({"name": "m", "key": "k", "value": "é"})).await["version"]
+        .as_u64()
+        .unwrap();
+    let held =
+        drivers[0].begin("lock.acquire", json!({"name": "busy", "leaseMs": 600_000, "waitMs": 0})).await;
+    held.1.unwrap();
+    for driver in &drivers {
+        assert_eq!(
+            driver.ok("map.get", json!({"name": "m", "key": "k"})).await,
+            json!({"value": "é", "version": version})
+        );
+        for (code, op, request) in [
+            ("EXPIRED", "lock.acquire", json!({"name": "busy", "leaseMs": 5_000, "waitMs": 0})),
+            ("EXPIRED", "lock.acquire", json!({"name": "busy", "leaseMs": 5_000, "waitMs": 200})),
+            ("CONFLICT", "map.put", json!({"name": "m", "key": "k", "value": "", "ifVersion": version + 1})),
+            (
+                "ALREADY_EXISTS",
+                "map.transact",
+                json!({"name": "m", "inserts": {"bar": "", "foo": "", "k": ""}}),
+            ),
+            ("FORBIDDEN", "counter.increment", json!({"name": "m", "delta": 1})),
+            ("INVALID", "map.put", json!({"name": "m", "key": "k", "value": "x".repeat((1 << 20) + 1)})),
+            ("INVALID", "counter.get", json!({"name": ""})),
+        ] {
+            let error = driver.call(op, request).await.expect_err(&driver.name);
+            let seen = json!([error["code"], error["mayHaveHappened"], error["retryable"]]);
+            assert_eq!(seen, json!([code, false, false]), "{}: {op}: {error}", driver.name);
+        }
+        assert_eq!(
+            driver.ok("map.keys", json!({"name": "m"})).await["keys"],
+            json!(["k"]),
+            "{}",
+            driver.name
+        );
+
+        let (_, started, mut lines) =
+            driver.begin("map.watch", json!({"name": "m", "cursor": "0:1,1:1"})).await;
+        let error = if let Err(error) = started {
+            error
+        } else {
+            soon("the gap", lines.recv()).await.unwrap()["error"].clone()
+        };
+        assert_eq!(error["code"], "COMPACTED", "{}: {error}", driver.name);
+    }
+
+    // Each client continues where the one before it has stopped.
+    let mut request = json!({"name": "log"});
+    drivers[0].ok("map.put", json!({"name": "log", "key": "first", "value": ""})).await;
+    for (number, driver) in drivers.iter().cycle().take(2 * drivers.len()).enumerate() {
+        let put = async || {
+            driver.ok("map.put", json!({"name": "log", "key": number.to_string(), "value": ""})).await
+        };
+        let earlier = if number > 0 { Some(put().await) } else { None };
+        let (_, started, mut lines) = driver.begin("map.watch", request.clone()).await;
+        started.unwrap();
+        let written = if let Some(earlier) = earlier { earlier } else { put().await };
+        let line = soon("an event", lines.recv()).await.unwrap();
+        assert_eq!(line["event"]["version"], written["version"], "{}: {line}", driver.name);
+        request["cursor"] = line["event"]["cursor"].clone();
+    }
+}

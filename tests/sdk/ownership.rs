@@ -1,0 +1,63 @@
+//! A client keeps its lock and its leadership while its program blocks, and notices their loss by its own clock.
+
+use futures::future::join_all;
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::drivers::{self, Driver};
+use crate::proxy::Mode;
+use crate::soon;
+
+const LEASE_MS: u64 = 8_000;
+
+#[tokio::test]
+async fn ownership_survives_a_blocked_program_and_ends_without_a_network() {
+    let cluster = Cluster::start().await;
+    let drivers = drivers::connect(&cluster).await;
+    let acquire = |driver: &Driver, wait_ms: u64| json!({"name": format!("lock-{}", driver.name), "leaseMs": LEASE_MS, "waitMs": wait_ms});
+    let campaign = |driver: &Driver, candidate| json!({"name": driver.name, "candidate": candidate, "timeoutMs": LEASE_MS});
+    let owners = drivers.iter().map(async |driver| {
+        let (id, acquired, mut lock) = driver.begin("lock.acquire", acquire(driver, 0)).await;
+        let (_, elected, mut leadership) = driver.begin("election.campaign", campaign(driver, "first")).await;
+        driver.ok("block", json!({"ms": LEASE_MS + 1_000})).await;
+        assert_eq!(driver.ok("lock.held", json!({"of": id})).await["held"], true, "{}", driver.name);
+        assert_eq!(
+            driver.call("lock.acquire", acquire(driver, 0)).await.unwrap_err()["code"],
+            "EXPIRED",
+            "{}",
+            driver.name
+        );
+        assert!(lock.try_recv().is_err() && leadership.try_recv().is_err(), "{} reports a loss", driver.name);
+        (
+            driver,
+            id,
+            acquired.unwrap()["fence"].as_u64().unwrap(),
+            elected.unwrap()["term"].as_u64().unwrap(),
+            [lock, leadership],
+        )
+    });
+    let mut owners = join_all(owners).await;
+
+    cluster.proxies.send_replace(Mode::Stall);
+    for (driver, id, _, _, lines) in &mut owners {
+        for lines in lines {
+            assert_eq!(
+                soon(&format!("{} reports the loss", driver.name), lines.recv()).await.unwrap()["lost"],
+                true
+            );
+        }
+        assert_eq!(driver.ok("lock.held", json!({"of": id})).await["held"], false, "{}", driver.name);
+    }
+    cluster.proxies.send_replace(Mode::Pass);
+
+    let successors = owners.iter().zip(drivers.iter().cycle().skip(1)).map(
+        async |((before, _, fence, term, _), driver)| {
+            let acquired = driver.ok("lock.acquire", acquire(before, 60_000)).await;
+            assert!(acquired["fence"].as_u64().unwrap() > *fence, "{}", driver.name);
+            let (id, elected, _) = driver.begin("election.campaign", campaign(before, "second")).await;
+            assert!(elected.unwrap()["term"].as_u64().unwrap() > *term, "{}", driver.name);
+            driver.ok("election.resign", json!({"of": id})).await;
+        },
+    );
+    join_all(successors).await;
+}
