@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 use synod_client::election::Candidacy;
+use synod_client::list::End;
 use synod_client::lock::Guard;
-use synod_client::{Client, Credentials, End, Error, Group, Ownership, Result, Version, map};
+use synod_client::{Client, Credentials, Error, Group, Ownership, Result, Version, map};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 

@@ -205,6 +205,22 @@ async fn whole_map_is_listed_watched_counted_and_cleared() {
 }
 
 #[tokio::test]
+async fn map_exists_on_all_partitions_if_that_of_its_name_knows_it() {
+    let (_cluster, nodes) = start().await;
+    let mut maps = MapClient::new(nodes[0].clone());
+    let primitive = Some(PrimitiveReference { existing: true, ..named("bar").unwrap() });
+    let (get, put) = (
+        map::v1::GetRequest { primitive: primitive.clone(), key: "foo".into(), ..Default::default() },
+        map::v1::PutRequest { primitive, ..put("foo") },
+    );
+    assert_eq!(code(&maps.put(put.clone()).await.unwrap_err()), ErrorCode::UnknownPrimitive);
+    let create = group::ConfigureRequest { primitive: named("bar"), kind: Kind::Map.into(), options: None };
+    GroupClient::new(nodes[1].clone()).configure(create).await.unwrap();
+    assert_eq!(code(&maps.get(get).await.unwrap_err()), ErrorCode::NotFound);
+    maps.put(put).await.unwrap();
+}
+
+#[tokio::test]
 async fn set_operations_cover_keys_of_all_partitions() {
     use combine_request::Operation::{Difference, Intersection, Union};
     let (_cluster, nodes) = start().await;

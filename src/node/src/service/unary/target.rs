@@ -150,7 +150,7 @@ impl Target {
         Self::new(host, client, partition, kind, reference)
     }
 
-    /// The same primitive on each partition that can have its data. Only the partition of the name must know it.
+    /// The same primitive on each partition that can have its data.
     pub(super) fn parts(&self) -> Result<Vec<Self>, Error> {
         let all = 0..self.client.host().placement(self.client.group())?.partitions();
         let partitions = all.filter(|partition| self.is_keyed() || *partition == self.name_partition);
@@ -163,7 +163,7 @@ impl Target {
     }
 
     fn at(&self, partition: u32) -> Self {
-        Self { partition, existing: self.existing && partition == self.name_partition, ..self.clone() }
+        Self { partition, ..self.clone() }
     }
 
     /// Another primitive of the same type and application, with the same fencing token.
@@ -194,9 +194,16 @@ impl Target {
     /// The same primitive on another partition, for a command of a transaction. A command without a fencing token ends a
     /// transaction, so it does not create the primitive.
     pub(super) fn on(&self, partition: u32, is_guarded: bool) -> Self {
-        let guard = self.guard.filter(|_| is_guarded);
-        let if_version = self.if_version.filter(|_| is_guarded);
-        Self { partition, guard, if_version, existing: self.existing || !is_guarded, ..self.clone() }
+        if is_guarded {
+            return self.at(partition);
+        }
+        Self {
+            guard: None,
+            if_version: None,
+            existing: true,
+            name_partition: partition,
+            ..self.at(partition)
+        }
     }
 
     /// A unique key of the primitive on its partition.
@@ -204,16 +211,22 @@ impl Target {
         (self.client.group().to_owned(), self.partition, self.primitive.get())
     }
 
-    /// Whether to create the primitive after this error.
+    /// Whether to create the primitive on this partition after this error.
     pub(crate) fn should_create(&self, error: &WireError) -> bool {
-        !self.existing && is_unknown(error)
+        is_unknown(error) && (!self.existing || self.asks_name_partition())
     }
 
-    /// Creates the primitive, first on the partition of its name if this node can reach that one. That partition rejects a
-    /// name that another primitive type uses. Even without this check, primitives of different types have different
-    /// IDs.
+    /// Whether another partition decides about the name and existence of the primitive, and this node can reach it.
+    fn asks_name_partition(&self) -> bool {
+        self.name_partition != self.partition && self.client.locate(self.name_partition).is_ok()
+    }
+
+    /// Creates the primitive, first on the partition of its name. That partition rejects a name that another primitive type
+    /// uses. Even without this check, primitives of different types have different IDs.
     pub(crate) async fn create(&self) -> Result<Reply, WireError> {
-        if self.name_partition != self.partition && self.client.locate(self.name_partition).is_ok() {
+        if self.existing {
+            self.check_name().await?;
+        } else if self.asks_name_partition() {
             self.create_on(self.name_partition).await?;
         }
         self.create_on(self.partition).await
@@ -243,27 +256,25 @@ impl Target {
     pub(crate) async fn check(&self) -> Result<(Reply, bool), WireError> {
         let describe = query::Operation::Describe(Describe::default());
         let reply = self.query(self.partition, describe, false).await?;
-        let found = match &reply.body {
-            Some(reply::Body::Result(result)) => DescribeResponse::decode(result.clone()).ok(),
-            _ => None,
-        };
-        let exists = found.is_some_and(|response| !response.primitives.is_empty());
-        if self.existing && !exists {
-            let message = format!("{} \"{}\" not found", self.kind, self.name);
-            return Err(Error::new(ErrorCode::UnknownPrimitive, message).into());
-        }
+        let exists = is_described(&reply);
         if !exists {
             self.check_name().await?;
         }
         Ok((reply, exists))
     }
 
-    /// Checks that the name does not belong to another primitive type, if this node can reach its partition.
+    /// Checks a primitive that this partition does not know: the name must not belong to another type, and the partition of the
+    /// name must know the primitive if it must exist.
     async fn check_name(&self) -> Result<(), WireError> {
+        let mut exists = false;
         if self.client.locate(self.name_partition).is_ok() {
             let Create { application, name, .. } = self.description();
             let describe = query::Operation::Describe(Describe { application, name, page: 0 });
-            self.query(self.name_partition, describe, false).await?;
+            exists = is_described(&self.query(self.name_partition, describe, false).await?);
+        }
+        if self.existing && !exists {
+            let message = format!("{} \"{}\" not found", self.kind, self.name);
+            return Err(Error::new(ErrorCode::UnknownPrimitive, message).into());
         }
         Ok(())
     }
@@ -321,7 +332,7 @@ impl Target {
     /// Executes a linearizable read. Reads a missing primitive as an empty one, unless it must exist.
     pub(crate) async fn read(&self, operation: query::Operation) -> Result<Reply, WireError> {
         match self.query(self.partition, operation.clone(), true).await {
-            Err(error) if is_unknown(&error) && !self.existing => {
+            Err(error) if self.should_create(&error) => {
                 Box::pin(self.check_name()).await?;
                 self.query(self.partition, operation, false).await
             }
@@ -343,6 +354,12 @@ impl Target {
         });
         self.client.call(partition, body, Retry::Always).await
     }
+}
+
+/// Whether the reply to `Describe` has a primitive.
+fn is_described(reply: &Reply) -> bool {
+    let Some(reply::Body::Result(result)) = &reply.body else { return false };
+    DescribeResponse::decode(result.clone()).is_ok_and(|response| !response.primitives.is_empty())
 }
 
 fn check_partition(slots: &SlotTable, partition: u32) -> Result<u32, Error> {
