@@ -19,6 +19,9 @@ pub(crate) fn definition<K: CustomResourceExt>() -> CustomResourceDefinition {
     for version in &mut crd.spec.versions {
         if let Some(schema) = version.schema.as_mut().and_then(|schema| schema.open_api_v3_schema.as_mut()) {
             conform(schema);
+            if let Some(spec) = schema.properties.as_mut().and_then(|fields| fields.get_mut("spec")) {
+                crate::size::allow_units(spec);
+            }
             // Helm and Flux treat an object without a status as ready.
             if let Some(status) = schema.properties.as_mut().and_then(|fields| fields.get_mut("status")) {
                 status.default = Some(JSON(json!({"observedGeneration": -1})));

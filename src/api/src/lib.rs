@@ -6,7 +6,7 @@
 //! [`PartitionGroup::validate`]).
 //!
 //! Invariants:
-//! - [`manifest::read`] accepts the same files as `kubectl apply`. [`manifest`] lists the few exceptions.
+//! - [`manifest::check`] accepts the same files as `kubectl apply`. [`manifest`] lists the few exceptions.
 //! - Every list, string and number of a spec is bounded, so that the API server can estimate the cost of the rules.
 //!
 //! What must not go here: a client of the API server, async code, the behavior of the operator.
@@ -14,12 +14,14 @@
 pub mod conditions;
 mod crd;
 pub mod labels;
+pub mod login;
 pub mod manifest;
 pub mod names;
 mod partition_group;
 mod primitive;
 mod problem;
 mod rule;
+mod size;
 mod validation;
 
 pub use crd::crds;

@@ -165,6 +165,8 @@
   accepts:
     - {spec: {partitions: 1, storage: {size: 10Gi}}}
     - {spec: {partitions: 1, storage: {size: 1.5Ti}}}
+    - {spec: {partitions: 1, storage: {size: 10GB}}}
+    - {spec: {partitions: 1, storage: {size: 10 GiB}}}
     - {spec: {partitions: 1, storage: {size: "20000000000"}}}
     - {spec: {partitions: 1, storage: {size: 999999999999999.999Ei}}}
     - {spec: {partitions: 1, storage: {size: 999999999999999E}}}
@@ -172,9 +174,9 @@
     - spec: {partitions: 1, storage: {size: ten gigabytes}}
       path: spec.storage.size
       message: '"ten gigabytes" is not a valid size: use a number with a unit, for example 10Gi'
-    - spec: {partitions: 1, storage: {size: 10GB}}
+    - spec: {partitions: 1, storage: {size: 10Gb}}
       path: spec.storage.size
-      message: '"10GB" is not a valid size: use a number with a unit, for example 10Gi'
+      message: '"10Gb" is not a valid size: use a number with a unit, for example 10Gi'
     - spec: {partitions: 1, storage: {size: "10Gi "}}
       path: spec.storage.size
       message: '"10Gi " is not a valid size: use a number with a unit, for example 10Gi'
@@ -240,7 +242,11 @@
     - {spec: {partitions: 1, limits: {}}}
     - {spec: {partitions: 1, limits: {requestBytes: 1053696}}}
     - {spec: {partitions: 1, limits: {requestBytes: 65536, valueBytes: 1024}}}
+    - {spec: {partitions: 1, limits: {requestBytes: 2Mi, keyBytes: 1024, valueBytes: 2MB}}}
   rejects:
+    - spec: {partitions: 1, limits: {requestBytes: 2MB, keyBytes: 1Ki, valueBytes: 2Mi}}
+      path: spec.limits.requestBytes
+      message: "2000000 bytes are too few for the longest key and value: increase requestBytes to at least 2099200, or reduce valueBytes"
     - spec: {partitions: 1, limits: {requestBytes: 1053695}}
       path: spec.limits.requestBytes
       message: "1053695 bytes are too few for the longest key and value: increase requestBytes to at least 1053696, or reduce valueBytes"
@@ -335,3 +341,49 @@
     - spec: {partitions: 1, pod: {resources: {requests: {cpu: half}}}}
       path: spec.pod.resources.requests
       message: "cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi"
+
+- rule: a size with a unit is within the bounds of the integer
+  accepts:
+    - {spec: {partitions: 1, limits: {stateBytes: 2Gi, objectBytes: 100 MB, historyBytes: 0.5GiB, keyBytes: 8KB}}}
+    - {spec: {partitions: 1, limits: {stateBytes: 16Mi, objectBytes: 1Ti, keyBytes: 64B, valueBytes: "2048"}}}
+    - {spec: {partitions: 1, protocol: {raft: {snapshotLogBytes: 16Gi, logTailBytes: 0Mi}}}}
+  rejects:
+    - spec: {partitions: 1, limits: {requestBytes: 7Mi}}
+      path: spec.limits.requestBytes
+      message: "the size is out of range: use 64Ki to 6Mi"
+    - spec: {partitions: 1, limits: {keyBytes: 63B}}
+      path: spec.limits.keyBytes
+      message: "the size is out of range: use 64 to 64Ki"
+    - spec: {partitions: 1, limits: {valueBytes: 1KB}}
+      path: spec.limits.valueBytes
+      message: "the size is out of range: use 1Ki to 6Mi"
+    - spec: {partitions: 1, limits: {sessionResultBytes: 4MB}}
+      path: spec.limits.sessionResultBytes
+      message: "the size is out of range: use 4Mi to 256Mi"
+    - spec: {partitions: 1, limits: {historyBytes: 1.001Gi}}
+      path: spec.limits.historyBytes
+      message: "the size is out of range: use 1Mi to 1Gi"
+    - spec: {partitions: 1, limits: {stateBytes: 16MB}}
+      path: spec.limits.stateBytes
+      message: "the size is out of range: use 16Mi to 64Gi"
+    - spec: {partitions: 1, limits: {objectBytes: 9999999999999Ti}}
+      path: spec.limits.objectBytes
+      message: "the size is out of range: use 1Mi to 1Ti"
+    - spec: {partitions: 1, protocol: {type: Raft, raft: {snapshotLogBytes: 1MB}}}
+      path: spec.protocol.raft.snapshotLogBytes
+      message: "the size is out of range: use 1Mi to 16Gi"
+    - spec: {partitions: 1, protocol: {type: Raft, raft: {logTailBytes: 2Gi}}}
+      path: spec.protocol.raft.logTailBytes
+      message: "the size is out of range: use 0 to 1Gi"
+    - spec: {partitions: 1, protocol: {type: Log, log: {snapshotLogBytes: 1MB}}}
+      path: spec.protocol.log.snapshotLogBytes
+      message: "the size is out of range: use 1Mi to 16Gi"
+    - spec: {partitions: 1, protocol: {type: Log, log: {logTailBytes: 2Gi}}}
+      path: spec.protocol.log.logTailBytes
+      message: "the size is out of range: use 0 to 1Gi"
+    - spec: {partitions: 1, protocol: {type: Paxos, paxos: {snapshotLogBytes: 1MB}}}
+      path: spec.protocol.paxos.snapshotLogBytes
+      message: "the size is out of range: use 1Mi to 16Gi"
+    - spec: {partitions: 1, protocol: {type: Paxos, paxos: {logTailBytes: 2Gi}}}
+      path: spec.protocol.paxos.logTailBytes
+      message: "the size is out of range: use 0 to 1Gi"

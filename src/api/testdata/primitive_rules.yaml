@@ -143,3 +143,21 @@
     - spec: {group: sample, kind: Map, hash: {}}
       path: spec.hash
       message: "a Map has no hash options: remove them"
+
+- rule: a size with a unit is within the bounds of the integer
+  accepts:
+    - {spec: {group: sample, kind: Map, map: {eviction: {maxBytes: 100Mi}}}}
+    - {spec: {group: sample, kind: Stream, stream: {maxBytes: 1TB, maxMessageBytes: 64Ki}}}
+  rejects:
+    - spec: {group: sample, kind: Map, map: {eviction: {maxBytes: 0Mi}}}
+      path: spec.map.eviction.maxBytes
+      message: "the size is out of range: use 1 to 1T"
+    - spec: {group: sample, kind: Hash, hash: {eviction: {maxBytes: 0Mi}}}
+      path: spec.hash.eviction.maxBytes
+      message: "the size is out of range: use 1 to 1T"
+    - spec: {group: sample, kind: Stream, stream: {maxBytes: 1Ti}}
+      path: spec.stream.maxBytes
+      message: "the size is out of range: use 0 to 1T"
+    - spec: {group: sample, kind: Stream, stream: {maxMessageBytes: 1Ti}}
+      path: spec.stream.maxMessageBytes
+      message: "the size is out of range: use 0 to 1T"

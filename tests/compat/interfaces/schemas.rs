@@ -49,6 +49,9 @@ fn describe(path: &str, schema: &Value, root: &Value, interface: &mut Interface)
     let item = if path.is_empty() || path.ends_with(' ') { format!("{path}.") } else { path.to_owned() };
     let types = items(&schema["type"]).chain(Some(&schema["type"]).filter(|name| name.is_string()));
     interface.add(&item, types.map(text));
+    if schema["x-kubernetes-int-or-string"] == true {
+        interface.add(&item, ["integer", "string"].map(str::to_owned));
+    }
     interface.add(&item, items(&schema["enum"]).map(|value| format!("allows={}", text(value))));
     interface.add(&item, items(&schema["required"]).map(|field| format!("requires={}", text(field))));
     let bounds = BOUNDS.iter().filter_map(|name| Some(format!("{name}={}", schema[name].as_f64()?)));

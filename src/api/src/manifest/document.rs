@@ -3,13 +3,17 @@
 //! Like `kubectl`, it splits by lines. So a syntax error in one document does not affect the others, and the parser's
 //! memory is bounded by the size of one document.
 
+use serde::de::IgnoredAny;
+
+use super::locate::Position;
+
 /// One document of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Document<'a> {
     /// The number of the document: 1, 2, 3… Empty documents do not count.
     pub(super) number: usize,
-    /// The line of the file on which the document starts: 1, 2, 3…
-    pub(super) first_line: usize,
+    /// Where in the file the document starts.
+    pub(super) start: Position,
     /// The text of the document, including the separator before it.
     pub(super) text: &'a str,
 }
@@ -18,31 +22,37 @@ pub(super) struct Document<'a> {
 pub(super) fn split(text: &str) -> Vec<Document<'_>> {
     let mut documents = Vec::new();
     let mut rest = text;
-    let mut first_line = 1;
+    let mut start = Position::START;
     while !rest.is_empty() {
-        let (lines, bytes) = measure(rest);
-        let (text, after) = rest.split_at_checked(bytes).unwrap_or((rest, ""));
-        if has_content(text) {
-            documents.push(Document { number: documents.len() + 1, first_line, text });
+        let (section, after) = rest.split_at_checked(measure(rest)).unwrap_or((rest, ""));
+        for text in json_values(section).unwrap_or_else(|| vec![section]) {
+            if has_content(text) {
+                documents.push(Document { number: documents.len() + 1, start, text });
+            }
+            start = text.chars().fold(start, Position::after);
         }
-        first_line += lines;
         rest = after;
     }
     documents
 }
 
-/// The number of lines and bytes before the next separator. A separator belongs to the document after it.
-fn measure(text: &str) -> (usize, usize) {
-    let mut lines = 0;
-    let mut bytes = 0;
-    for line in text.split_inclusive('\n') {
-        if lines > 0 && is_separator(line) {
-            break;
-        }
-        lines += 1;
-        bytes += line.len();
+/// The number of bytes before the next separator. A separator belongs to the document after it.
+fn measure(text: &str) -> usize {
+    let lines = text.split_inclusive('\n').enumerate();
+    lines.take_while(|(index, line)| *index == 0 || !is_separator(line)).map(|(_, line)| line.len()).sum()
+}
+
+/// Splits a sequence of JSON objects, as `jq` prints it. `None` if the text is something else.
+fn json_values(text: &str) -> Option<Vec<&str>> {
+    let (mut values, mut rest) = (Vec::new(), text);
+    while !rest.is_empty() {
+        let mut stream = serde_json::Deserializer::from_str(rest).into_iter::<IgnoredAny>();
+        rest.trim_ascii_start().starts_with('{').then(|| stream.next())??.ok()?;
+        let after = rest.get(stream.byte_offset()..)?.trim_ascii_start();
+        values.push(rest.get(..rest.len() - after.len())?);
+        rest = after;
     }
-    (lines, bytes)
+    Some(values)
 }
 
 fn is_separator(line: &str) -> bool {
@@ -51,7 +61,8 @@ fn is_separator(line: &str) -> bool {
 
 /// Whether a text has more than separators, comments, YAML directives and white space.
 fn has_content(text: &str) -> bool {
-    text.lines().any(|line| {
+    // The YAML parser ends a comment at each of these.
+    text.split(['\n', '\u{85}', '\u{2028}', '\u{2029}']).any(|line| {
         let line = if is_separator(line) { line.get(3..).unwrap_or_default() } else { line };
         let line = line.trim();
         !line.is_empty() && !line.starts_with(['#', '%'])
@@ -68,7 +79,7 @@ mod tests {
             "# a comment\n---\na: 1\n--- # another\n\n---\nb: |\n  --- not here\n---x: 1\n--- {c: 1}\n...\n";
         let found: Vec<_> = split(text)
             .into_iter()
-            .map(|document| (document.number, document.first_line, document.text))
+            .map(|document| (document.number, document.start.line, document.text))
             .collect();
         assert_eq!(
             found,

@@ -1,22 +1,50 @@
-//! Finds the line of a field in a document.
+//! Finds the position of a field in a document.
 //!
-//! Both parsers report the line of an error, but not the line of a value. So this module parses the text again along
-//! the path, and raises an error at its end. This happens only to report a problem.
+//! Both parsers report the position of an error, but not that of a value. So this module parses the text again along
+//! the path, and raises an error at its end.
 
 use std::fmt;
 
 use serde::de::{self, DeserializeSeed, EnumAccess, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::parse;
+use super::parse::{self, Syntax};
 use crate::validation::Step;
 
-/// The line of the field at the end of `path`: 1, 2, 3… The path must exist in the document. `None` if the parser
-/// does not report the line.
-pub(super) fn line_of(text: &str, path: &[Step]) -> Option<usize> {
-    match parse::deserialize(text, Follow(path)) {
-        Ok(()) => None,
-        Err((_, line)) => line,
+/// A line and a column in characters: 1, 2, 3…
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Position {
+    pub(super) line: usize,
+    pub(super) column: usize,
+}
+
+impl Position {
+    pub(super) const START: Self = Self { line: 1, column: 1 };
+
+    /// The position of the next character.
+    pub(super) const fn after(self, character: char) -> Self {
+        match character {
+            '\n' => Self { line: self.line + 1, column: 1 },
+            _ => Self { line: self.line, column: self.column + 1 },
+        }
     }
+
+    /// Converts a position in a text that starts at `start`.
+    pub(super) const fn within(self, start: Self) -> Self {
+        let column = if self.line <= 1 { start.column - 1 + self.column } else { self.column };
+        Self { line: start.line + self.line.saturating_sub(1), column }
+    }
+}
+
+/// The position of the field at the end of `path`. The path must exist in the document. `None` if the parser does not
+/// report the position.
+pub(super) fn position_of(text: &str, syntax: Syntax, path: &[Step]) -> Option<Position> {
+    let position = parse::deserialize(text, syntax, Follow(path)).err()?.position?;
+    let (Syntax::Json, Some(Step::Key(key))) = (syntax, path.last()) else { return Some(position) };
+    // The JSON parser reports the end of the key.
+    let line: String =
+        text.lines().nth(position.line.checked_sub(1)?)?.chars().take(position.column).collect();
+    let before = line.rsplit_once(&format!("\"{key}\"")).map(|(before, _)| before.chars().count());
+    Some(Position { column: before.map_or(position.column, |count| count + 1), ..position })
 }
 
 /// Follows a path and raises an error at its end.

@@ -1,13 +1,11 @@
-//! Converts a document to a custom resource.
+//! Converts a value to a custom resource.
 
 use std::fmt;
 
 use serde_json::Value;
 
-use super::document::Document;
-use super::{locate, parse};
 use crate::validation::{Finding, Kind, Path, Step, described, nearest, one_of, quoted};
-use crate::{API_VERSION, PartitionGroup, Primitive, Problem};
+use crate::{API_VERSION, GROUP, PartitionGroup, Primitive, PrimitiveKind};
 
 /// A custom resource.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,13 +17,16 @@ pub enum Object {
     Primitive(Box<Primitive>),
 }
 
-/// Converts a value to an object of one kind.
-type Reader = fn(Value) -> Result<Object, Vec<Finding>>;
+/// Converts a value to an object of one kind, and adds warnings.
+type Reader = fn(Value, &mut Vec<Finding>) -> Result<Object, Vec<Finding>>;
 
 /// The kinds, with the spelling of manifests.
 const KINDS: [(&str, Reader); 2] = [
-    ("PartitionGroup", |value| convert(value).map(Box::new).map(Object::PartitionGroup)),
-    ("Primitive", |value| convert(value).map(Box::new).map(Object::Primitive)),
+    ("PartitionGroup", |value, warnings| convert(value, warnings).map(Box::new).map(Object::PartitionGroup)),
+    ("Primitive", |mut value, warnings| {
+        respell_type(&mut value, warnings);
+        convert(value, warnings).map(Box::new).map(Object::Primitive)
+    }),
 ];
 
 impl Object {
@@ -67,31 +68,57 @@ impl fmt::Display for Object {
     }
 }
 
-/// A problem of a document, and its line in the file.
-pub(super) struct Fault {
-    pub(super) problem: Problem,
-    pub(super) line: usize,
-}
-
-/// Reads a document. Returns `None` if the document is `null`.
-pub(super) fn read(document: &Document<'_>) -> Result<Option<Object>, Vec<Fault>> {
-    let value = parse::parse(document).map_err(|malformed| {
-        vec![Fault { problem: Problem::new("", malformed.message), line: malformed.line }]
-    })?;
-    if value.is_null() {
-        return Ok(None);
+/// The items of a `List`, or of a list of one kind as the API server returns it.
+pub(super) fn items(value: &Value) -> Option<&[Value]> {
+    value.get("kind")?.as_str().filter(|kind| kind.to_ascii_lowercase().ends_with("list"))?;
+    match value.get("items")? {
+        Value::Null => Some(&[]),
+        items => items.as_array().map(Vec::as_slice),
     }
-    let read = dispatch(&value).and_then(|reader| reader(value.clone()));
-    read.map(Some).map_err(|findings| {
-        let findings = findings.into_iter();
-        let mut faults: Vec<_> = findings.map(|finding| located(document, &value, finding)).collect();
-        faults.sort_by_key(|fault| fault.line);
-        faults
-    })
 }
 
-/// The reader for the `apiVersion` and `kind` of a value.
-fn dispatch(value: &Value) -> Result<Reader, Vec<Finding>> {
+/// The kind and name of an object that is not meant for Synod: neither its API group nor its kind is one of this crate.
+pub(super) fn foreign(value: &Value) -> Option<String> {
+    let (version, kind) = (value.get("apiVersion")?.as_str()?, value.get("kind")?.as_str()?);
+    let is_own = version.split('/').next().is_some_and(|group| group.eq_ignore_ascii_case(GROUP))
+        || KINDS.iter().any(|(own, _)| is_spelling_of(own, kind));
+    let name = value.pointer("/metadata/name").and_then(Value::as_str);
+    let name = name.map(|name| format!(" named {}", quoted(name))).unwrap_or_default();
+    (!is_own).then(|| format!("an object of kind {}{name}", quoted(kind)))
+}
+
+/// Reads an object, and adds warnings.
+pub(super) fn read(value: &Value, warnings: &mut Vec<Finding>) -> Result<Object, Vec<Finding>> {
+    let (kind, reader) = dispatch(value)?;
+    let mut value = value.clone();
+    respell(&mut value, "kind", kind, warnings);
+    reader(value, warnings)
+}
+
+/// Whether a text is a kind in any letter case, or with dashes as on the command line.
+fn is_spelling_of(kind: &str, written: &str) -> bool {
+    written.replace(['-', '_'], "").eq_ignore_ascii_case(kind)
+}
+
+/// Corrects the spelling of the kind in a field. Kubernetes does not do this, so it is worth a warning.
+fn respell(object: &mut Value, field: &str, kind: &str, warnings: &mut Vec<Finding>) {
+    let pointer = format!("/{}", field.replace('.', "/"));
+    let Some(Value::String(written)) = object.pointer_mut(&pointer) else { return };
+    if written != kind && is_spelling_of(kind, written) {
+        let message = format!("read {} as {kind}: Kubernetes accepts only this spelling", quoted(written));
+        warnings.push(Finding { path: Path::parse(field), message });
+        kind.clone_into(written);
+    }
+}
+
+fn respell_type(primitive: &mut Value, warnings: &mut Vec<Finding>) {
+    for kind in synod_types::PrimitiveKind::ALL {
+        respell(primitive, "spec.kind", &format!("{:?}", PrimitiveKind::from(kind)), warnings);
+    }
+}
+
+/// The kind and the reader for the `apiVersion` and `kind` of a value.
+fn dispatch(value: &Value) -> Result<(&'static str, Reader), Vec<Finding>> {
     if !value.is_object() {
         let message = format!(
             "expected an object with apiVersion, kind, metadata and spec, found {}",
@@ -105,8 +132,8 @@ fn dispatch(value: &Value) -> Result<Reader, Vec<Finding>> {
         other => findings.push(at("apiVersion", other, &format!("use {API_VERSION}"))),
     }
     let written = value.get("kind").and_then(Value::as_str).unwrap_or_default();
-    match KINDS.into_iter().find(|(kind, _)| *kind == written) {
-        Some((_, reader)) if findings.is_empty() => return Ok(reader),
+    match KINDS.into_iter().find(|(kind, _)| is_spelling_of(kind, written)) {
+        Some(found) if findings.is_empty() => return Ok(found),
         Some(_) => {}
         None => {
             let kinds = KINDS.map(|(kind, _)| kind);
@@ -131,9 +158,10 @@ fn at(field: &str, found: Option<&Value>, advice: &str) -> Finding {
 }
 
 /// Validates a value and converts it to an object.
-fn convert<K: Kind>(value: Value) -> Result<K, Vec<Finding>> {
+fn convert<K: Kind>(mut value: Value, warnings: &mut Vec<Finding>) -> Result<K, Vec<Finding>> {
     let fault = |message: String| vec![Finding { path: Path::default(), message }];
     let rules = K::rules().as_ref().map_err(|message| fault(message.clone()))?;
+    warnings.extend(rules.drop_nulls(&mut value));
     let mut checked = rules.check(value, None)?;
     // Files cannot set the status.
     if let Some(fields) = checked.as_object_mut() {
@@ -142,9 +170,4 @@ fn convert<K: Kind>(value: Value) -> Result<K, Vec<Finding>> {
     serde_path_to_error::deserialize(checked).map_err(|error| {
         vec![Finding { path: Path::parse(&error.path().to_string()), message: error.inner().to_string() }]
     })
-}
-
-fn located(document: &Document<'_>, value: &Value, finding: Finding) -> Fault {
-    let line = locate::line_of(document.text, finding.path.existing_in(value)).unwrap_or(1);
-    Fault { line: document.first_line + line.saturating_sub(1), problem: finding.into() }
 }

@@ -10,7 +10,9 @@ use serde::de::{self, DeserializeSeed, EnumAccess, MapAccess, SeqAccess, Visitor
 use serde_json::{Map, Number, Value};
 
 use super::DOCUMENT_BYTES_MAX;
+use super::characters::tab_in_indentation;
 use super::document::Document;
+use super::locate::Position;
 use crate::validation::quoted;
 
 /// Maximum number of values and keys after expansion.
@@ -20,6 +22,15 @@ const NODES_MAX: usize = 200_000;
 const EXPANDED_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
 
 const EXPANDS_TOO_MUCH: &str = "the document is too large after expansion: use fewer anchors and aliases";
+
+const TAB: &str = "the line is indented with a tab, which YAML does not allow: use spaces";
+
+/// Beginnings of lines that are neither YAML nor JSON, and their errors.
+const MARKUP: [(&str, &str); 3] = [
+    ("```", "the line is a code fence of Markdown: remove it"),
+    ("//", "neither YAML nor JSON has comments with //: remove the line"),
+    ("<<<<<<<", "the line marks a merge conflict: resolve it"),
+];
 
 /// The recursion limit of both parsers.
 const TOO_DEEP: &str = "the document is nested too deeply: use at most 128 levels";
@@ -34,21 +45,54 @@ const DIRECTIVES_MAX: usize = 16;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Malformed {
     pub(super) message: String,
-    /// The line in the file.
-    pub(super) line: usize,
+    /// The position in the document, if the parser reports it.
+    pub(super) position: Option<Position>,
 }
 
-/// Parses a document. Like `kubectl`, treats it as JSON if it starts with a brace, and as YAML otherwise.
-pub(super) fn parse(document: &Document<'_>) -> Result<Value, Malformed> {
+/// The language of a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    Json,
+    Yaml,
+}
+
+/// Parses a document. One that starts with a brace is JSON, or else YAML in flow style.
+pub(super) fn parse(document: &Document<'_>) -> Result<(Value, Syntax), Malformed> {
     if let Some(message) = excess(document.text) {
-        return Err(Malformed { message, line: document.first_line });
+        return Err(Malformed { message, position: None });
     }
+    let yaml = || parse_as(document, Syntax::Yaml);
+    let Some(fields) = document.text.trim_start().strip_prefix('{') else { return yaml() };
+    parse_as(document, Syntax::Json).or_else(|of_json| {
+        let is_meant_as_json = fields.trim_start().starts_with(['"', '}']);
+        yaml().map_err(|of_yaml| if is_meant_as_json { of_json } else { of_yaml })
+    })
+}
+
+fn parse_as(document: &Document<'_>, syntax: Syntax) -> Result<(Value, Syntax), Malformed> {
     let budget = Budget::default();
-    let parsed = deserialize(document.text, Tree(&budget));
-    let lines_before = document.first_line.saturating_sub(1);
-    parsed.map_err(|(message, line)| Malformed {
-        message: budget.message.take().unwrap_or_else(|| explained(&message, lines_before)),
-        line: lines_before + line.unwrap_or(1),
+    let parsed = deserialize(document.text, syntax, Tree(&budget));
+    parsed.map(|value| (value, syntax)).map_err(|Malformed { message, position }| {
+        if let Some(message) = budget.message.take() {
+            return Malformed { message, position };
+        }
+        let explained = || Malformed { message: explained(&message, document.start.line - 1), position };
+        let tab = position.filter(|_| syntax == Syntax::Yaml).and_then(|at| tab_at(document.text, at.line));
+        tab.or_else(|| pasted_markup(document.text)).unwrap_or_else(explained)
+    })
+}
+
+/// The error for a tab in the indentation of a line, if it has one.
+fn tab_at(text: &str, line: usize) -> Option<Malformed> {
+    let column = tab_in_indentation(text.lines().nth(line.checked_sub(1)?)?)?;
+    Some(Malformed { message: TAB.to_owned(), position: Some(Position { line, column }) })
+}
+
+/// The error for the first line that belongs to another language, if there is one. Indented lines can be part of a text.
+fn pasted_markup(text: &str) -> Option<Malformed> {
+    text.lines().zip(1..).find_map(|(content, line)| {
+        let (_, message) = MARKUP.into_iter().find(|(start, _)| content.starts_with(start))?;
+        Some(Malformed { message: message.to_owned(), position: Some(Position { line, column: 1 }) })
     })
 }
 
@@ -106,22 +150,26 @@ fn file_lines(message: &str, lines_before: usize) -> String {
     shifted
 }
 
-/// Deserializes a document with a seed. An error has the parser's message and line.
-pub(super) fn deserialize<'de, S>(text: &'de str, seed: S) -> Result<S::Value, (String, Option<usize>)>
+/// Deserializes a document with a seed. An error has the parser's message.
+pub(super) fn deserialize<'de, S>(text: &'de str, syntax: Syntax, seed: S) -> Result<S::Value, Malformed>
 where
     S: DeserializeSeed<'de>,
 {
-    if is_json(text) {
+    if syntax == Syntax::Json {
         let mut json = serde_json::Deserializer::from_str(text);
         let value = seed.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
-        return value.map_err(|error| (error.to_string(), Some(error.line())));
+        return value.map_err(|error| {
+            // This parser counts bytes.
+            let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
+            let column = line.char_indices().take_while(|(offset, _)| *offset < error.column()).count();
+            let position = Position { line: error.line(), column: column.max(1) };
+            Malformed { message: error.to_string(), position: Some(position) }
+        });
     }
-    seed.deserialize(serde_yaml::Deserializer::from_str(text))
-        .map_err(|error| (error.to_string(), error.location().map(|location| location.line())))
-}
-
-fn is_json(text: &str) -> bool {
-    text.trim_start().starts_with('{')
+    seed.deserialize(serde_yaml::Deserializer::from_str(text)).map_err(|error| Malformed {
+        message: error.to_string(),
+        position: error.location().map(|at| Position { line: at.line(), column: at.column() }),
+    })
 }
 
 /// The remaining size to which a document can expand.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::*;
+use crate::validation::PROBLEMS_MAX;
 use crate::{DeletionPolicy, PrimitiveKind, ProtocolType, StorageSpec, UpdateType};
 
 fn problems(text: &str) -> Vec<String> {
@@ -307,6 +308,173 @@ fn reports_files_that_cannot_be_read() {
     assert!(is_directory.to_string().starts_with(directory), "{is_directory}");
 }
 
+fn messages(bytes: impl AsRef<[u8]>) -> Vec<String> {
+    check("f", bytes.as_ref()).diagnostics.iter().map(ToString::to_string).collect()
+}
+
+fn objects(bytes: impl AsRef<[u8]>) -> Vec<Object> {
+    check("f", bytes.as_ref()).manifests.into_iter().map(|manifest| manifest.object).collect()
+}
+
+const FLOW_GROUP: &str =
+    "{apiVersion: synod.dev/v1alpha1, kind: PartitionGroup, metadata: {name: sample}, spec: {partitions: 3}}";
+const MAP: &str = "# A map.\napiVersion: synod.dev/v1alpha1\nkind: Primitive\nmetadata: {name: users}\nspec:\n  group: \
+                   sample\n  kind: Map\n";
+const BINDING: &str = "{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: a}}";
+
+#[test]
+fn every_form_of_a_file_gives_the_same_objects() {
+    let plain = format!("{}---\n{MAP}", group(""));
+    let expected = objects(&plain);
+    let [Object::PartitionGroup(first), Object::Primitive(second)] = expected.as_slice() else { panic!() };
+    let json = [serde_json::to_string_pretty(first).unwrap(), serde_json::to_string(second).unwrap()];
+    let utf16 = |unit: fn(u16) -> [u8; 2]| format!("\u{feff}{plain}").encode_utf16().flat_map(unit).collect();
+    let texts = [
+        format!("{FLOW_GROUP}\n---\n{MAP}"),
+        format!("\u{feff}{}\u{feff}---\n\u{feff}{MAP}", group("")),
+        plain.replace('\n', "\r\n"),
+        json.join("\n"),
+        json.concat(),
+        format!("apiVersion: v1\nkind: List\nitems:\n- {FLOW_GROUP}\n- {}\n", json[1]),
+        format!(r#"{{"apiVersion": "v1", "kind": "List", "metadata": {{}}, "items": [{}]}}"#, json.join(",")),
+    ];
+    for bytes in
+        texts.map(String::into_bytes).into_iter().chain([utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)])
+    {
+        let shown = String::from_utf8_lossy(&bytes);
+        assert_eq!((objects(&bytes), messages(&bytes)), (expected.clone(), Vec::new()), "{shown}");
+    }
+}
+
+#[test]
+fn sizes_with_units_equal_their_integers() {
+    let with_units = group("limits: {stateBytes: 2Gi, objectBytes: 100MB}\nstorage: {size: 20 GB}");
+    let plain = group("limits: {stateBytes: 2147483648, objectBytes: 100000000}\nstorage: {size: 20G}");
+    assert_eq!((objects(&with_units).len(), objects(with_units)), (1, objects(plain)));
+    assert_eq!(
+        messages(group("limits: {stateBytes: 100m}")),
+        [format!(
+            "f:6:12: error: spec.limits.stateBytes: \"100m\" is not a valid size: {}",
+            crate::size::ADVICE
+        )]
+    );
+}
+
+#[test]
+fn ambiguous_input_is_read_with_a_warning() {
+    let ignored = "has no value, so it is ignored";
+    for (text, meant, warning) in [
+        (MAP.replace('\n', "\r"), MAP.to_owned(), "f:1:9: warning: the line ends in CR".to_owned()),
+        (group("etcd:"), group(""), format!("f:6:3: warning: spec.etcd: {ignored}: write `etcd: {{}}`")),
+        (group("replicas:"), group(""), format!("f:6:3: warning: spec.replicas: {ignored}: add a value")),
+        (
+            MAP.replace("Primitive", "primitive"),
+            MAP.to_owned(),
+            "f:3:1: warning: kind: read \"primitive\" as Primitive".to_owned(),
+        ),
+        (
+            MAP.replace("Map", "INDEXED-map"),
+            MAP.replace("Map", "IndexedMap"),
+            "f:7:3: warning: spec.kind: read \"INDEXED-map\" as IndexedMap".to_owned(),
+        ),
+        (
+            format!("{MAP}  name: users\u{a0}\n"),
+            format!("{MAP}  name: \"users\\u00a0\"\n"),
+            "f:8:14: warning: the line contains a non-breaking space (U+00A0)".to_owned(),
+        ),
+        (
+            format!("{MAP}  name: “a”\n"),
+            format!("{MAP}  name: \"\\u201ca\\u201d\"\n"),
+            "f:8:9: warning: the line contains a typographic quote".to_owned(),
+        ),
+    ] {
+        let found = messages(&text);
+        assert!(found.len() == 1 && found[0].starts_with(&warning), "{text:?}: {found:?}");
+        assert_eq!((objects(&text).len(), objects(&text)), (1, objects(meant)), "{text:?}");
+    }
+    assert_eq!(
+        messages(MAP.replace("A map", "A\u{a0}map").replace("{name", "{creationTimestamp: null, name")),
+        [""; 0]
+    );
+}
+
+#[test]
+fn error_names_the_character_that_causes_it() {
+    for (text, expected) in [
+        (format!("```yaml\n{MAP}```\n"), "f:1:1: error: the line is a code fence"),
+        ("// A group.\n{\n\"a\": 1}".to_owned(), "f:1:1: error: neither YAML nor JSON has comments"),
+        (format!("{MAP}<<<<<<< HEAD\n  name: a\n=======\n"), "f:8:1: error: the line marks a merge conflict"),
+        (MAP.replace("  group", "\tgroup"), "f:6:1: error: the line is indented with a tab"),
+        (MAP.replace("  kind", "  \tkind"), "f:7:3: error: the line is indented with a tab"),
+        (MAP.replace("  kind", "\u{a0}\u{a0}kind"), "f:7:1: error: the line contains a non-breaking space"),
+        (MAP.replace("group: ", "group:\u{a0}"), "f:6:9: error: the line contains a non-breaking space"),
+    ] {
+        let found = messages(&text);
+        assert!(found.len() == 1 && found[0].starts_with(expected), "{text:?}: {found:?}");
+    }
+}
+
+#[test]
+fn errors_have_the_column_of_their_field() {
+    let wrong = FLOW_GROUP.replace("partitions: 3", "partitions: 0");
+    let json =
+        r#"{"apiVersion": "synod.dev/v1alpha1", "kind": "Primitive", "metadata": {"name": "é"}, "spek": 1}"#;
+    for (text, field) in [
+        (wrong.clone(), "partitions"),
+        (format!("{{kind: List, items: [{BINDING}, {wrong}]}}"), "partitions"),
+        (json.to_owned(), "\"spek"),
+        (format!("{json} {json}"), "\"spek"),
+    ] {
+        let column = text[..text.rfind(field).unwrap()].chars().count() + 1;
+        let found = messages(&text);
+        assert!(found.last().unwrap().starts_with(&format!("f:1:{column}: error: ")), "{column}: {found:#?}");
+    }
+}
+
+#[test]
+fn check_skips_other_kinds_with_a_note_and_read_rejects_them() {
+    let skipped =
+        r#"note: skipped an object of kind "RoleBinding" named "a": it is not a PartitionGroup or Primitive"#;
+    for (text, position) in [
+        (format!("{BINDING}\n---\n{MAP}"), "f:1:1"),
+        (format!("kind: List\nitems:\n- {FLOW_GROUP}\n- {BINDING}\n"), "f:4:3"),
+    ] {
+        assert_eq!((objects(&text).len(), messages(&text)), (1, vec![format!("{position}: {skipped}")]));
+        assert!(problems(&text)[0].contains("RoleBinding"));
+    }
+    assert!(
+        check("f", MAP.replace("synod.dev", "synod.io").as_bytes()).has(Severity::Error),
+        "a typing error"
+    );
+    assert_eq!(messages("# nothing\n"), ["f: warning: the file contains no object"]);
+}
+
+#[test]
+fn directory_means_its_manifest_files() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("more.yaml")).unwrap();
+    for (name, text) in [("b.YML", MAP), ("a.yaml", FLOW_GROUP), ("c.yaml.txt", "?")] {
+        std::fs::write(directory.path().join(name), text).unwrap();
+    }
+    let report = check_paths([directory.path()]);
+    let names: Vec<_> = report.manifests.iter().map(|manifest| manifest.object.name()).collect();
+    assert_eq!(names, ["sample", "users"]);
+    let [note] = report.diagnostics.as_slice() else { panic!("{report:?}") };
+    assert!(note.to_string().contains(r#": note: skipped "c.yaml.txt", "more.yaml": only"#), "{note}");
+}
+
+#[test]
+fn check_reports_errors_of_every_file_and_says_where_it_stops() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("a.yaml"), "---\nkind: Primitive\n".repeat(2_000)).unwrap();
+    std::fs::write(directory.path().join("b.yaml"), group("replicas: 2")).unwrap();
+    let messages: Vec<_> =
+        check_paths([directory.path()]).diagnostics.iter().map(ToString::to_string).collect();
+    let [.., stop, last] = messages.as_slice() else { panic!("{messages:?}") };
+    assert!(stop.contains("a.yaml: error: stopped after 1000 errors"), "{stop}");
+    assert!(last.contains("b.yaml:6:3: error: spec.replicas"), "{last}");
+}
+
 #[test]
 fn empty_file_has_no_objects() {
     for text in ["", "\n", "---\n", "# only a comment\n", "---\n---\n# a\n", "null\n", "\u{feff}"] {
@@ -340,7 +508,7 @@ fn rejects_binary_huge_and_malformed_input_quickly() {
         ),
         (b"a: *nowhere".to_vec(), "unknown anchor"),
         (b"{\"a\": 1".to_vec(), "EOF"),
-        (b"{} {}".to_vec(), "trailing characters"),
+        (b"{} x".to_vec(), "trailing characters"),
     ] {
         let start = Instant::now();
         let error = read("f.yaml", &bytes).unwrap_err().to_string();

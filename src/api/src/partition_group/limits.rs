@@ -12,18 +12,18 @@ use super::rules::request_fits_key_and_value;
 #[serde(rename_all = "camelCase")]
 pub struct LimitsSpec {
     /// Maximum size of an encoded request, in bytes. 65536 to 6291456 (6 MiB). Defaults to 1572864 (1.5 MiB).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 65_536, max = synod_types::REQUEST_BYTES_MAX))]
     pub request_bytes: Option<u64>,
 
     /// Maximum size of a map key or set element, in bytes. 64 to 65536. Defaults to 4096.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 64, max = 65_536))]
     pub key_bytes: Option<u64>,
 
     /// Maximum size of a value, in bytes. At least 1024, and at least 1024 less than `requestBytes` minus `keyBytes`.
     /// Defaults to 1048576 (1 MiB).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_024, max = synod_types::REQUEST_BYTES_MAX))]
     pub value_bytes: Option<u64>,
 
@@ -40,7 +40,7 @@ pub struct LimitsSpec {
 
     /// Maximum size of the results that each session keeps until its client acknowledges them, in bytes. 4194304 (4 MiB)
     /// to 268435456 (256 MiB). Defaults to 16777216 (16 MiB).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 4_194_304, max = 268_435_456))]
     pub session_result_bytes: Option<u64>,
 
@@ -62,21 +62,21 @@ pub struct LimitsSpec {
 
     /// Maximum size of the changes that each partition keeps for watchers that lag, in bytes. Changes older than 10
     /// seconds use at most 16 MiB of it. 1048576 (1 MiB) to 1073741824 (1 GiB). Defaults to 134217728 (128 MiB).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_073_741_824))]
     pub history_bytes: Option<u64>,
 
     /// Maximum size of the state of each partition, in bytes: of all keys and values, with 64 bytes for each. Beyond it,
     /// writes that add data are rejected; reads and deletes continue. 16777216 (16 MiB) to 68719476736 (64 GiB). Defaults
     /// to half of the pod's memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 16_777_216, max = 68_719_476_736_u64))]
     pub state_bytes: Option<u64>,
 
     /// Maximum size of the objects of each partition, in bytes. Their content is on disk, not in memory. 1048576 (1 MiB) to
     /// 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Each replica needs up to 7 times as much disk space, because
     /// its log and its snapshots contain the objects too.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
     pub object_bytes: Option<u64>,
 }

@@ -130,13 +130,13 @@ pub struct ProtocolOptions {
     /// GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead.
     /// Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an
     /// eighth of this size in memory.
-    #[serde(default = "default_snapshot_log_bytes")]
+    #[serde(default = "default_snapshot_log_bytes", deserialize_with = "crate::size::deserialize")]
     #[schemars(range(min = 1_048_576, max = 17_179_869_184_u64))]
     pub snapshot_log_bytes: u64,
 
     /// Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not
     /// need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB).
-    #[serde(default = "default_log_tail_bytes")]
+    #[serde(default = "default_log_tail_bytes", deserialize_with = "crate::size::deserialize")]
     #[schemars(range(min = 0, max = 1_073_741_824))]
     pub log_tail_bytes: u64,
 }

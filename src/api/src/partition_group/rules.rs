@@ -6,6 +6,7 @@ use synod_types::Limits;
 use super::spec::{MEMBERS_MAX, REPLICAS_MAX};
 use crate::names::{GROUP_NAME_MAX, GROUP_NAME_PATTERN, PARTITION_NAME_PATTERN};
 use crate::rule::{rule, rule_with};
+use crate::size::{cel_bytes, cel_quantity};
 
 /// Maximum number of partitions with protocol `Log`. The operator polls every replica, and the status has the configuration
 /// of every partition.
@@ -152,7 +153,7 @@ pub(super) fn size_is_quantity() -> Rule {
 
 pub(super) fn size_has_minimum() -> Rule {
     rule_with(
-        format!("!{} || quantity(self).compareTo(quantity('{SIZE_MIN}')) >= 0", is_size("self")),
+        format!("!{} || {}.compareTo(quantity('{SIZE_MIN}')) >= 0", is_size("self"), cel_quantity("self")),
         &format!("%s is too small: use at least {SIZE_MIN}"),
         &["self"],
     )
@@ -161,7 +162,7 @@ pub(super) fn size_has_minimum() -> Rule {
 /// The CEL expression that checks whether a string is a size. It accepts only quantities without sign and exponent.
 /// Kubernetes also accepts the others, but some of them overflow when the rules run outside of the API server.
 fn is_size(text: &str) -> String {
-    format!("{text}.matches('^[0-9]{{1,15}}([.][0-9]{{1,3}})?([KMGTPE]i|[kMGTPE])?$')")
+    format!("{text}.matches('^[0-9]{{1,15}}([.][0-9]{{1,3}})?( ?([KMGTPE]iB?|[kMGTPE]B?|KB))?$')")
 }
 
 /// `field` is `limits` or `requests`. The rule names the resources, because the map has no bound for the cost estimate of
@@ -223,7 +224,7 @@ pub(super) fn request_fits_key_and_value() -> Rule {
 
 /// The CEL expression for the value of a limit, or its default.
 fn limit_or(field: &str, default: u64) -> String {
-    format!("(has(self.{field}) ? self.{field} : {default})")
+    format!("(has(self.{field}) ? {} : {default})", cel_bytes(&format!("self.{field}")))
 }
 
 pub(super) fn secret_name_matches_type() -> Rule {

@@ -14,9 +14,9 @@ use super::rules::{
 #[x_kube(validation = storage_class_is_immutable(), validation = restored_group_is_immutable())]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
-    /// Size of each replica's volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
+    /// Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
     /// class allows it. They cannot shrink. New volumes have this size.
-    #[serde(default = "default_size")]
+    #[serde(default = "default_size", deserialize_with = "crate::size::quantity")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = size_is_quantity(), validation = size_has_minimum())]
     pub size: String,

@@ -54,7 +54,7 @@ pub struct EvictionSpec {
     pub max_entries: Option<u64>,
 
     /// Maximum total size of keys and values, in bytes. 1 to 1000000000000. Without this field, there is no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     pub max_bytes: Option<u64>,
 
@@ -206,7 +206,7 @@ pub struct StreamOptions {
     pub max_messages: u64,
 
     /// Maximum size of all messages in bytes, with 64 bytes for each. Defaults to 0: no limit.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::size::deserialize")]
     #[schemars(range(max = LIMIT_MAX))]
     pub max_bytes: u64,
 
@@ -221,7 +221,7 @@ pub struct StreamOptions {
     pub max_age_ms: u64,
 
     /// Maximum size of a message in bytes. Defaults to 0: the limit of the group.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::size::deserialize")]
     #[schemars(range(max = LIMIT_MAX))]
     pub max_message_bytes: u64,
 

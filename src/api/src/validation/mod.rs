@@ -109,9 +109,18 @@ impl Rules {
         Ok(Self { node: schema::object_of(schema)?, cel: compile_schema(&json), json })
     }
 
+    /// Removes every `null`. Returns warnings about those in the spec: `kubectl` itself writes some in the metadata.
+    pub(crate) fn drop_nulls(&self, object: &mut Value) -> Vec<Finding> {
+        let mut walk = Walk::default();
+        structure::drop_nulls(&self.node, object, &mut walk);
+        let spec = Step::Key("spec".to_owned());
+        let in_spec = walk.finish().0.into_iter().filter(|finding| finding.path.0.first() == Some(&spec));
+        in_spec.take(PROBLEMS_MAX).collect()
+    }
+
     /// Returns the object without `null` and with defaults, or all its problems.
     pub(crate) fn check(&self, mut object: Value, old: Option<&Value>) -> Result<Value, Vec<Finding>> {
-        structure::drop_nulls(&self.node, &mut object);
+        self.drop_nulls(&mut object);
         let mut walk = Walk::default();
         walk.check(&self.node, &object);
         metadata::check(&object, &mut walk);

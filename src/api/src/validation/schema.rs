@@ -18,6 +18,8 @@ pub(crate) enum Node {
     Text { allowed: Vec<String>, length_min: usize, length_max: Option<usize> },
     /// An integer.
     Integer { min: Option<i64>, max: Option<i64> },
+    /// An integer, or a string with a unit. A rule checks the bounds of the string.
+    Size { min: Option<i64>, max: Option<i64> },
     /// `true` or `false`.
     Boolean,
     /// An integer or a string.
@@ -49,6 +51,7 @@ pub(crate) struct Schema {
     r#enum: Vec<String>,
     minimum: Option<i64>,
     maximum: Option<i64>,
+    pattern: Option<String>,
     min_length: usize,
     max_length: Option<usize>,
     max_items: Option<usize>,
@@ -117,6 +120,13 @@ const fn text() -> Node {
 }
 
 fn compile(schema: Schema, path: &str) -> Result<Node, String> {
+    match schema.pattern.as_deref() {
+        None => {}
+        Some(crate::size::PATTERN) if schema.int_or_string => {
+            return Ok(Node::Size { min: schema.minimum, max: schema.maximum });
+        }
+        Some(_) => return Err(format!("schema of {path}: only sizes can have a pattern")),
+    }
     if schema.int_or_string {
         return Ok(Node::IntegerOrText);
     }

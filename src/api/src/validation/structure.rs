@@ -4,27 +4,36 @@ use serde_json::Value;
 
 use super::schema::{Node, Unique};
 use super::{Finding, PROBLEMS_MAX, Path, Step, nearest, one_of, quoted};
+use crate::size;
 
 /// Maximum number of field names that a message lists.
 const NAMES_SHOWN_MAX: usize = 20;
 
 /// Removes every `null`, because Kubernetes treats it like a missing field: it sets the default, or reports that the
-/// field is required.
-pub(crate) fn drop_nulls(node: &Node, value: &mut Value) {
+/// field is required. Adds a warning to `walk` for each.
+pub(crate) fn drop_nulls(node: &Node, value: &mut Value, walk: &mut Walk) {
     match (node, value) {
-        (Node::Object { fields, .. }, Value::Object(object)) => {
-            object.retain(|name, value| !(value.is_null() && fields.contains_key(name)));
+        (Node::Object { fields, required }, Value::Object(object)) => object.retain(|name, value| {
+            let Some(field) = fields.get(name) else { return true };
+            walk.within(Step::Key(name.clone()), |walk| match field {
+                _ if !value.is_null() => drop_nulls(field, value, walk),
+                _ if required.contains(name) => {}
+                Node::Object { .. } => walk.here(format!(
+                    "has no value, so it is ignored: write `{name}: {{}}` to set it with its defaults, or remove it"
+                )),
+                _ => walk.here("has no value, so it is ignored: add a value, or remove it"),
+            });
+            !value.is_null()
+        }),
+        (Node::Map { values, .. }, Value::Object(object)) => {
             for (name, value) in object {
-                if let Some(field) = fields.get(name) {
-                    drop_nulls(field, value);
-                }
+                walk.within(Step::Key(name.clone()), |walk| drop_nulls(values, value, walk));
             }
         }
-        (Node::Map { values, .. }, Value::Object(object)) => {
-            object.values_mut().for_each(|value| drop_nulls(values, value));
-        }
         (Node::List { items, .. }, Value::Array(array)) => {
-            array.iter_mut().for_each(|item| drop_nulls(items, item));
+            for (index, item) in array.iter_mut().enumerate() {
+                walk.within(Step::Index(index), |walk| drop_nulls(items, item, walk));
+            }
         }
         _ => {}
     }
@@ -70,10 +79,18 @@ impl Walk {
             (Node::Text { allowed, length_min, length_max }, Value::String(text)) => {
                 self.text(allowed, *length_min, *length_max, text);
             }
-            (Node::Integer { min, max }, Value::Number(number)) => match number.as_i64() {
-                Some(number) => self.integer(*min, *max, number),
-                None => self.wrong_type(node, value),
-            },
+            (Node::Integer { min, max } | Node::Size { min, max }, Value::Number(number)) => {
+                match number.as_i64() {
+                    Some(number) => self.integer(*min, *max, number),
+                    None => self.wrong_type(node, value),
+                }
+            }
+            (Node::Size { .. }, Value::String(text)) => {
+                if size::parse(text).is_none() {
+                    self.blocked = true;
+                    self.here(format!("{} is not a valid size: {}", quoted(text), size::ADVICE));
+                }
+            }
             (Node::IntegerOrText, Value::Number(number)) if number.is_i64() => {}
             (Node::IntegerOrText, Value::String(_)) | (Node::Boolean, Value::Bool(_)) | (Node::Any, _) => {}
             _ => self.wrong_type(node, value),
@@ -163,6 +180,7 @@ impl Walk {
             Node::List { .. } => "a list",
             Node::Text { .. } => "a string",
             Node::Integer { .. } => "an integer",
+            Node::Size { .. } => "an integer, or a size with a unit such as 100Mi",
             Node::Boolean => "true or false",
             Node::IntegerOrText => "an integer or a string",
             Node::Any => "anything",

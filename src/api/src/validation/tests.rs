@@ -252,6 +252,36 @@ fn numbers_are_accepted_up_to_their_bounds() {
     assert!(bounds > 10, "only {bounds} fields were tested");
 }
 
+/// Calls `visit` with the path of each size, and with an object in which it is 1 MiB, written with a unit.
+fn each_size<K: Kind>(spec: &Value, mut visit: impl FnMut(&str, Value)) {
+    each_schema(&schema_of::<K>(), "", &mut |path, _| {
+        if path.starts_with(".spec.") && path.ends_with("Bytes") {
+            let mut object = object::<K>(None, spec);
+            *path.split('.').skip(1).fold(&mut object, |value, name| &mut value[name]) = json!("1Mi");
+            visit(path, object);
+        }
+    });
+}
+
+fn sizes_with_units<K: Kind>(spec: &Value) -> usize {
+    let mut count = 0;
+    each_size::<K>(spec, |path, object| {
+        let findings = rules_of::<K>().check(object.clone(), None).err().unwrap_or_default();
+        assert!(findings.iter().all(|it| !it.message.contains("invalid type")), "{path}: {findings:?}");
+        let read: K = serde_json::from_value(object).unwrap_or_else(|error| panic!("{path}: {error}"));
+        let written = serde_json::to_value(read).unwrap();
+        assert_eq!(written.pointer(&path.replace('.', "/")), Some(&json!(1 << 20)), "{path}");
+        count += 1;
+    });
+    count
+}
+
+#[test]
+fn every_size_can_have_a_unit() {
+    assert!(sizes_with_units::<PartitionGroup>(&json!({"partitions": 1})) >= 13);
+    assert!(sizes_with_units::<Primitive>(&json!({"group": "a", "kind": "Map"})) >= 4);
+}
+
 /// Arbitrary JSON with at most three levels.
 fn any_json() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![

@@ -87,6 +87,7 @@ fn type_of(field: &JSONSchemaProps) -> String {
     let values: Vec<_> = values.map(|value| format!("`{value}`")).collect();
     match items(field) {
         Some(items) => format!("list of {}", type_of(items)),
+        None if field.x_kubernetes_int_or_string == Some(true) => "integer or string".to_owned(),
         None if values.is_empty() => field.type_.clone().unwrap_or_default(),
         None => values.join(", "),
     }
