@@ -2,6 +2,7 @@
 
 mod audit;
 mod controller;
+mod input;
 mod lifecycle;
 mod limits;
 mod malformed_connections;

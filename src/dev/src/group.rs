@@ -137,6 +137,8 @@ impl Group {
             self.act(&fresh);
             self.remove_node().await?;
         }
+        let observations = self.partitions.iter().map(|partition| &partition.observation);
+        self.notices.feature_level(&self.label, self.state.manifest.spec.feature_level, observations);
         let group = self.publish()?;
         self.notices.group(&self.label, &group);
         let steps = self.partitions.iter().map(|partition| (&partition.observation, &partition.step));

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use synod_api::manifest::{self, Manifest, Object};
+use synod_api::manifest::{self, Manifest, Object, Severity};
 use synod_api::{Location, PartitionGroup, Primitive, Problem, TlsType};
 use synod_controller::service::GroupKey;
 use synod_types::DEFAULT_NAMESPACE;
 
-use super::StartError;
 use super::state::key_of;
+use super::{StartError, console};
 
 /// The manifest that is used without files.
 pub(crate) const SAMPLE: &str = include_str!("../../../config/samples/partitiongroup.yaml");
@@ -24,14 +24,24 @@ pub(crate) struct Manifests {
 }
 
 impl Manifests {
-    /// Reads the files, or the built-in sample if there are none.
+    /// Reads the files, or the built-in sample if there are none. Prints warnings and notes.
     pub(crate) fn read(files: &[PathBuf]) -> Result<Self, StartError> {
-        let read = if files.is_empty() {
-            manifest::read("the built-in group", SAMPLE.as_bytes())
+        let report = if files.is_empty() {
+            manifest::check("the built-in group", SAMPLE.as_bytes())
         } else {
-            manifest::read_files(files)
+            manifest::check_paths(files)
         };
-        let manifests = read.map_err(|error| invalid_files(error.problems()))?;
+        let mut errors = Vec::new();
+        for diagnostic in report.diagnostics {
+            match diagnostic.severity {
+                Severity::Error => errors.push(diagnostic.problem),
+                other => console::warn(format_args!("{}: {}", other.as_str(), diagnostic.problem)),
+            }
+        }
+        if !errors.is_empty() {
+            return Err(invalid_files(&errors));
+        }
+        let manifests = report.manifests;
         if manifests.is_empty() {
             let names: Vec<_> = files.iter().map(|file| format!("\"{}\"", file.display())).collect();
             let problem = format!("no PartitionGroup or Primitive found in {}", names.join(", "));
@@ -43,6 +53,11 @@ impl Manifests {
                 Object::PartitionGroup(group) => {
                     if let Some(problem) = unsupported(&group) {
                         return Err(invalid_files(&[problem.at(location)]));
+                    }
+                    if !group.spec.recovery.is_empty() {
+                        let problem =
+                            Problem::new("spec.recovery", "only the operator uses it, not `synod dev`");
+                        console::warn(format_args!("warning: {}", problem.at(location.clone())));
                     }
                     result.groups.push((location, *group));
                 }

@@ -29,6 +29,8 @@ pub(crate) struct Notices {
     rejected: BTreeSet<String>,
     /// The printed pressure of each partition.
     pressures: Vec<StatePressure>,
+    /// Whether the warning that `spec.featureLevel` is too low was printed.
+    level_printed: bool,
 }
 
 impl Notices {
@@ -50,6 +52,24 @@ impl Notices {
             let verb = if self.was_ready { "is not ready" } else { "is not ready yet" };
             console::warn(format_args!("group {label} {verb}: {}", group.message));
             self.unready_printed = true;
+        }
+    }
+
+    /// Prints a warning if a partition is already above the feature level of the spec.
+    pub(crate) fn feature_level<'a>(
+        &mut self,
+        label: &str,
+        wanted: Option<u32>,
+        observations: impl Iterator<Item = &'a Observation>,
+    ) {
+        let levels =
+            observations.flat_map(Observation::running).map(|(_, running)| running.feature_level.get());
+        let Some((wanted, level)) = wanted.zip(levels.max()) else { return };
+        if level > wanted && !std::mem::replace(&mut self.level_printed, true) {
+            console::warn(format_args!(
+                "warning: group {label} has spec.featureLevel {wanted}, but is already at level {level}, and a level is \
+                 never lowered: set it to {level}, or use another directory with --data-dir"
+            ));
         }
     }
 

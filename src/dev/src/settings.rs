@@ -11,7 +11,7 @@ use super::ports::Scheme;
 /// Run groups on this host without Kubernetes, for development and tests.
 ///
 /// The files contain PartitionGroup and Primitive manifests, in the same format as for Kubernetes. Other kinds are
-/// rejected, for example a RoleBinding. Without files, a group named "sample" with 3 partitions and 3 replicas is started.
+/// skipped with a note, for example a RoleBinding. Without files, a group named "sample" with 3 partitions and 3 replicas is started.
 ///
 /// Each replica of a group runs as a node, a separate process that hosts one replica of every partition. A node that
 /// crashes is restarted. A node that loses its data rejoins the group as a new member.
@@ -21,7 +21,7 @@ use super::ports::Scheme;
 #[derive(clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Arguments {
-    /// YAML or JSON files with PartitionGroup and Primitive manifests.
+    /// YAML or JSON files with PartitionGroup and Primitive manifests, directories of such files, or - to read standard input.
     #[arg(value_name = "FILES")]
     files: Vec<PathBuf>,
 
