@@ -2,7 +2,7 @@
 
 use synod_types::{MemberId, Quorums, Term};
 
-use super::observation::{Member, Observation, Replica, Running};
+use super::observation::{Member, Node, Observation, Replica, Running};
 use super::register::{Awaited, awaited_by};
 
 /// Maximum number of committed entries that a member can lack and still count as caught up. Nodes use the same limit
@@ -97,10 +97,20 @@ pub(super) fn has_caught_up(observation: &Observation, leader: &Running, member:
 
 /// Whether a majority of the voters, and at least enough for an election, is available and has caught up.
 pub(super) fn has_healthy_majority(observation: &Observation, leader: &Running) -> bool {
+    is_majority(leader, |voter| has_caught_up(observation, leader, voter))
+}
+
+/// Whether the voters that are not damaged are enough for [`has_healthy_majority`].
+pub(super) fn can_have_healthy_majority(observation: &Observation, leader: &Running) -> bool {
+    let is_damaged = |node: &Node| matches!(node.replica, Replica::Failed { is_damaged: true, .. });
+    is_majority(leader, |voter| !observation.node(&voter.node).is_some_and(is_damaged))
+}
+
+fn is_majority(leader: &Running, counts: impl Fn(&Member) -> bool) -> bool {
     let voters = leader.members.iter().filter(|member| member.votes);
     let all = voters.clone().count();
     let needed = Quorums::of(all, 0).election.max(quorums(leader, all).election);
-    voters.filter(|voter| has_caught_up(observation, leader, voter)).count() >= needed
+    voters.filter(|voter| counts(voter)).count() >= needed
 }
 
 /// Whether a member with data was removed from the partition. `term` is the latest term that the member knew when it

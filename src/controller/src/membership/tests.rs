@@ -479,6 +479,20 @@ fn damaged_replica_is_replaced_only_while_a_majority_is_healthy() {
 }
 
 #[test]
+fn automatic_replacement_is_promised_only_if_a_majority_can_be_healthy() {
+    for (nodes, members, is_automatic) in [
+        ("a=leader:1 b=down c=damaged:3", "a1 b2 c3", true),
+        ("a=primary:1 b=down c=damaged:3", "a1 b2 c3", true),
+        ("a=primary:1 c=damaged:3", "a1 c3", false),
+        ("a=primary:1 b=damaged:2 c=damaged:3", "a1 b2 c3", false),
+    ] {
+        let step = summary(plan(&observation(nodes, members), bootstrap_configuration(members).as_ref()));
+        let advice = (step.contains("replaces it automatically"), step.contains("`synod member remove`"));
+        assert_eq!(advice, (is_automatic, !is_automatic), "{nodes}: {step}");
+    }
+}
+
+#[test]
 fn no_step_advises_deleting_data() {
     let states = [
         "leader",

@@ -5,14 +5,18 @@ use synod_types::{FeatureLevel, Term};
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
 use crate::membership::observation::{Member, Node, Observation, Replica, Running};
 use crate::membership::quorum::{
-    CAUGHT_UP_ENTRIES, check_promotion, check_removal, has_caught_up, has_healthy_majority,
-    is_known_to_be_removed, lag, was_removed,
+    CAUGHT_UP_ENTRIES, can_have_healthy_majority, check_promotion, check_removal, has_caught_up,
+    has_healthy_majority, is_known_to_be_removed, lag, was_removed,
 };
 use crate::message::join_names;
 
 /// What to do about a damaged replica that cannot be replaced yet.
 const AWAIT_MAJORITY: &str = "keep its data, which can be the only copy of some writes: a new member replaces it automatically \
                               when a majority of the replicas is healthy";
+
+/// What to do about a damaged replica if the others can never be a majority, as with protocol `Log` and 2 replicas.
+const REMOVE_MANUALLY: &str = "keep its data, which can be the only copy of some writes: too few intact replicas remain for an \
+                               automatic replacement; to continue with their data, run `synod member remove` for its member";
 
 /// What to do about a replica that has failed without damage.
 const FIX_FAILURE: &str = "keep its data, fix the cause, and restart the node";
@@ -206,7 +210,13 @@ impl WithLeader<'_> {
         let desired = || self.observation.nodes.iter().filter(|node| node.desired);
         if let Some(problem) = all_failed(desired()) {
             let is_intact = |node: &Node| matches!(node.replica, Replica::Failed { is_damaged: false, .. });
-            let next = if desired().any(is_intact) { FIX_FAILURE } else { AWAIT_MAJORITY };
+            let next = if desired().any(is_intact) {
+                FIX_FAILURE
+            } else if can_have_healthy_majority(self.observation, self.leader) {
+                AWAIT_MAJORITY
+            } else {
+                REMOVE_MANUALLY
+            };
             return Some(Step::Stuck { problem, next: next.to_owned() });
         }
         all_stalled(desired()).map(|(problem, next)| Step::Stuck { problem, next: next.to_owned() })
