@@ -149,3 +149,26 @@ fn pod_in_another_namespace_is_denied_until_rbac_allows_it() {
         assert_eq!(code, 0, "{command:?}: {output}");
     }
 }
+
+#[test]
+fn pod_without_the_default_token_is_told_which_files_are_missing() {
+    let group = Namespace::new("no-default-token");
+    let elsewhere = Elsewhere::new("e2e-without-token");
+    let image = "--output=jsonpath={.spec.template.spec.containers[0].image}";
+    let image = kubectl(&["--namespace=synod-system", "get", "deployment/synod-operator", image]);
+    let account = json!({
+        "apiVersion": "v1",
+        "kind": "ServiceAccount",
+        "metadata": {"name": "default", "namespace": elsewhere.0},
+        "automountServiceAccountToken": false,
+    });
+    // Kubernetes creates this account itself.
+    kubectl(&["--namespace", &elsewhere.0, "wait", "--for=create", "serviceaccount/default"]);
+    apply(&account.to_string());
+    let (code, output) =
+        run(&group, &elsewhere.0, "client", &image, &[&["counter", "get", "hits"]]).remove(0);
+    assert_eq!(code, 2, "{output}");
+    for expected in ["/var/run/secrets/kubernetes.io/serviceaccount", "automountServiceAccountToken"] {
+        assert!(output.contains(expected), "{output}");
+    }
+}

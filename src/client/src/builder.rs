@@ -10,7 +10,7 @@ use synod_types::{Application, DEFAULT_NAMESPACE, ErrorCode, check_label};
 
 use crate::client::{Client, Shared};
 use crate::connection::controller_tls::POD_DIRECTORY;
-use crate::connection::credentials::Credentials;
+use crate::connection::credentials::{Credentials, POD_TOKEN};
 use crate::connection::pool::Connections;
 use crate::connection::resolver::{ControllerResolver, Resolver, TrustOverride};
 use crate::connection::runtime::Runtime;
@@ -206,7 +206,7 @@ impl ClientBuilder {
                     (None, Some(path)) => Some(read_controller_ca(path)?),
                     (None, None) => None,
                 };
-                let address = self.controller.unwrap_or(defaults.controller);
+                let address = self.controller.or(defaults.controller).ok_or_else(no_service_account)?;
                 let credentials = self.credentials.unwrap_or(defaults.credentials);
                 let controller = match ca.map(Trust::ca).transpose()? {
                     Some(trust) => Controller::with_ca(ControllerCa::Given(trust), &address, credentials)?,
@@ -255,6 +255,15 @@ fn read_controller_ca(path: &Path) -> Result<String> {
     })
 }
 
+fn no_service_account() -> Error {
+    let message = format!(
+        "cannot find the controller: the pod has a token for Synod, but not the files namespace, token and ca.crt in \
+         {POD_DIRECTORY}: set automountServiceAccountToken to true, or set SYNOD_CONTROLLER, SYNOD_CONTROLLER_CA and \
+         SYNOD_NAMESPACE"
+    );
+    Error::new(ErrorCode::Invalid, message)
+}
+
 /// The file name of the executable and the process ID.
 fn program_name() -> String {
     let path = env::current_exe().ok();
@@ -266,7 +275,8 @@ fn program_name() -> String {
 
 /// Defaults from environment variables and from the pod.
 struct EnvironmentDefaults {
-    controller: String,
+    /// `None` in a pod that lacks the files with which a client finds and verifies the operator.
+    controller: Option<String>,
     /// Path of a PEM file.
     controller_ca: Option<PathBuf>,
     credentials: Credentials,
@@ -280,13 +290,20 @@ impl EnvironmentDefaults {
         let pod = std::fs::read_to_string(Path::new(POD_DIRECTORY).join("namespace"))
             .ok()
             .map(|namespace| namespace.trim().to_owned());
-        Self::of(variable, pod)
+        Self::of(variable, pod, Path::new(POD_TOKEN).exists())
     }
 
-    fn of(variable: impl Fn(&'static str) -> Option<String>, pod_namespace: Option<String>) -> Self {
-        let default = if pod_namespace.is_some() { POD_CONTROLLER } else { LOCAL_CONTROLLER };
+    fn of(
+        variable: impl Fn(&'static str) -> Option<String>,
+        pod_namespace: Option<String>,
+        has_pod_token: bool,
+    ) -> Self {
+        let default = match pod_namespace {
+            Some(_) => Some(POD_CONTROLLER),
+            None => Some(LOCAL_CONTROLLER).filter(|_| !has_pod_token),
+        };
         Self {
-            controller: variable("SYNOD_CONTROLLER").unwrap_or_else(|| default.to_owned()),
+            controller: variable("SYNOD_CONTROLLER").or_else(|| default.map(str::to_owned)),
             controller_ca: variable("SYNOD_CONTROLLER_CA").map(PathBuf::from),
             credentials: match (variable("SYNOD_TOKEN"), variable("SYNOD_TOKEN_FILE")) {
                 (Some(token), _) => Credentials::Token(token),
@@ -332,17 +349,28 @@ mod tests {
     #[test]
     fn environment_variables_take_precedence_over_pod_and_local_defaults() {
         let unset = |_| None;
-        let local = EnvironmentDefaults::of(unset, None);
-        assert_eq!((local.controller.as_str(), local.namespace), (LOCAL_CONTROLLER, None));
+        let local = EnvironmentDefaults::of(unset, None, false);
+        assert_eq!((local.controller.as_deref(), local.namespace), (Some(LOCAL_CONTROLLER), None));
         assert_eq!((local.credentials, local.controller_ca), (Credentials::Pod, None));
-        let pod = EnvironmentDefaults::of(unset, Some("shop".into()));
-        assert_eq!((pod.controller.as_str(), pod.namespace.as_deref()), (POD_CONTROLLER, Some("shop")));
-        let set = EnvironmentDefaults::of(|name| Some(name.to_lowercase()), Some("shop".into()));
-        assert_eq!(set.controller, "synod_controller");
+        let pod = EnvironmentDefaults::of(unset, Some("shop".into()), true);
+        assert_eq!(
+            (pod.controller.as_deref(), pod.namespace.as_deref()),
+            (Some(POD_CONTROLLER), Some("shop"))
+        );
+        assert_eq!(
+            EnvironmentDefaults::of(unset, None, true).controller,
+            None,
+            "a pod never uses its loopback"
+        );
+        let set = EnvironmentDefaults::of(|name| Some(name.to_lowercase()), Some("shop".into()), true);
+        assert_eq!(set.controller.as_deref(), Some("synod_controller"));
         assert_eq!(set.controller_ca.as_deref(), Some(Path::new("synod_controller_ca")));
         assert_eq!(set.credentials, Credentials::Token("synod_token".into()));
-        let file =
-            EnvironmentDefaults::of(|name| (name == "SYNOD_TOKEN_FILE").then(|| "/token".into()), None);
+        let file = EnvironmentDefaults::of(
+            |name| (name == "SYNOD_TOKEN_FILE").then(|| "/token".into()),
+            None,
+            false,
+        );
         assert_eq!(file.credentials, Credentials::TokenFile("/token".into()));
         assert_eq!(set.namespace.as_deref(), Some("synod_namespace"));
         assert_eq!(set.group.as_deref(), Some("synod_group"));

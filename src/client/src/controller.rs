@@ -7,9 +7,10 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::controller::v1 as wire;
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use synod_proto::types::v1::Error as WireError;
+use synod_types::ErrorCode;
 use tonic::service::interceptor::{InterceptedService, Interceptor};
 use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 
 use crate::connection::credentials::Credentials;
 use crate::connection::pool;
@@ -74,7 +75,7 @@ impl Controller {
     /// It connects on first use, on the Tokio runtime of the caller.
     ///
     /// # Errors
-    /// [`ErrorCode::Invalid`](synod_types::ErrorCode::Invalid) if the address or the credentials are malformed, or if
+    /// [`ErrorCode::Invalid`] if the address or the credentials are malformed, or if
     /// no CA certificate is known for an `https` address.
     pub fn new(address: &str, credentials: Credentials) -> Result<Self> {
         Self::over(pool::channel_to_controller(address, None)?, credentials)
@@ -118,7 +119,7 @@ impl Controller {
     /// certificate for its administration if they use TLS. The certificate expires after one hour.
     ///
     /// # Errors
-    /// As [`Controller::groups`]. [`ErrorCode::Forbidden`](synod_types::ErrorCode::Forbidden) if the caller cannot
+    /// As [`Controller::groups`]. [`ErrorCode::Forbidden`] if the caller cannot
     /// administer the group.
     pub async fn admin_trust(&self, group: &Group) -> Result<Trust> {
         let trust = Trust::ca_or_plain_text(&group.ca_pem)?;
@@ -136,7 +137,7 @@ impl Controller {
     /// replicas accept all clients.
     ///
     /// # Errors
-    /// As [`Controller::groups`]. [`ErrorCode::Forbidden`](synod_types::ErrorCode::Forbidden) if the caller has no
+    /// As [`Controller::groups`]. [`ErrorCode::Forbidden`] if the caller has no
     /// permission for the group.
     pub async fn grant(
         &self,
@@ -238,6 +239,12 @@ impl Controller {
 }
 
 fn write_error(status: Status) -> Error {
+    // A gRPC server sends this for a service that it does not have.
+    if status.code() == Code::Unimplemented && status.message().is_empty() {
+        let message = "the server at this address is not a controller, or is too old for this call: use the address \
+                       of the controller (by default port 5679), not that of a node";
+        return Error::new(ErrorCode::NotSupported, message).context("controller");
+    }
     Error::from_status(&status).context("controller")
 }
 

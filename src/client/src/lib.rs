@@ -123,6 +123,7 @@
 
 pub mod admin;
 pub mod controller;
+pub mod tunnel;
 
 mod builder;
 mod catalog;

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 
 /// The token of the pod's ServiceAccount for the controller, if the pod mounts one: a projected volume with the audience
 /// `synod.dev`. The default token of a pod is never sent, because it is valid for the API server.
-const POD_TOKEN: &str = "/var/run/secrets/synod.dev/token";
+pub(crate) const POD_TOKEN: &str = "/var/run/secrets/synod.dev/token";
 
 /// How a client authenticates to the controller. Replicas do not receive these credentials.
 #[derive(Clone, Default, PartialEq, Eq)]

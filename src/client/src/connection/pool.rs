@@ -4,16 +4,21 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use synod_types::ErrorCode;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 
 use crate::connection::controller_tls::{self, ControllerCa};
 use crate::connection::runtime::Runtime;
 use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
+use crate::tunnel;
 
 /// Time limit for connecting.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time limit for connecting through a tunnel, which might have to be opened first.
+const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval of HTTP/2 pings on idle connections, and the time limit for the response.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(5));
@@ -55,7 +60,7 @@ pub(crate) fn channel_to_controller(address: &str, ca: Option<ControllerCa>) -> 
 /// [`ErrorCode::Invalid`] if the address is neither `host:port` nor `http://host:port`.
 pub(crate) fn channel(address: &str) -> Result<Channel> {
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
-    Ok(endpoint(address, uri, "http")?.connect_lazy())
+    Ok(connect_lazily(endpoint(address, uri, "http")?))
 }
 
 /// A channel to the replica at `host:port`, over TLS if `trust` has CA certificates.
@@ -69,7 +74,20 @@ pub(crate) fn channel_to_replica(address: &str, trust: &Trust) -> Result<Channel
     let endpoint = endpoint
         .tls_config(config)
         .map_err(|error| Error::new(ErrorCode::Invalid, format!("invalid certificates: {error}")))?;
-    Ok(endpoint.connect_lazy())
+    Ok(connect_lazily(endpoint))
+}
+
+/// A channel that uses the tunnel of the process, if there is one.
+fn connect_lazily(endpoint: Endpoint) -> Channel {
+    if !tunnel::is_installed() {
+        return endpoint.connect_lazy();
+    }
+    let connect = tower::service_fn(|uri: Uri| async move {
+        let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
+        let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+        tunnel::connect(host, uri.port_u16().unwrap_or(default_port)).await.map(TokioIo::new)
+    });
+    endpoint.connect_timeout(TUNNEL_TIMEOUT).connect_with_connector_lazy(connect)
 }
 
 fn endpoint(address: &str, uri: String, scheme: &str) -> Result<Endpoint> {

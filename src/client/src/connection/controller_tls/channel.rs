@@ -15,9 +15,9 @@ use tokio_rustls::rustls::{self, ClientConfig};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{ControllerCa, authority, tls_config};
-use crate::clock;
 use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
+use crate::{clock, tunnel};
 
 /// Minimum time between two requests to the API server.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -127,8 +127,7 @@ impl Connector {
 
     async fn open_tls(&self, config: Arc<ClientConfig>) -> Result<TlsStream<TcpStream>, Failure> {
         let connected = async {
-            let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
-            stream.set_nodelay(true)?;
+            let stream = tunnel::connect(&self.host, self.port).await?;
             TlsConnector::from(config).connect(self.name.clone(), stream).await
         };
         match timeout(HANDSHAKE_TIMEOUT, connected).await {
