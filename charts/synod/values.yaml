@@ -89,7 +89,7 @@ test:
   group: ""
 
 userRoles:
-  # Install the ClusterRoles synod-client, synod-viewer, synod-editor and synod-admin.
+  # Install the ClusterRoles synod-client, synod-viewer, synod-editor, synod-admin and synod-login.
   install: true
 
 crds:

@@ -34,7 +34,7 @@ spec:
             app.kubernetes.io/name: synod
             app.kubernetes.io/component: operator
       volumes:
-      # With this token, the commands of `kubectl synod` authenticate to the operator.
+      # With this token, client commands in this pod authenticate to the operator.
       - name: token
         projected:
           sources:

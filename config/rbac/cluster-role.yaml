@@ -16,7 +16,7 @@ rules:
 - apiGroups: [synod.dev]
   resources: [partitiongroups/status, primitives/status]
   verbs: [patch]
-# The commands of `kubectl synod` run in a pod of the operator.
+# For client commands in a pod of the operator, where `kubectl synod` of earlier releases runs them.
 - apiGroups: [synod.dev]
   resources: [partitiongroups/admin]
   verbs: [get]

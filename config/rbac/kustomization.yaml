@@ -5,6 +5,7 @@ resources:
 - cluster-role.yaml
 - operator-role.yaml
 - controller-ca-role.yaml
+- connect-role.yaml
 - access-role.yaml
 - installations-role.yaml
 - user-roles.yaml

@@ -51,3 +51,15 @@ rules:
 - apiGroups: [synod.dev]
   resources: [partitiongroups/admin]
   verbs: [get]
+---
+# Allows a user of `kubectl synod` to prove their identity to the operator. Bind it with a ClusterRoleBinding. It gives no
+# permission for groups, and none to approve or sign a request.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-login
+  labels: {}
+rules:
+- apiGroups: [certificates.k8s.io]
+  resources: [certificatesigningrequests]
+  verbs: [create]

@@ -17,9 +17,10 @@ use tempfile::TempDir;
 /// Timeout for conditions, with reserve for a busy host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Tokens of an administrator and of the ServiceAccount of the operator.
+/// Tokens of an administrator, of the ServiceAccount of the operator, and of a user without permissions.
 const TOKENS: &str = "admin,admin,1,system:masters
 operator,system:serviceaccount:synod-system:synod-operator,2,system:serviceaccounts
+alice,alice,3,shop
 ";
 
 /// A process that is killed on drop.
@@ -140,7 +141,7 @@ impl ControlPlane {
             Process::start(&mut server, &path("kube-apiserver.log")),
         ];
         let plane = Self { _processes: processes, dir, port };
-        for user in ["admin", "operator"] {
+        for user in ["admin", "operator", "alice"] {
             plane.write_kubeconfig(user, user, &format!("https://127.0.0.1:{port}"));
         }
         plane.eventually("the API server is ready", || {

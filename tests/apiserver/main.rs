@@ -24,6 +24,7 @@ mod operator;
 mod outages;
 mod page;
 mod placement;
+mod plugin;
 mod pods;
 mod proxy;
 mod readiness;

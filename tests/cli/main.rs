@@ -6,6 +6,7 @@ mod bench;
 mod inspection;
 mod invalid_input;
 mod kinds;
+mod manifests;
 mod messaging;
 mod primitives;
 mod run;

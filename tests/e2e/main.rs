@@ -16,6 +16,7 @@ mod many_objects;
 mod node_failures;
 mod operator;
 mod placement;
+mod plugin;
 mod protocols;
 mod quorum;
 mod reconciliation;

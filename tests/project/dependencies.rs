@@ -30,7 +30,7 @@ const ALLOWED: [(&str, &[&str]); 23] = [
     ("controller", &["api", "types", "proto", "grants"]),
     ("operator", &["api", "types", "proto", "grants", "controller"]),
     ("dev", &["api", "types", "proto", "storage", "node", "controller", "signals"]),
-    ("commands", &["types", "proto", "client", "signals"]),
+    ("commands", &["api", "types", "proto", "client", "signals"]),
     (
         "testkit",
         &[

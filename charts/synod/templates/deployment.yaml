@@ -61,7 +61,7 @@ spec:
           matchLabels:
             {{- include "synod.selector" . | nindent 12 }}
       volumes:
-      # With this token, the commands of `kubectl synod` authenticate to the operator.
+      # With this token, client commands in this pod authenticate to the operator.
       - name: token
         projected:
           sources:
@@ -92,7 +92,7 @@ spec:
         - name: SYNOD_CONTROLLER_TLS
           value: none
         {{- end }}
-        # Used by the commands that `kubectl synod` runs in this container.
+        # Used by client commands in this container.
         - name: SYNOD_CONTROLLER
           value: {{ include "synod.controller" . }}
         {{- if not .Values.access.enabled }}

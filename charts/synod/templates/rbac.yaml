@@ -107,6 +107,16 @@ subjects:
 - kind: ServiceAccount
   name: synod-operator
   namespace: {{ .Release.Namespace }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: synod-connect
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "synod.labels" . | nindent 4 }}
+rules:
+{{- (.Files.Get "files/connect-role.yaml" | fromYaml).rules | toYaml | nindent 0 }}
 {{- if .Values.controller.tls.enabled }}
 {{- range splitList "\n---\n" (.Files.Get "files/controller-ca-role.yaml") }}
 {{- $object := fromYaml . }}

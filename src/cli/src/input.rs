@@ -1,8 +1,8 @@
-//! Parsing of arguments and standard input: values, durations, manifests.
+//! Parsing of arguments and standard input: values and durations.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::ffi::OsStringExt as _;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -65,28 +65,6 @@ impl ValueArgument {
             Failure::usage(format!("invalid base64 value: {error}"))
                 .hint("omit --base64 to write the value unchanged")
         })
-    }
-}
-
-/// The argument for a manifest file.
-#[derive(Clone, Debug, clap::Args)]
-#[group(skip)]
-pub(crate) struct ManifestArgument {
-    /// YAML or JSON file, or - to read standard input.
-    file: OsString,
-}
-
-impl ManifestArgument {
-    /// Returns the text of the manifest.
-    pub(crate) fn read(self) -> Result<String, Failure> {
-        let name = String::from_utf8_lossy(self.file.as_bytes()).into_owned();
-        let bytes = match self.file.to_str() {
-            Some("-") => read_all(io::stdin().lock())?,
-            _ => std::fs::read(&self.file)
-                .map_err(|error| Failure::usage(format!("cannot read file {name:?}: {error}")))?,
-        };
-        String::from_utf8(bytes)
-            .map_err(|_| Failure::usage(format!("file {name:?} is not UTF-8 text: use YAML or JSON")))
     }
 }
 

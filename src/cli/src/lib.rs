@@ -5,6 +5,7 @@ pub mod commands;
 pub mod exit;
 mod input;
 pub mod kubectl;
+mod manifests;
 mod output;
 mod progress;
 pub mod target;

@@ -7,7 +7,7 @@ use synod_client::controller::{self, Controller};
 use synod_client::{Client, ClientBuilder, Consistency, ErrorCode, Group, Trust};
 
 use crate::exit::{Exit, Failure};
-use crate::{input, progress};
+use crate::{input, kubectl, progress};
 
 /// The options that locate a group.
 #[derive(Clone, Debug, clap::Args)]
@@ -167,7 +167,14 @@ impl Target {
 
     /// Returns a client that is not connected yet.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
-        Ok(self.builder().build().await?)
+        self.connect(self.builder()).await
+    }
+
+    /// Builds a client. Under `kubectl synod`, it uses the controller of the cluster, unless the options name one.
+    pub(crate) async fn connect(&self, builder: ClientBuilder) -> Result<Client, Failure> {
+        let has_controller = non_empty(self.controller.as_ref()).is_some();
+        let builder = if has_controller { builder } else { kubectl::attach(builder).await? };
+        Ok(builder.build().await?)
     }
 
     /// Connects to the group, runs `action`, and closes the client.
@@ -181,7 +188,7 @@ impl Target {
         if let Some(timeout) = session_timeout {
             builder = builder.session_timeout(timeout);
         }
-        let client = builder.build().await?;
+        let client = self.connect(builder).await?;
         let result = async { action(self.find(&client).await?).await }.await;
         client.close().await;
         result
@@ -249,6 +256,12 @@ impl Target {
     fn controller_hint(&self) -> String {
         match non_empty(self.controller.as_ref()) {
             Some(address) => format!("check that the controller is running at {address}"),
+            None if kubectl::has_cluster() => "check that the operator is running".to_owned(),
+            None if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() => {
+                "check that the operator is running, and that the pod has the files of its ServiceAccount in \
+                 /var/run/secrets/kubernetes.io/serviceaccount; or set the address with --controller"
+                    .to_owned()
+            }
             None => "start a local group with `synod dev`, or set the address with --controller".to_owned(),
         }
     }

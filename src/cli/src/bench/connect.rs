@@ -58,7 +58,7 @@ impl Target {
             )?;
             builder = builder.namespace(namespace).resolver(resolver);
         }
-        let client = builder.build().await?;
+        let client = self.group.connect(builder).await.map_err(|failure| anyhow::anyhow!(failure.message))?;
         let group = client.default_group().await.context("cannot find the group")?;
         Ok(Connection { client, group })
     }

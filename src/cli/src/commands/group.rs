@@ -2,7 +2,7 @@
 
 use super::description::{Group, MemberRow};
 use crate::exit::{Exit, Failure};
-use crate::input::ManifestArgument;
+use crate::manifests::ManifestArgument;
 use crate::output::Printing;
 use crate::target::Target;
 
@@ -35,7 +35,7 @@ enum Verb {
         /// Name of the group [default: the value of --group, or the only group of the namespace].
         name: Option<String>,
     },
-    /// Create a group in `synod dev` from a PartitionGroup manifest. On Kubernetes, use `kubectl apply`.
+    /// Create groups in `synod dev` from PartitionGroup manifests. On Kubernetes, use `kubectl apply`.
     Create {
         #[command(flatten)]
         manifest: ManifestArgument,
@@ -70,10 +70,18 @@ impl Arguments {
                 return Ok(if group.ready { Exit::SUCCESS } else { Exit::UNAVAILABLE });
             }
             Verb::Create { manifest } => {
-                let manifest = manifest.read()?;
-                let created =
-                    target.query(async |controller, _| controller.create_group(manifest).await).await?;
-                printer.result(&Group::from(created), "")?;
+                let manifests = manifest.groups(&target.namespace_name())?;
+                let is_single = manifests.len() == 1;
+                for manifest in manifests {
+                    let created =
+                        target.query(async |controller, _| controller.create_group(manifest).await).await?;
+                    let created = Group::from(created);
+                    if is_single || printing.is_text() {
+                        printer.result(&created, "")?;
+                    } else {
+                        printer.event(&created, "")?;
+                    }
+                }
             }
             Verb::Delete { name } => {
                 let delete = async |controller: &synod_client::controller::Controller, namespace: &str| {

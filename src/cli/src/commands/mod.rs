@@ -35,6 +35,7 @@ mod status;
 mod stream;
 mod t_digest;
 mod top_k;
+mod validate;
 mod value;
 mod versions;
 mod watchdog;
@@ -71,6 +72,7 @@ macro_rules! commands {
             Primitive(primitive::Arguments),
             Member(member::Arguments),
             Import(import::Arguments),
+            Validate(validate::Arguments),
             Completion(completion::Arguments),
             #[command(hide = true)]
             Watchdog(watchdog::Arguments),
@@ -85,6 +87,7 @@ macro_rules! commands {
                     Self::Primitive(arguments) => arguments.run().await,
                     Self::Member(arguments) => arguments.run().await,
                     Self::Import(arguments) => arguments.run().await,
+                    Self::Validate(arguments) => arguments.run(),
                     Self::Completion(arguments) => arguments.run(program()),
                     Self::Watchdog(arguments) => arguments.run().await,
                 }

@@ -28,6 +28,7 @@ mod group_changes;
 mod health;
 mod installations;
 mod lease;
+mod logins;
 mod metrics;
 mod primitive;
 mod reviews;

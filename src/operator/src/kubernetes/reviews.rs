@@ -4,31 +4,45 @@ use std::time::Duration;
 
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec};
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec};
-use kube::api::PostParams;
+use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{ListParams, PostParams};
 use kube::{Api, Client, Resource as _};
-use synod_api::PartitionGroup;
+use synod_api::{PartitionGroup, login};
 use synod_types::{CONTROLLER_TOKEN_AUDIENCE, Error, ErrorCode};
 
 use synod_controller::service::{Permission, Reviews, User};
 
+use super::logins;
+
 /// Timeout of a review.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Uses `TokenReview` to authenticate clients, and `SubjectAccessReview` to authorize them.
+/// Uses `TokenReview` or a login to authenticate clients, and `SubjectAccessReview` to authorize them.
 pub(super) struct ClusterReviews {
     tokens: Api<TokenReview>,
+    logins: Api<CertificateSigningRequest>,
     access: Api<SubjectAccessReview>,
 }
 
 impl ClusterReviews {
     pub(super) fn new(client: &Client) -> Self {
-        Self { tokens: Api::all(client.clone()), access: Api::all(client.clone()) }
+        Self {
+            tokens: Api::all(client.clone()),
+            logins: Api::all(client.clone()),
+            access: Api::all(client.clone()),
+        }
     }
 }
 
 #[tonic::async_trait]
 impl Reviews for ClusterReviews {
     async fn identify(&self, token: &str) -> Result<Option<User>, Error> {
+        if let Some(signer) = login::signer_name(token) {
+            let parameters = ListParams::default().fields(&format!("spec.signerName={signer}"));
+            let requests = within_timeout("authenticate the user", self.logins.list(&parameters)).await?;
+            return Ok(logins::user_of(&signer, requests.items, Timestamp::now()));
+        }
         let audience = CONTROLLER_TOKEN_AUDIENCE.to_owned();
         let spec = TokenReviewSpec { token: token.to_owned(), audiences: Some(vec![audience.clone()]) };
         let review = TokenReview { spec, ..TokenReview::default() };

@@ -1,0 +1,166 @@
+//! The tunnel into the cluster: one `kubectl port-forward` for each address that a client uses.
+//!
+//! A process starts on first use, and again after it has ended, for example with its pod. Threads read its output, because
+//! clients connect from several runtimes.
+
+use std::collections::HashMap;
+use std::io::{self, BufRead as _, BufReader};
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use synod_client::tunnel::Tunnel;
+use synod_types::{CONTROLLER_SERVICE, check_label};
+use tokio::sync::watch;
+
+use super::cluster::{Cluster, failure_of};
+use crate::exit::{Exit, Failure};
+use crate::progress::notice;
+
+/// Maximum number of processes.
+const PROCESSES_MAX: usize = 128;
+
+/// Time limit for the start of a process.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs kubectl until standard input closes, so that it ends with this process, even after SIGKILL. `kill 0` signals the
+/// process group, which contains only these processes.
+const UNTIL_INPUT_CLOSES: &str =
+    r#"exec 3<&0; (read -r _ <&3; kill 0) >/dev/null 2>&1 & exec kubectl "$@" </dev/null 3<&- 2>&1"#;
+
+/// The state of a process: starting, listening, or ended. The channel closes when the process has ended.
+type State = Option<Result<SocketAddr, Failure>>;
+
+/// What kubectl forwards to.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Destination {
+    namespace: String,
+    /// `pod/NAME` or `service/NAME`.
+    object: String,
+    port: u16,
+}
+
+impl Destination {
+    /// Returns the destination for the name of the controller's Service, or for that of a replica's pod.
+    fn of(host: &str, port: u16) -> Option<Self> {
+        let (kind, name, namespace) = match host.split('.').collect::<Vec<_>>().as_slice() {
+            [CONTROLLER_SERVICE, namespace] => ("service", CONTROLLER_SERVICE, *namespace),
+            [pod, _, namespace, "svc", ..] => ("pod", *pod, *namespace),
+            _ => return None,
+        };
+        check_label("name", name).and(check_label("namespace", namespace)).ok()?;
+        Some(Self { namespace: namespace.to_owned(), object: format!("{kind}/{name}"), port })
+    }
+}
+
+/// The running processes.
+#[derive(Clone)]
+pub(super) struct Forwards {
+    cluster: Cluster,
+    running: Arc<Mutex<HashMap<Destination, watch::Receiver<State>>>>,
+}
+
+impl Forwards {
+    pub(super) fn new(cluster: Cluster) -> Self {
+        Self { cluster, running: Arc::default() }
+    }
+
+    /// Returns the local address for a server, or `None` if its name is not one of the cluster.
+    pub(super) async fn open(&self, host: &str, port: u16) -> Result<Option<SocketAddr>, Failure> {
+        let Some(destination) = Destination::of(host, port) else { return Ok(None) };
+        let mut state = self.start(destination)?;
+        let started = tokio::time::timeout(START_TIMEOUT, state.wait_for(Option::is_some)).await;
+        let started = started.ok().and_then(|state| state.ok()?.clone());
+        started.unwrap_or_else(|| Err(failure_of("port forwarding did not start in time"))).map(Some)
+    }
+
+    fn start(&self, destination: Destination) -> Result<watch::Receiver<State>, Failure> {
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        running.retain(|_, state| state.has_changed().is_ok());
+        if let Some(state) = running.get(&destination) {
+            return Ok(state.clone());
+        }
+        if running.len() >= PROCESSES_MAX {
+            let message = format!("`kubectl synod` connects to at most {PROCESSES_MAX} pods");
+            return Err(Failure::usage(message).hint("run this command in a pod"));
+        }
+        let mut command = Command::new("sh");
+        command.args(["-c", UNTIL_INPUT_CLOSES, "sh"]).args(self.cluster.options());
+        command.args(["port-forward", "--address=127.0.0.1", "--namespace", &destination.namespace]);
+        command.arg(&destination.object).arg(format!(":{}", destination.port));
+        let (sender, state) = watch::channel(None);
+        std::thread::spawn(move || {
+            let failure = supervise(command, &sender)
+                .unwrap_or_else(|error| Failure::new(Exit::FAULT, format!("cannot run kubectl: {error}")));
+            sender.send_replace(Some(Err(failure)));
+        });
+        running.insert(destination, state.clone());
+        Ok(state)
+    }
+}
+
+/// Runs a process and publishes its address. Returns why it has ended.
+fn supervise(mut command: Command, state: &watch::Sender<State>) -> io::Result<Failure> {
+    // In its own process group: after Ctrl-C, a command still needs its connections, for example to release a lock.
+    let mut child = command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut last = String::new();
+    for line in child
+        .stdout
+        .take()
+        .into_iter()
+        .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok))
+    {
+        let address =
+            line.strip_prefix("Forwarding from ").and_then(|rest| rest.split(' ').next()?.parse().ok());
+        match address {
+            Some(address) => drop(state.send_replace(Some(Ok(address)))),
+            None => last = line,
+        }
+    }
+    // This closes standard input.
+    child.wait()?;
+    Ok(failure_of(&last))
+}
+
+impl Tunnel for Forwards {
+    fn entrance(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Option<SocketAddr>>> {
+        static EXPLAINED: Once = Once::new();
+        let (forwards, host) = (self.clone(), host.to_owned());
+        let open = async move {
+            forwards.open(&host, port).await.map_err(|mut failure| {
+                if failure.exit == Exit::FORBIDDEN {
+                    failure = failure
+                        .hint("you need `get` for pods and `create` for pods/portforward in this namespace");
+                }
+                // The client retries until its timeout, which does not help here.
+                if failure.exit != Exit::UNAVAILABLE {
+                    let hint = failure.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+                    EXPLAINED
+                        .call_once(|| notice(&format!("cannot reach {host}: {}{hint}", failure.message)));
+                }
+                io::Error::other(failure.message)
+            })
+        };
+        open.boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_of_the_cluster_are_forwarded() {
+        let of = |host| Destination::of(host, 1).map(|it| format!("{} {}", it.namespace, it.object));
+        assert_eq!(of("synod-controller.synod-system").unwrap(), "synod-system service/synod-controller");
+        assert_eq!(of("a-p0-1.a-p0-peers.shop.svc").unwrap(), "shop pod/a-p0-1");
+        assert_eq!(of("a-p0-1.a-p0-peers.shop.svc.cluster.local").unwrap(), "shop pod/a-p0-1");
+        for host in ["127.0.0.1", "localhost", "node.example.com", "a.b.--context=c.svc"] {
+            assert_eq!(of(host), None, "{host}");
+        }
+    }
+}
