@@ -27,12 +27,15 @@ const PROCESSES_MAX: usize = 128;
 /// Time limit for the start of a process.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time for which the failure of a start is repeated, because clients retry much faster than kubectl starts.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Runs kubectl until standard input closes, so that it ends with this process, even after SIGKILL. `kill 0` signals the
 /// process group, which contains only these processes.
 const UNTIL_INPUT_CLOSES: &str =
     r#"exec 3<&0; (read -r _ <&3; kill 0) >/dev/null 2>&1 & exec kubectl "$@" </dev/null 3<&- 2>&1"#;
 
-/// The state of a process: starting, listening, or ended. The channel closes when the process has ended.
+/// The state of a process: starting, listening, or ended. The channel closes when another process can start.
 type State = Option<Result<SocketAddr, Failure>>;
 
 /// What kubectl forwards to.
@@ -96,7 +99,10 @@ impl Forwards {
         std::thread::spawn(move || {
             let failure = supervise(command, &sender)
                 .unwrap_or_else(|error| Failure::new(Exit::FAULT, format!("cannot run kubectl: {error}")));
-            sender.send_replace(Some(Err(failure)));
+            let has_started = sender.send_replace(Some(Err(failure))).is_some();
+            if !has_started {
+                std::thread::sleep(RETRY_INTERVAL);
+            }
         });
         running.insert(destination, state.clone());
         Ok(state)
