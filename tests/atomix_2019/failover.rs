@@ -1,6 +1,9 @@
 //! All primitive types while a leader is killed, a replica is replaced, and the node of the connection restarts.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use rustix::process::{Signal, kill_process};
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
 use synod_proto::atomix_2019::counter::{self, IncrementRequest};
 use synod_proto::atomix_2019::election::leader_election_service_client::LeaderElectionServiceClient;
@@ -16,8 +19,9 @@ use synod_proto::atomix_2019::value::value_service_client::ValueServiceClient;
 use synod_proto::atomix_2019::value::{self, SetRequest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tonic::Streaming;
+use tokio::time::timeout;
 use tonic::transport::Channel;
+use tonic::{Code, Streaming};
 
 use crate::client::{Primitive, Session, Synod, call};
 use crate::failures::until_ok;
@@ -162,4 +166,23 @@ async fn every_type_survives_failures_of_leaders_and_of_the_connected_node() {
     // Streams end with their connection. The sessions and the lock continue.
     let mut events = Box::pin(program.listen()).await;
     Box::pin(program.round(&mut events)).await;
+}
+
+#[tokio::test]
+async fn every_stream_ends_with_an_error_when_its_node_stops_gracefully() {
+    let synod = Synod::start(1, 1).await;
+    let mut program = Box::pin(Program::start(synod.partitions().await.remove(0))).await;
+    let mut events = Box::pin(program.listen()).await;
+    Box::pin(program.round(&mut events)).await;
+    kill_process(synod.dev.node_pid("store", "node-0").unwrap(), Signal::TERM).unwrap();
+    macro_rules! assert_fails {
+        ($($kind:ident),+) => {$(
+            let end = timeout(Duration::from_secs(60), events.$kind.message()).await.unwrap();
+            // After a regular end, a client waits forever for the next event.
+            let error = end.expect_err(stringify!($kind));
+            assert_eq!(error.code(), Code::Unavailable, "{error}");
+            assert!(error.message().contains("listen again"), "{error}");
+        )+};
+    }
+    assert_fails!(election, log, map, set, value);
 }

@@ -4,6 +4,7 @@ mod client;
 mod controller;
 mod failover;
 mod failures;
+mod names;
 mod primitives;
 mod sessions;
 mod wire;

@@ -296,18 +296,25 @@ async fn leadership_passes_to_the_next_session_of_the_same_host() {
     assert!(now.term > first.term);
     assert!(call!(two, next anoint AnointRequest { candidate_id: "other".into() }).succeeded);
     assert!(!call!(two, next anoint AnointRequest { candidate_id: "missing".into() }).succeeded);
-    assert_eq!(call!(two, same get_leadership GetLeadershipRequest {}).leader, "other");
+    let last = call!(two, same get_leadership GetLeadershipRequest {});
+    assert_eq!(last.leader, "other");
     assert!(call!(two, next withdraw WithdrawRequest { candidate_id: "host=".into() }).succeeded);
     assert!(!call!(two, next withdraw WithdrawRequest { candidate_id: "host=".into() }).succeeded);
+    // The first event of this stream has no leader.
+    let header = two.session.next_header();
+    let mut late_events = two.client.events(EventRequest { header }).await.unwrap().into_inner();
     assert!(call!(two, next evict EvictRequest { candidate_id: "other".into() }).succeeded);
-    assert_eq!(call!(two, same get_leadership GetLeadershipRequest {}).leader, "");
-    let mut terms = Vec::new();
-    while terms.last().is_none_or(|(leader, _)| leader != "other") {
+    let vacant = call!(two, same get_leadership GetLeadershipRequest {});
+    assert_eq!((&*vacant.leader, vacant.term), ("", last.term));
+    assert_eq!(next(&mut late_events).await.term, last.term);
+    let mut terms: Vec<(String, u64)> = Vec::new();
+    while terms.last().is_none_or(|(leader, _)| !leader.is_empty()) {
         let event = next(&mut events).await;
         terms.push((event.leader, event.term));
     }
     assert_eq!(terms[0], ("host=".to_owned(), first.term));
     assert!(terms.is_sorted_by_key(|(_, term)| *term));
+    assert_eq!(terms.last().unwrap().1, last.term);
 }
 
 #[tokio::test]

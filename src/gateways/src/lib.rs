@@ -8,6 +8,7 @@
 //!
 //! A gateway translates requests. What must not go here: state and guarantees, which belong to the primitives.
 
+mod atomix;
 pub mod atomix_2019;
 pub mod atomix_v4;
 pub mod etcd;

@@ -18,14 +18,14 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(3_600);
 #[tonic::async_trait]
 impl CounterService for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Result<Response<CreateResponse>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let header = Self::create(self, &call, SESSION_TIMEOUT).await?;
         Ok(Response::new(CreateResponse { header }))
     }
 
     async fn close(&self, request: Request<CloseRequest>) -> Result<Response<CloseResponse>, Status> {
-        let (call, CloseRequest { delete, .. }) = self.query(request)?;
-        let header = Self::close(self, &call, PrimitiveKind::Counter, delete).await?;
+        let (mut call, CloseRequest { delete, .. }) = self.call(request)?;
+        let header = Self::close(self, &mut call, PrimitiveKind::Counter, delete).await?;
         Ok(Response::new(CloseResponse { header }))
     }
 
@@ -38,7 +38,7 @@ impl CounterService for Gateway {
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let get = synod::GetRequest { primitive: Some(call.reference()) };
         let found = Counter::get(&call.services, call.request(get)).await?;
         Ok(Response::new(GetResponse { header: call.header_of(&found), value: found.get_ref().value }))

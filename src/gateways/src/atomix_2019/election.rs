@@ -5,17 +5,24 @@
 //!
 //! A client leads if the leader has its ID. So it gets the names of other candidates with its own ID with their suffix.
 
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
 use synod_proto::atomix_2019::election::leader_election_service_server::LeaderElectionService;
 use synod_proto::atomix_2019::election::*;
 use synod_proto::atomix_2019::headers::ResponseHeader;
 use synod_proto::election::v1 as synod;
 use synod_proto::election::v1::Term;
 use synod_proto::election::v1::election_server::Election;
+use synod_proto::map::v1::{self as map, map_server::Map};
+use synod_proto::primitive::v1::PrimitiveReference;
+use synod_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
-use super::events::{Events, Watch};
+use super::events::{Events, Watch, until_available};
+use super::headers::unless;
 use super::service::service;
 use super::session::Call;
+use crate::atomix::terms::{self, LastTerm};
 
 /// The ID that a client has given to a candidate.
 fn id_of(candidate: &str) -> &str {
@@ -60,7 +67,41 @@ fn first(session: u64, term: &Term, name: &str) -> Option<String> {
     candidates(term).find(has_name).map(str::to_owned)
 }
 
+impl terms::Entry for Call {
+    async fn get(&self) -> Result<Option<(Bytes, u64)>, Status> {
+        let (primitive, key) = self.stored_term();
+        let get = map::GetRequest { primitive, key, ignore_transactions: false };
+        let found = unless(Map::get(&self.services, self.request(get)).await, &[ErrorCode::NotFound])?;
+        Ok(found.map(Response::into_inner).map(|found| (found.value, found.version)))
+    }
+
+    async fn put(&self, value: Bytes, version: Option<u64>) -> Result<(), Status> {
+        let (primitive, key) = self.stored_term();
+        let Some(expected_version) = version else {
+            let insert = map::InsertRequest { primitive, key, value, ttl_ms: None };
+            return Map::insert(&self.services, self.request(insert)).await.map(drop);
+        };
+        let put = map::PutRequest { primitive, key, value, expected_version, ..Default::default() };
+        Map::put(&self.services, self.request(put)).await.map(drop)
+    }
+}
+
 impl Call {
+    /// The map and the key with the last term.
+    fn stored_term(&self) -> (Option<PrimitiveReference>, String) {
+        let mut map = self.reference();
+        let key = std::mem::replace(&mut map.name, terms::MAP.to_owned());
+        (Some(map), key)
+    }
+
+    /// Removes the last term of a deleted election.
+    pub(super) async fn remove_term(&self) -> Result<(), Status> {
+        let (primitive, key) = self.stored_term();
+        let remove = map::RemoveRequest { primitive, key, expected_version: 0 };
+        let removed = Map::remove(&self.services, self.request(remove)).await;
+        unless(removed, &[ErrorCode::NotFound, ErrorCode::UnknownPrimitive]).map(drop)
+    }
+
     async fn term(&self) -> Result<(Option<ResponseHeader>, Term), Status> {
         let get = synod::GetRequest { primitive: Some(self.reference()) };
         let found = Election::get(&self.services, self.request(get)).await?;
@@ -74,12 +115,20 @@ impl Call {
     }
 }
 
-fn event(header: Option<ResponseHeader>, event: synod::Event) -> Option<EventResponse> {
-    let term = event.term?;
-    let session = header.as_ref().map_or(0, |header| header.session_id);
-    let (leader, candidates) = names_for(session, &term);
-    let r#type = event_response::Type::Changed.into();
-    Some(EventResponse { header, r#type, term: term.id, timestamp: 0, leader, candidates })
+/// The next change of an election. `last` is 0 before the first one.
+async fn next_event(
+    watch: &mut Watch<synod::WatchRequest, synod::WatchResponse>,
+    last: &mut LastTerm,
+) -> Result<EventResponse, Status> {
+    let (index, event) = watch.next().await?;
+    let (call, term) = (watch.call(), event.term.unwrap_or_default());
+    if term.id == 0 && last.0 == 0 {
+        // A later leader might have been stored since. Its term is greater than the index of this change.
+        *last = LastTerm(until_available(call, || LastTerm::read(call)).await?.0.min(index));
+    }
+    let (leader, candidates) = names_for(call.session_id(), &term);
+    let (r#type, term) = (event_response::Type::Changed.into(), last.report(call, term.id).await);
+    Ok(EventResponse { header: call.header(index), r#type, term, timestamp: 0, leader, candidates })
 }
 
 service! { LeaderElectionService for Election;
@@ -92,7 +141,8 @@ service! { LeaderElectionService for Election;
         let header = call.header_of(&done);
         let term = done.into_inner().term.unwrap_or_default();
         let (leader, candidates) = names_for(call.session_id(), &term);
-        Ok(Response::new(EnterResponse { header, term: term.id, timestamp: 0, leader, candidates }))
+        let term = LastTerm::default().report(&call, term.id).await;
+        Ok(Response::new(EnterResponse { header, term, timestamp: 0, leader, candidates }))
     }
 
     async fn withdraw(&self, request: Request<WithdrawRequest>) -> Result<Response<WithdrawResponse>, Status> {
@@ -153,10 +203,12 @@ service! { LeaderElectionService for Election;
         &self,
         request: Request<GetLeadershipRequest>,
     ) -> Result<Response<GetLeadershipResponse>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
+        let mut last = LastTerm::read(&call).await?;
         let (header, term) = call.term().await?;
         let (leader, candidates) = names_for(call.session_id(), &term);
-        Ok(Response::new(GetLeadershipResponse { header, term: term.id, timestamp: 0, leader, candidates }))
+        let term = last.report(&call, term.id).await;
+        Ok(Response::new(GetLeadershipResponse { header, term, timestamp: 0, leader, candidates }))
     }
 
     type EventsStream = Events<EventResponse>;
@@ -166,8 +218,11 @@ service! { LeaderElectionService for Election;
         let after = |call: &Call, after_position| {
             synod::WatchRequest { primitive: Some(call.reference()), after_position }
         };
-        let watch = Watch::start(call, after, |services, request| Election::watch(services, request)).await;
-        Ok(watch.into_events(event))
+        let watch = Watch::start(call, after, |services, request| Election::watch(services, request)).await?;
+        let events = stream::try_unfold((watch, LastTerm::default()), |(mut watch, mut last)| async move {
+            Ok(Some((next_event(&mut watch, &mut last).await?, (watch, last))))
+        });
+        Ok(Response::new(events.boxed()))
     }
 }
 

@@ -1,7 +1,9 @@
 //! Streams. They start and continue also if the partition is not available for a while.
 //!
-//! The headers of events have no stream headers: clients drop events of streams that they do not know yet. An event stream ends
-//! without an error, because an error would crash the client.
+//! The headers of events have no stream headers: clients drop events of streams that they do not know yet.
+//!
+//! A stream that cannot continue ends with an error, although the Go client panics then. It would ignore a regular end, and its
+//! program would miss all later events without knowing it.
 
 use std::time::Duration;
 
@@ -66,19 +68,24 @@ pub(super) async fn open<R, W>(
     open: Open<R, W>,
     request: impl Fn() -> R,
 ) -> Result<Changes<W>, Status> {
+    Ok(until_available(call, || open(&call.services, call.request(request()))).await?.into_inner())
+}
+
+/// Repeats an idempotent step of a call until the partition is available.
+pub(super) async fn until_available<T, F: Future<Output = Result<T, Status>>>(
+    call: &Call,
+    attempt: impl Fn() -> F,
+) -> Result<T, Status> {
     let give_up_at = Instant::now() + OPEN_TIMEOUT;
     loop {
-        match open(&call.services, call.request(request())).await {
-            Ok(opened) => return Ok(opened.into_inner()),
+        match attempt().await {
             Err(status)
-                if FINAL.contains(&code(&status))
-                    || call.primitives.is_stopping()
-                    || Instant::now() > give_up_at =>
-            {
-                return Err(status);
-            }
-            Err(_) => sleep(RETRY_DELAY).await,
+                if !FINAL.contains(&code(&status))
+                    && !call.primitives.is_stopping()
+                    && Instant::now() < give_up_at => {}
+            done => return done,
         }
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -88,18 +95,20 @@ pub(super) struct Watch<R, W> {
     /// Creates the request for a watch after a position.
     request: fn(&Call, u64) -> R,
     open: Open<R, W>,
-    /// `None` after the end of the watch.
-    changes: Option<Changes<W>>,
+    changes: Changes<W>,
     position: u64,
 }
 
 impl<R: Send + 'static, W: Change> Watch<R, W> {
     /// Starts a watch. It reports everything that changes after this has returned.
-    pub(super) async fn start(call: Call, request: fn(&Call, u64) -> R, open: Open<R, W>) -> Self {
-        let mut watch = Self { call, request, open, changes: None, position: 0 };
-        watch.changes = watch.open().await;
-        watch.call.pass();
-        watch
+    pub(super) async fn start(
+        mut call: Call,
+        request: fn(&Call, u64) -> R,
+        open: Open<R, W>,
+    ) -> Result<Self, Status> {
+        let changes = self::open(&call, open, || request(&call, 0)).await?;
+        call.pass();
+        Ok(Self { call, request, open, changes, position: 0 })
     }
 
     /// The call that has started the watch.
@@ -107,35 +116,26 @@ impl<R: Send + 'static, W: Change> Watch<R, W> {
         &self.call
     }
 
-    /// The next change, or `None` after the end of the watch.
-    pub(super) async fn next(&mut self) -> Option<(u64, W::Event)> {
+    /// The next change, and its index. An error ends the watch.
+    pub(super) async fn next(&mut self) -> Result<(u64, W::Event), Status> {
         loop {
-            match self.changes.as_mut()?.next().await {
+            match self.changes.next().await {
                 Some(Ok(change)) => {
                     let (position, index, event) = change.into_parts();
                     self.position = self.position.max(position);
                     if let Some(event) = event {
-                        return Some((index, event));
+                        return Ok((index, event));
                     }
                 }
                 Some(Err(status)) if code(&status) == ErrorCode::Compacted => {
-                    self.note_end(&status);
-                    self.changes = None;
+                    return Err(ended(&self.call, &status));
                 }
-                Some(Err(_)) | None => self.changes = self.open().await,
+                Some(Err(_)) | None => {
+                    let (call, request, position) = (&self.call, self.request, self.position);
+                    let opened = open(call, self.open, || request(call, position)).await;
+                    self.changes = opened.map_err(|status| ended(call, &status))?;
+                }
             }
-        }
-    }
-
-    /// Continues after the last position.
-    async fn open(&mut self) -> Option<Changes<W>> {
-        let opened = open(&self.call, self.open, || (self.request)(&self.call, self.position)).await;
-        opened.inspect_err(|status| self.note_end(status)).ok()
-    }
-
-    fn note_end(&self, status: &Status) {
-        if !self.call.primitives.is_stopping() {
-            tracing::warn!(session = self.call.session_id(), error = status.message(), "event stream ended");
         }
     }
 
@@ -144,14 +144,24 @@ impl<R: Send + 'static, W: Change> Watch<R, W> {
         self,
         convert: fn(Option<ResponseHeader>, W::Event) -> Option<B>,
     ) -> Response<Events<B>> {
-        let events = stream::unfold(self, move |mut watch| async move {
+        let events = stream::try_unfold(self, move |mut watch| async move {
             loop {
                 let (index, event) = watch.next().await?;
                 if let Some(event) = convert(watch.call.header(index), event) {
-                    return Some((Ok(event), watch));
+                    return Ok(Some((event, watch)));
                 }
             }
         });
         Response::new(events.boxed())
     }
+}
+
+/// The error with which a stream of events ends.
+fn ended(call: &Call, cause: &Status) -> Status {
+    if !call.primitives.is_stopping() {
+        tracing::warn!(session = call.session_id(), error = cause.message(), "event stream ended");
+    }
+    let message =
+        format!("later events are missed: listen again, and read the current state ({})", cause.message());
+    Status::new(cause.code(), message)
 }

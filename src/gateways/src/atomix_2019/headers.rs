@@ -3,18 +3,23 @@
 use synod_proto::atomix_2019::headers::RequestHeader;
 use synod_proto::atomix_2019::{counter, election, lock, map, set, value};
 use synod_proto::types::v1::Error as WireError;
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, PrimitiveKind};
 use tonic::Status;
 
 /// A request with a header.
 pub(super) trait Headed {
+    /// The type of the primitive. `None` if the gateway has chosen the name.
+    const KIND: Option<PrimitiveKind>;
+
     /// Removes the header.
     fn take_header(&mut self) -> Option<RequestHeader>;
 }
 
 macro_rules! headed {
-    ($($package:ident: $($Request:ident),+;)+) => {$($(
+    ($($package:ident as $Kind:ident: $($Request:ident),+;)+) => {$($(
         impl Headed for $package::$Request {
+            const KIND: Option<PrimitiveKind> = Some(PrimitiveKind::$Kind);
+
             fn take_header(&mut self) -> Option<RequestHeader> {
                 self.header.take()
             }
@@ -23,15 +28,15 @@ macro_rules! headed {
 }
 
 headed! {
-    counter: CreateRequest, CloseRequest, SetRequest, GetRequest, IncrementRequest, DecrementRequest, CheckAndSetRequest;
-    election: CreateRequest, KeepAliveRequest, CloseRequest, EnterRequest, WithdrawRequest, AnointRequest, PromoteRequest,
+    counter as Counter: CreateRequest, CloseRequest, SetRequest, GetRequest, IncrementRequest, DecrementRequest, CheckAndSetRequest;
+    election as Election: CreateRequest, KeepAliveRequest, CloseRequest, EnterRequest, WithdrawRequest, AnointRequest, PromoteRequest,
         EvictRequest, GetLeadershipRequest, EventRequest;
-    lock: CreateRequest, KeepAliveRequest, CloseRequest, LockRequest, UnlockRequest, IsLockedRequest;
-    map: CreateRequest, KeepAliveRequest, CloseRequest, SizeRequest, ExistsRequest, PutRequest, ReplaceRequest, GetRequest,
+    lock as Lock: CreateRequest, KeepAliveRequest, CloseRequest, LockRequest, UnlockRequest, IsLockedRequest;
+    map as Map: CreateRequest, KeepAliveRequest, CloseRequest, SizeRequest, ExistsRequest, PutRequest, ReplaceRequest, GetRequest,
         RemoveRequest, ClearRequest, EventRequest, EntriesRequest;
-    set: CreateRequest, KeepAliveRequest, CloseRequest, SizeRequest, ContainsRequest, AddRequest, RemoveRequest, ClearRequest,
+    set as Set: CreateRequest, KeepAliveRequest, CloseRequest, SizeRequest, ContainsRequest, AddRequest, RemoveRequest, ClearRequest,
         EventRequest, IterateRequest;
-    value: CreateRequest, KeepAliveRequest, CloseRequest, SetRequest, GetRequest, CheckAndSetRequest, EventRequest;
+    value as Value: CreateRequest, KeepAliveRequest, CloseRequest, SetRequest, GetRequest, CheckAndSetRequest, EventRequest;
 }
 
 /// The code of an error.

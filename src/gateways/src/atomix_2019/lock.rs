@@ -9,6 +9,7 @@ use synod_proto::lock::v1 as synod;
 use synod_proto::lock::v1::acquire_response::{Granted, Outcome};
 use synod_proto::lock::v1::get_response::Holder;
 use synod_proto::lock::v1::lock_server::Lock;
+use synod_proto::primitive::v1::PrimitiveReference;
 use synod_types::{Error, ErrorCode};
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
@@ -91,7 +92,11 @@ impl Call {
 
     /// The current holder.
     async fn holder(&self) -> Result<Option<Holder>, Status> {
-        let get = synod::GetRequest { primitive: Some(self.reference()), fence: 0 };
+        self.holder_of(self.reference()).await
+    }
+
+    async fn holder_of(&self, lock: PrimitiveReference) -> Result<Option<Holder>, Status> {
+        let get = synod::GetRequest { primitive: Some(lock), fence: 0 };
         Ok(Lock::get(&self.services, self.request(get)).await?.into_inner().holders.pop())
     }
 
@@ -107,12 +112,13 @@ impl Call {
             return Ok(());
         }
         let is_unseen = |holder: &Holder| holder.session_id == session.id && holder.fence > self.index;
-        let now = match (self.holder().await?.filter(is_unseen), known) {
+        let lock = self.find().await?;
+        let now = match (self.holder_of(lock.clone()).await?.filter(is_unseen), known) {
             (Some(Holder { fence, .. }), EarlierGrant::Unseen(same, since)) if fence == same => {
                 if since.elapsed() < LOST_TIMEOUT {
                     return Ok(());
                 }
-                let release = synod::ForceReleaseRequest { primitive: Some(self.reference()), fence };
+                let release = synod::ForceReleaseRequest { primitive: Some(lock), fence };
                 let released = Lock::force_release(&self.services, self.request(release)).await;
                 unless(released, &[ErrorCode::NotHeld])?;
                 EarlierGrant::None
@@ -205,7 +211,7 @@ service! { LockService for Lock;
     }
 
     async fn is_locked(&self, request: Request<IsLockedRequest>) -> Result<Response<IsLockedResponse>, Status> {
-        let (call, IsLockedRequest { version, .. }) = self.query(request)?;
+        let (call, IsLockedRequest { version, .. }) = self.query(request).await?;
         let holder = call.holder().await?;
         let is_locked = holder.is_some_and(|holder| version == 0 || holder.fence == version);
         Ok(Response::new(IsLockedResponse { header: call.header(0), is_locked }))

@@ -32,6 +32,8 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(600);
 struct Header(RequestHeader);
 
 impl Headed for Header {
+    const KIND: Option<PrimitiveKind> = None;
+
     fn take_header(&mut self) -> Option<RequestHeader> {
         Some(std::mem::take(&mut self.0))
     }
@@ -84,7 +86,7 @@ struct Consumer {
 
 impl Consumer {
     /// The next records. Waits if there are none.
-    async fn next(&mut self) -> Option<Result<Vec<synod::Message>, Status>> {
+    async fn next(&mut self) -> Result<Vec<synod::Message>, Status> {
         loop {
             if std::mem::take(&mut self.is_complete) {
                 self.watch.next().await?;
@@ -95,15 +97,12 @@ impl Consumer {
                 ..Default::default()
             };
             let call = self.watch.call();
-            let listed = match Stream::list(&call.services, call.request(list)).await {
-                Ok(listed) => listed.into_inner(),
-                Err(status) => return Some(Err(status)),
-            };
+            let listed = Stream::list(&call.services, call.request(list)).await?.into_inner();
             self.is_complete = listed.next_sequence == 0;
             let after = listed.messages.last().map_or(self.next, |last| last.sequence + 1);
             self.next = after.max(listed.next_sequence);
             if !listed.messages.is_empty() {
-                return Some(Ok(listed.messages));
+                return Ok(listed.messages);
             }
         }
     }
@@ -122,7 +121,7 @@ impl LogService for Gateway {
     ) -> Result<Response<ProduceResponse>, Status> {
         let (metadata, extensions, records) = request.into_parts();
         let request = |header| Request::from_parts(metadata.clone(), extensions.clone(), header);
-        let (call, _) = self.query(request(self.log(0, 0)?))?;
+        let (call, _) = self.call(request(self.log(0, 0)?))?;
         let session = Self::create(self, &call, SESSION_TIMEOUT).await?.unwrap_or_default().session_id;
         let batches =
             records.ready_chunks(RECORDS_AT_ONCE).flat_map(|records| stream::iter(messages(records)));
@@ -135,8 +134,8 @@ impl LogService for Gateway {
             let publish = synod::PublishRequest { primitive, messages, expected_sequence: None };
             call.write(publish, |services, request| Stream::publish(services, request)).await?;
         }
-        let (call, _) = self.query(request(self.log(session, sequence)?))?;
-        Self::close(self, &call, PrimitiveKind::Stream, false).await?;
+        let (mut call, _) = self.call(request(self.log(session, sequence)?))?;
+        Self::close(self, &mut call, PrimitiveKind::Stream, false).await?;
         Ok(Response::new(ProduceResponse {}))
     }
 
@@ -147,17 +146,17 @@ impl LogService for Gateway {
         request: Request<ConsumeRequest>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
         let (metadata, extensions, ConsumeRequest { offset }) = request.into_parts();
-        let (call, _) = self.query(Request::from_parts(metadata, extensions, self.log(0, 0)?))?;
+        let (call, _) = self.call(Request::from_parts(metadata, extensions, self.log(0, 0)?))?;
         let after = |call: &Call, after_position| synod::WatchRequest {
             primitive: Some(call.reference()),
             after_position,
             ..Default::default()
         };
-        let watch = Watch::start(call, after, |services, request| Stream::watch(services, request)).await;
+        let watch = Watch::start(call, after, |services, request| Stream::watch(services, request)).await?;
         let consumer = Consumer { watch, next: offset, is_complete: false };
         let records = stream::unfold(Some(consumer), |consumer| async {
             let mut consumer = consumer?;
-            let records = consumer.next().await?;
+            let records = consumer.next().await;
             let consumer = records.is_ok().then_some(consumer);
             Some((records, consumer))
         });

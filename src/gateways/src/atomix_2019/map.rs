@@ -140,7 +140,7 @@ fn event(header: Option<ResponseHeader>, synod::Event { key, event }: synod::Eve
 
 service! { MapService for Map;
     async fn size(&self, request: Request<SizeRequest>) -> Result<Response<SizeResponse>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let (primitive, partition) = (Some(call.reference()), call.partition);
         let len = synod::LenRequest { primitive, partition, ignore_transactions: false };
         let found = Map::len(&call.services, call.request(len)).await?;
@@ -149,7 +149,7 @@ service! { MapService for Map;
     }
 
     async fn exists(&self, request: Request<ExistsRequest>) -> Result<Response<ExistsResponse>, Status> {
-        let (call, ExistsRequest { key, .. }) = self.query(request)?;
+        let (call, ExistsRequest { key, .. }) = self.query(request).await?;
         let (header, entry) = call.entry(&key).await?;
         Ok(Response::new(ExistsResponse { header, contains_key: entry.version != 0 }))
     }
@@ -187,7 +187,7 @@ service! { MapService for Map;
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let (call, GetRequest { key, .. }) = self.query(request)?;
+        let (call, GetRequest { key, .. }) = self.query(request).await?;
         let (header, synod::Versioned { value, version }) = call.entry(&key).await?;
         Ok(Response::new(GetResponse { header, value, version: signed(version) }))
     }
@@ -223,14 +223,14 @@ service! { MapService for Map;
             let (primitive, partition) = (Some(call.reference()), call.partition);
             synod::WatchRequest { primitive, partition, after_position, ..Default::default() }
         };
-        let watch = Watch::start(call, after, |services, request| Map::watch(services, request)).await;
+        let watch = Watch::start(call, after, |services, request| Map::watch(services, request)).await?;
         Ok(watch.into_events(event))
     }
 
     type EntriesStream = Events<EntriesResponse>;
 
     async fn entries(&self, request: Request<EntriesRequest>) -> Result<Response<Self::EntriesStream>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let list = || {
             let (primitive, partition) = (Some(call.reference()), call.partition);
             synod::ListRequest { primitive, partition, ..Default::default() }

@@ -24,6 +24,7 @@ mod headers;
 mod lock;
 mod log;
 mod map;
+mod names;
 mod service;
 mod session;
 mod set;

@@ -9,7 +9,7 @@ macro_rules! service {
                 &self,
                 request: tonic::Request<CreateRequest>,
             ) -> Result<tonic::Response<CreateResponse>, tonic::Status> {
-                let (call, CreateRequest { timeout, .. }) = self.query(request)?;
+                let (call, CreateRequest { timeout, .. }) = self.query(request).await?;
                 let timeout = $crate::atomix_2019::timeout::of_session(timeout);
                 let header = $crate::atomix_2019::session::Gateway::create(self, &call, timeout).await?;
                 Ok(tonic::Response::new(CreateResponse { header }))
@@ -19,7 +19,7 @@ macro_rules! service {
                 &self,
                 request: tonic::Request<KeepAliveRequest>,
             ) -> Result<tonic::Response<KeepAliveResponse>, tonic::Status> {
-                let (call, _) = self.query(request)?;
+                let (call, _) = self.call(request)?;
                 let kind = synod_types::PrimitiveKind::$Kind;
                 let header = $crate::atomix_2019::session::Gateway::keep_alive(self, &call, kind).await?;
                 Ok(tonic::Response::new(KeepAliveResponse { header }))
@@ -29,9 +29,9 @@ macro_rules! service {
                 &self,
                 request: tonic::Request<CloseRequest>,
             ) -> Result<tonic::Response<CloseResponse>, tonic::Status> {
-                let (call, CloseRequest { delete, .. }) = self.query(request)?;
+                let (mut call, CloseRequest { delete, .. }) = self.call(request)?;
                 let kind = synod_types::PrimitiveKind::$Kind;
-                let header = $crate::atomix_2019::session::Gateway::close(self, &call, kind, delete).await?;
+                let header = $crate::atomix_2019::session::Gateway::close(self, &mut call, kind, delete).await?;
                 Ok(tonic::Response::new(CloseResponse { header }))
             }
 

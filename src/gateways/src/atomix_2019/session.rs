@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
-use synod_node::{AppliedIndex, Primitives, UnaryService};
+use synod_node::{AppliedIndex, Primitive, Primitives, UnaryService};
 use synod_proto::atomix_2019::headers::{Name, RequestHeader, ResponseHeader};
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Delete, DeleteResponse, PrimitiveReference};
@@ -20,10 +20,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status};
 
+use super::events::until_available;
 use super::headers::{Headed, code, unless};
 use super::lock::EarlierGrant;
 use super::timeout::SESSION_MIN;
 use super::turns::{RESULTS_KEPT, Turns};
+use crate::atomix::names::{Catalog as _, Names, existing_alias};
 
 /// Maximum time between two keep-alives that reach the partition.
 const KEEP_ALIVE_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -49,6 +51,7 @@ pub(super) struct Gateway {
     partition: u32,
     services: UnaryService,
     sessions: Mutex<BTreeMap<u64, Arc<Session>>>,
+    names: Arc<Names>,
 }
 
 /// What a node knows about a session.
@@ -89,7 +92,7 @@ impl Session {
 impl Gateway {
     pub(super) fn new(primitives: Primitives, partition: u32) -> Self {
         let services = primitives.services();
-        Self { primitives, partition, services, sessions: Mutex::default() }
+        Self { primitives, partition, services, sessions: Mutex::default(), names: Arc::default() }
     }
 
     pub(super) const fn primitives(&self) -> &Primitives {
@@ -125,8 +128,15 @@ impl Gateway {
         Some(session)
     }
 
-    /// Reads the header of a request.
-    pub(super) fn query<T: Headed>(&self, request: Request<T>) -> Result<(Call, T), Status> {
+    /// Reads the header of a request for a primitive.
+    pub(super) async fn query<T: Headed>(&self, request: Request<T>) -> Result<(Call, T), Status> {
+        let (mut call, message) = self.call(request)?;
+        call.resolve().await?;
+        Ok((call, message))
+    }
+
+    /// Reads the header of a request for a session, without [`Call::resolve`].
+    pub(super) fn call<T: Headed>(&self, request: Request<T>) -> Result<(Call, T), Status> {
         let (metadata, extensions, mut message) = request.into_parts();
         let header = message.take_header().unwrap_or_default();
         let RequestHeader { name, session_id, index, sequence_number, .. } = header;
@@ -140,6 +150,9 @@ impl Gateway {
             partition: self.partition,
             session: self.session(session_id),
             name,
+            kind: T::KIND,
+            stored_name: None,
+            names: self.names.clone(),
             index,
             sequence: sequence_number,
             attempts: 0,
@@ -162,7 +175,7 @@ impl Gateway {
     }
 
     async fn start<T: Headed>(&self, request: Request<T>, is_first: bool) -> Result<(Call, T), Status> {
-        let (mut call, message) = self.query(request)?;
+        let (mut call, message) = self.call(request)?;
         if let Some(session) = call.session.clone() {
             call.is_command = true;
             session.turns.begin(call.sequence, is_first).await;
@@ -173,6 +186,7 @@ impl Gateway {
                 let _ = call.confirm(&session).await;
             }
         }
+        call.resolve().await?;
         Ok((call, message))
     }
 
@@ -233,18 +247,12 @@ impl Gateway {
     /// Closes a session, and deletes the data of its primitive on this partition if the client requires it.
     pub(super) async fn close(
         &self,
-        call: &Call,
+        call: &mut Call,
         kind: PrimitiveKind,
         delete: bool,
     ) -> Result<Option<ResponseHeader>, Status> {
         if delete {
-            let primitive = self.primitives.open_on(self.partition, kind, call.reference());
-            let primitive = primitive.and_then(|it| it.for_call(&call.metadata, &call.extensions));
-            let delete = Operation::Delete(Delete {});
-            match primitive.map_err(status)?.write::<DeleteResponse>(delete).await {
-                Err(error) if error.code() != ErrorCode::UnknownPrimitive => return Err(status(error)),
-                _ => {}
-            }
+            call.delete(kind).await?;
         }
         let Some(session) = &call.session else { return Ok(call.header(0)) };
         let (group, partition, session_id) = (String::new(), self.partition, session.id);
@@ -292,7 +300,11 @@ pub(super) struct Call {
     pub(super) services: UnaryService,
     pub(super) partition: u32,
     session: Option<Arc<Session>>,
-    name: Name,
+    /// The name that the client uses.
+    pub(super) name: Name,
+    kind: Option<PrimitiveKind>,
+    stored_name: Option<String>,
+    names: Arc<Names>,
     /// The highest index that the client has received.
     pub(super) index: u64,
     sequence: u64,
@@ -309,7 +321,55 @@ impl Call {
     /// The primitive of the call.
     pub(super) fn reference(&self) -> PrimitiveReference {
         let Name { name, namespace } = self.name.clone();
+        let name = self.stored_name.clone().unwrap_or(name);
         PrimitiveReference { name, application: namespace, ..PrimitiveReference::default() }
+    }
+
+    /// The primitive of a call that was not resolved.
+    pub(super) async fn find(&self) -> Result<PrimitiveReference, Status> {
+        let Some(kind) = self.kind else { return Ok(self.reference()) };
+        let resolve = || async {
+            match self.names.resolve(self, kind, &self.name.name).await {
+                // A full partition has no space for an alias. Waiting does not help.
+                Err(error) if error.code() == ErrorCode::ResourceExhausted => Ok(Err(status(error))),
+                resolved => resolved.map(Ok).map_err(status),
+            }
+        };
+        Ok(PrimitiveReference { name: until_available(self, resolve).await??, ..self.reference() })
+    }
+
+    /// Finds the name under which the primitive is stored, for [`Call::reference`].
+    async fn resolve(&mut self) -> Result<(), Status> {
+        self.stored_name = Some(self.find().await?.name);
+        Ok(())
+    }
+
+    /// A primitive on a partition, with the permissions and the deadline of this call.
+    pub(super) fn open_on(
+        &self,
+        partition: u32,
+        kind: PrimitiveKind,
+        reference: PrimitiveReference,
+    ) -> Result<Primitive, Error> {
+        self.primitives.open_on(partition, kind, reference)?.for_call(&self.metadata, &self.extensions)
+    }
+
+    /// Deletes the data of the primitive on this partition.
+    async fn delete(&mut self, kind: PrimitiveKind) -> Result<(), Status> {
+        self.stored_name = existing_alias(&*self, kind, &self.name.name).await.map_err(status)?;
+        let reference = self.reference();
+        let primitive = self.open_on(self.partition, kind, reference.clone()).map_err(status)?;
+        match primitive.write::<DeleteResponse>(Operation::Delete(Delete {})).await {
+            Err(error) if error.code() != ErrorCode::UnknownPrimitive => return Err(status(error)),
+            _ => {}
+        }
+        self.names.forget(self.application(), kind, &self.name.name);
+        if self.stored_name.is_some() {
+            // Other nodes still use the alias, so it must exist.
+            until_available(self, || async { self.create(kind, &reference.name).await.map_err(status) })
+                .await?;
+        }
+        if kind == PrimitiveKind::Election { self.remove_term().await } else { Ok(()) }
     }
 
     /// The ID of the session. 0 if there is none.

@@ -28,7 +28,7 @@ const fn status_of(has_changed: bool) -> ResponseStatus {
 
 service! { SetService for Set;
     async fn size(&self, request: Request<SizeRequest>) -> Result<Response<SizeResponse>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let len = synod::LenRequest { primitive: Some(call.reference()), partition: call.partition };
         let found = Set::len(&call.services, call.request(len)).await?;
         let (header, elements) = (call.header_of(&found), found.get_ref().elements);
@@ -86,14 +86,14 @@ service! { SetService for Set;
             let (primitive, partition) = (Some(call.reference()), call.partition);
             synod::WatchRequest { primitive, partition, after_position, ..Default::default() }
         };
-        let watch = Watch::start(call, after, |services, request| Set::watch(services, request)).await;
+        let watch = Watch::start(call, after, |services, request| Set::watch(services, request)).await?;
         Ok(watch.into_events(event))
     }
 
     type IterateStream = Events<IterateResponse>;
 
     async fn iterate(&self, request: Request<IterateRequest>) -> Result<Response<Self::IterateStream>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let list = || {
             let (primitive, partition) = (Some(call.reference()), call.partition);
             synod::ListRequest { primitive, partition, ..Default::default() }

@@ -74,7 +74,7 @@ service! { ValueService for Value;
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let (call, _) = self.query(request)?;
+        let (call, _) = self.query(request).await?;
         let (header, synod::GetResponse { value, version }) = call.value().await?;
         Ok(Response::new(GetResponse { header, value, version: signed(version) }))
     }
@@ -107,7 +107,7 @@ service! { ValueService for Value;
         let after = |call: &Call, after_position| {
             synod::WatchRequest { primitive: Some(call.reference()), after_position }
         };
-        let watch = Watch::start(call, after, |services, request| Value::watch(services, request)).await;
+        let watch = Watch::start(call, after, |services, request| Value::watch(services, request)).await?;
         Ok(watch.into_events(event))
     }
 }

@@ -2,7 +2,7 @@
 
 use futures::{FutureExt as _, StreamExt as _};
 use synod_client::map::Change;
-use synod_client::{ErrorCode, Map as Handle, Version, Versioned, Watched};
+use synod_client::{ErrorCode, Map as Handle, PrimitiveKind, Version, Versioned, Watched};
 use synod_proto::atomix_v4::countermap::v1::counter_map_server::CounterMap;
 use synod_proto::atomix_v4::countermap::v1::counter_maps_server::CounterMaps;
 use synod_proto::atomix_v4::countermap::v1::event::{Event as WireChange, Inserted, Removed, Updated};
@@ -11,11 +11,11 @@ use synod_proto::atomix_v4::v1::PrimitiveId;
 use tonic::{Request, Response, Status};
 
 use super::errors::{not_found, status};
-use super::request::{name, wait};
+use super::request::wait;
 use super::streams::{Responses, changes, size};
 use super::{Answer, Gateway, open_and_close};
 
-open_and_close!(CounterMaps, |group, name| async move { group.map(name).len().await }.boxed());
+open_and_close!(CounterMaps, Map, |group, name| async move { group.map(name).len().await }.boxed());
 
 fn number(value: &[u8]) -> Result<i64, Status> {
     let number = str::from_utf8(value).ok().and_then(|text| text.parse().ok());
@@ -74,13 +74,13 @@ fn is_outdated<T>(result: &synod_client::Result<T>) -> bool {
 }
 
 impl Gateway {
-    fn numbers(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.map(name(id))
+    async fn numbers(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.map(self.name(PrimitiveKind::Map, id).await?))
     }
 
     /// Adds to a number, and returns the one before. Clients send 0 if the program has set no difference.
     async fn add_to_number(&self, id: Option<PrimitiveId>, key: String, delta: i64) -> Result<i64, Status> {
-        let sum = self.numbers(id).increment(key, delta).await.map_err(status)?;
+        let sum = self.numbers(id).await?.increment(key, delta).await.map_err(status)?;
         Ok(sum.wrapping_sub(delta))
     }
 }
@@ -96,26 +96,27 @@ impl CounterMap for Gateway {
     }
 
     async fn size(&self, request: Request<SizeRequest>) -> Answer<SizeResponse> {
-        let entries = self.numbers(request.into_inner().id).len().await.map_err(status)?;
+        let entries = self.numbers(request.into_inner().id).await?.len().await.map_err(status)?;
         Ok(Response::new(SizeResponse { size: size(entries) }))
     }
 
     async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
         let SetRequest { id, key, value } = request.into_inner();
-        let written = self.numbers(id).put(key, value.to_string()).skip_if_equal().await.map_err(status)?;
+        let written =
+            self.numbers(id).await?.put(key, value.to_string()).skip_if_equal().await.map_err(status)?;
         let prev_value = written.previous.map(|previous| number(&previous.value)).transpose()?;
         Ok(Response::new(SetResponse { prev_value: prev_value.unwrap_or_default() }))
     }
 
     async fn insert(&self, request: Request<InsertRequest>) -> Answer<InsertResponse> {
         let InsertRequest { id, key, value } = request.into_inner();
-        self.numbers(id).insert(key, value.to_string()).await.map_err(status)?;
+        self.numbers(id).await?.insert(key, value.to_string()).await.map_err(status)?;
         Ok(Response::new(InsertResponse {}))
     }
 
     async fn update(&self, request: Request<UpdateRequest>) -> Answer<UpdateResponse> {
         let UpdateRequest { id, key, value, prev_value } = request.into_inner();
-        let map = self.numbers(id);
+        let map = self.numbers(id).await?;
         loop {
             let version = version_of(&map, &key, prev_value).await?;
             let updated = map.update(key.as_str(), value.to_string()).if_version(version).await;
@@ -142,13 +143,14 @@ impl CounterMap for Gateway {
 
     async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
         let GetRequest { id, key } = request.into_inner();
-        let found = self.numbers(id).get(key).await.map_err(status)?.ok_or_else(|| not_found("key"))?;
+        let found =
+            self.numbers(id).await?.get(key).await.map_err(status)?.ok_or_else(|| not_found("key"))?;
         Ok(Response::new(GetResponse { value: number(&found.value)? }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<RemoveResponse> {
         let RemoveRequest { id, key, prev_value } = request.into_inner();
-        let map = self.numbers(id);
+        let map = self.numbers(id).await?;
         loop {
             let version = version_of(&map, &key, prev_value).await?;
             let removed = map.remove(key.as_str()).if_version(version).await;
@@ -160,7 +162,7 @@ impl CounterMap for Gateway {
     }
 
     async fn clear(&self, request: Request<ClearRequest>) -> Answer<ClearResponse> {
-        self.numbers(request.into_inner().id).clear().await.map_err(status)?;
+        self.numbers(request.into_inner().id).await?.clear().await.map_err(status)?;
         Ok(Response::new(ClearResponse {}))
     }
 
@@ -168,14 +170,14 @@ impl CounterMap for Gateway {
         let wait = wait(&request, request.get_ref().timeout)?;
         let caller = self.caller(&request)?;
         let LockRequest { id, keys, .. } = request.into_inner();
-        self.lock_keys(caller, &name(id), keys, wait).await?;
+        self.lock_keys(caller, &self.name(PrimitiveKind::Map, id).await?, keys, wait).await?;
         Ok(Response::new(LockResponse {}))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
         let caller = self.caller(&request)?;
         let UnlockRequest { id, keys } = request.into_inner();
-        self.unlock_keys(caller, &name(id), keys).await?;
+        self.unlock_keys(caller, &self.name(PrimitiveKind::Map, id).await?, keys).await?;
         Ok(Response::new(UnlockResponse {}))
     }
 
@@ -183,18 +185,18 @@ impl CounterMap for Gateway {
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
         let EventsRequest { id, key } = request.into_inner();
-        let events = self.numbers(id).events();
+        let events = self.numbers(id).await?.events();
         let events = if key.is_empty() { events } else { events.key(key) }.await.map_err(status)?;
         let first = EventsResponse { event: Some(Event::default()) };
         let later = changes(events, |found| Ok(vec![event(found.change)?]));
-        self.stream(futures::stream::iter([Ok(first)]).chain(later))
+        self.event_stream(futures::stream::iter([Ok(first)]).chain(later))
     }
 
     type EntriesStream = Responses<EntriesResponse>;
 
     async fn entries(&self, request: Request<EntriesRequest>) -> Answer<Self::EntriesStream> {
         let EntriesRequest { id, watch } = request.into_inner();
-        let map = self.numbers(id);
+        let map = self.numbers(id).await?;
         if watch {
             let entry = |step: synod_client::Result<_>| step.map_err(status).map(watched).transpose();
             let entries = map.watch().filter_map(move |step| std::future::ready(entry(step)));

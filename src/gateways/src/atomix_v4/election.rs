@@ -1,8 +1,11 @@
 //! The services `LeaderElection` and `LeaderElections`.
 
-use futures::StreamExt as _;
-use synod_client::Election as Handle;
+use std::future::ready;
+
+use bytes::Bytes;
+use futures::{TryStreamExt as _, stream};
 use synod_client::election::Term as Found;
+use synod_client::{Election as Handle, Map, PrimitiveKind, Version};
 use synod_proto::atomix_v4::election::v1::leader_election_server::LeaderElection;
 use synod_proto::atomix_v4::election::v1::leader_elections_server::LeaderElections;
 use synod_proto::atomix_v4::election::v1::*;
@@ -11,18 +14,41 @@ use tonic::{Request, Response, Status};
 
 use super::errors::status;
 use super::ownership::Caller;
-use super::request::name;
 use super::streams::Responses;
 use super::{Answer, Gateway};
+use crate::atomix::terms::{self, LastTerm};
 
-/// A client, with the name of its candidate if the program has set none. The client knows this candidate by an empty name.
-#[derive(Clone)]
-struct Candidates {
-    caller: Caller,
-    unnamed: String,
+/// The entry of an election in the map of terms.
+struct StoredTerm {
+    map: Map,
+    key: String,
 }
 
-impl Candidates {
+impl terms::Entry for StoredTerm {
+    async fn get(&self) -> Result<Option<(Bytes, u64)>, Status> {
+        let found = self.map.get(&self.key).await.map_err(status)?;
+        Ok(found.map(|found| (found.value, found.version.get())))
+    }
+
+    async fn put(&self, value: Bytes, version: Option<u64>) -> Result<(), Status> {
+        let written = match version {
+            Some(version) => self.map.put(&self.key, value).if_version(Version(version)).await.map(drop),
+            None => self.map.insert(&self.key, value).await.map(drop),
+        };
+        written.map_err(status)
+    }
+}
+
+/// An election, as one call of a client sees it.
+struct View {
+    election: Handle,
+    /// The name of the client's candidate if the program has set none. The client knows this candidate by an empty name.
+    unnamed: String,
+    stored: StoredTerm,
+    last: LastTerm,
+}
+
+impl View {
     fn to_group(&self, candidate: String) -> String {
         if candidate.is_empty() { self.unnamed.clone() } else { candidate }
     }
@@ -31,22 +57,28 @@ impl Candidates {
         if candidate == self.unnamed { String::new() } else { candidate }
     }
 
-    fn term(&self, Found { id, leader, queue }: Found) -> Option<Term> {
+    async fn term(&mut self, Found { id, leader, queue }: Found) -> Option<Term> {
         let leader = self.to_client(leader.unwrap_or_default());
         let candidates = queue.into_iter().map(|candidate| self.to_client(candidate)).collect();
-        Some(Term { term: id.get(), leader, candidates })
+        Some(Term { term: self.last.report(&self.stored, id.get()).await, leader, candidates })
     }
 }
 
 impl Gateway {
-    fn election(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.election(name(id))
+    async fn election(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.election(self.name(PrimitiveKind::Election, id).await?))
     }
 
-    fn candidates<T>(&self, request: &Request<T>, id: Option<&PrimitiveId>) -> Result<Candidates, Status> {
-        let caller = self.caller(request)?;
-        let election = id.map_or("", |id| &id.name);
-        Ok(Candidates { caller, unnamed: self.ownership.unnamed_candidate(caller, election) })
+    async fn view(&self, caller: Caller, id: Option<PrimitiveId>) -> Result<View, Status> {
+        let election = self.election(id).await?;
+        let stored = StoredTerm { map: self.group.map(terms::MAP), key: election.name().to_owned() };
+        let last = LastTerm::read(&stored).await?;
+        Ok(View {
+            unnamed: self.ownership.unnamed_candidate(caller, election.name()),
+            election,
+            stored,
+            last,
+        })
     }
 }
 
@@ -54,7 +86,7 @@ impl Gateway {
 impl LeaderElections for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         let caller = self.caller(&request)?;
-        let election = self.election(request.into_inner().id);
+        let election = self.election(request.into_inner().id).await?;
         election.get().await.map_err(status)?;
         self.ownership.opened(caller, &format!("election/{}", election.name()))?;
         Ok(Response::new(CreateResponse { config: Some(Config::default()) }))
@@ -63,7 +95,7 @@ impl LeaderElections for Gateway {
     /// Withdraws the candidates of this connection, if the client has closed the election as often as it has opened it.
     async fn close(&self, request: Request<CloseRequest>) -> Answer<CloseResponse> {
         let caller = self.caller(&request)?;
-        let election = name(request.into_inner().id);
+        let election = self.name(PrimitiveKind::Election, request.into_inner().id).await?;
         if self.ownership.closed(caller, &format!("election/{election}")) {
             for candidacy in self.ownership.take_candidates(caller, &election, None) {
                 candidacy.withdraw().await.map_err(status)?;
@@ -76,11 +108,10 @@ impl LeaderElections for Gateway {
 /// Implements calls that change the place of a candidate.
 macro_rules! changes {
     ($self:ident, $request:ident, $change:ident, $Response:ident) => {{
-        let candidates = $self.candidates(&$request, $request.get_ref().id.as_ref())?;
-        let request = $request.into_inner();
-        let candidate = candidates.to_group(request.candidate);
-        let term = $self.election(request.id).$change(candidate).await.map_err(status)?;
-        Ok(Response::new($Response { term: candidates.term(term) }))
+        let (caller, request) = ($self.caller(&$request)?, $request.into_inner());
+        let mut view = $self.view(caller, request.id).await?;
+        let term = view.election.$change(view.to_group(request.candidate)).await.map_err(status)?;
+        Ok(Response::new($Response { term: view.term(term).await }))
     }};
 }
 
@@ -96,10 +127,10 @@ impl LeaderElection for Gateway {
 
     /// Waits while another client has a candidate with this name.
     async fn enter(&self, request: Request<EnterRequest>) -> Answer<EnterResponse> {
-        let candidates = self.candidates(&request, request.get_ref().id.as_ref())?;
+        let caller = self.caller(&request)?;
         let EnterRequest { id, candidate } = request.into_inner();
-        let (election, candidate) = (self.election(id), candidates.to_group(candidate));
-        let caller = candidates.caller;
+        let mut view = self.view(caller, id).await?;
+        let (election, candidate) = (&view.election, view.to_group(candidate));
         let term = if self.ownership.has_candidate(caller, election.name(), &candidate).await {
             election.get().await.map_err(status)?
         } else {
@@ -108,19 +139,19 @@ impl LeaderElection for Gateway {
             self.ownership.add_candidate(caller, election.name(), candidacy)?;
             term
         };
-        Ok(Response::new(EnterResponse { term: candidates.term(term) }))
+        Ok(Response::new(EnterResponse { term: view.term(term).await }))
     }
 
     async fn withdraw(&self, request: Request<WithdrawRequest>) -> Answer<WithdrawResponse> {
-        let candidates = self.candidates(&request, request.get_ref().id.as_ref())?;
+        let caller = self.caller(&request)?;
         let WithdrawRequest { id, candidate } = request.into_inner();
-        let (election, candidate) = (self.election(id), candidates.to_group(candidate));
-        for candidacy in self.ownership.take_candidates(candidates.caller, election.name(), Some(&candidate))
-        {
+        let mut view = self.view(caller, id).await?;
+        let (election, candidate) = (&view.election, view.to_group(candidate));
+        for candidacy in self.ownership.take_candidates(caller, election.name(), Some(&candidate)) {
             candidacy.withdraw().await.map_err(status)?;
         }
         let term = election.get().await.map_err(status)?;
-        Ok(Response::new(WithdrawResponse { term: candidates.term(term) }))
+        Ok(Response::new(WithdrawResponse { term: view.term(term).await }))
     }
 
     async fn anoint(&self, request: Request<AnointRequest>) -> Answer<AnointResponse> {
@@ -140,22 +171,24 @@ impl LeaderElection for Gateway {
     }
 
     async fn get_term(&self, request: Request<GetTermRequest>) -> Answer<GetTermResponse> {
-        let candidates = self.candidates(&request, request.get_ref().id.as_ref())?;
-        let term = self.election(request.into_inner().id).get().await.map_err(status)?;
-        Ok(Response::new(GetTermResponse { term: candidates.term(term) }))
+        let caller = self.caller(&request)?;
+        let mut view = self.view(caller, request.into_inner().id).await?;
+        let term = view.election.get().await.map_err(status)?;
+        Ok(Response::new(GetTermResponse { term: view.term(term).await }))
     }
 
     type WatchStream = Responses<WatchResponse>;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Answer<Self::WatchStream> {
-        let candidates = self.candidates(&request, request.get_ref().id.as_ref())?;
-        let terms = self.election(request.into_inner().id).watch();
-        // Before the first leader, there is nothing to report.
-        let terms = terms.skip_while(|term| {
-            let is_empty = term.as_ref().is_ok_and(|term| term.leader.is_none());
-            std::future::ready(is_empty)
+        let caller = self.caller(&request)?;
+        let view = self.view(caller, request.into_inner().id).await?;
+        let terms = stream::try_unfold((view.election.watch(), view), |(mut terms, mut view)| async move {
+            let Some(term) = terms.try_next().await.map_err(status)? else { return Ok(None) };
+            Ok(Some((WatchResponse { term: view.term(term).await }, (terms, view))))
         });
-        let response = move |term| WatchResponse { term: candidates.term(term) };
-        self.stream(terms.map(move |term| term.map(&response).map_err(status)))
+        // Before the first leader, there is nothing to report.
+        self.stream(
+            terms.try_filter(|response| ready(response.term.as_ref().is_some_and(|term| term.term > 0))),
+        )
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use synod_client::indexed_map::{Change, Entry as Found, EntryId};
-use synod_client::{Event as Happened, IndexedMap as Handle, Version};
+use synod_client::{Event as Happened, IndexedMap as Handle, PrimitiveKind, Version};
 use synod_proto::atomix_v4::indexedmap::v1::event::{Event as WireChange, Inserted, Removed, Updated};
 use synod_proto::atomix_v4::indexedmap::v1::indexed_map_server::IndexedMap;
 use synod_proto::atomix_v4::indexedmap::v1::indexed_maps_server::IndexedMaps;
@@ -14,11 +14,12 @@ use tonic::{Request, Response, Status};
 
 use super::copies::{Budget, Copied};
 use super::errors::{not_found, status};
-use super::request::{name, ttl};
+use super::request::ttl;
 use super::streams::{Responses, changes, size};
 use super::{Answer, Gateway, open_and_close};
 
-open_and_close!(IndexedMaps, |group, name| async move { group.indexed_map(name).len().await }.boxed());
+open_and_close!(IndexedMaps, IndexedMap, |group, name| async move { group.indexed_map(name).len().await }
+    .boxed());
 
 fn versioned(Found { value, version, .. }: &Found) -> Option<VersionedValue> {
     Some(VersionedValue { value: value.clone(), version: version.get() })
@@ -119,8 +120,8 @@ impl Copy {
 }
 
 impl Gateway {
-    fn indexed_map(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.indexed_map(name(id))
+    async fn indexed_map(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.indexed_map(self.name(PrimitiveKind::IndexedMap, id).await?))
     }
 }
 
@@ -135,13 +136,13 @@ impl IndexedMap for Gateway {
     }
 
     async fn size(&self, request: Request<SizeRequest>) -> Answer<SizeResponse> {
-        let entries = self.indexed_map(request.into_inner().id).len().await.map_err(status)?;
+        let entries = self.indexed_map(request.into_inner().id).await?.len().await.map_err(status)?;
         Ok(Response::new(SizeResponse { size: size(entries) }))
     }
 
     async fn append(&self, request: Request<AppendRequest>) -> Answer<AppendResponse> {
         let AppendRequest { id, key, value, ttl: time } = request.into_inner();
-        let mut append = self.indexed_map(id).append(key, value);
+        let mut append = self.indexed_map(id).await?.append(key, value);
         if let Some(ttl) = ttl(time)? {
             append = append.ttl(ttl);
         }
@@ -150,7 +151,7 @@ impl IndexedMap for Gateway {
 
     async fn update(&self, request: Request<UpdateRequest>) -> Answer<UpdateResponse> {
         let UpdateRequest { id, key, index, value, ttl: time, prev_version } = request.into_inner();
-        let map = self.indexed_map(id);
+        let map = self.indexed_map(id).await?;
         let mut update = map.update(select(&map, key, index).await?, value);
         if let Some(ttl) = ttl(time)? {
             update = update.ttl(ttl);
@@ -167,36 +168,36 @@ impl IndexedMap for Gateway {
         if key.is_empty() && index == 0 {
             return Err(not_found("entry"));
         }
-        let map = self.indexed_map(id);
+        let map = self.indexed_map(id).await?;
         let found = map.get(select(&map, key, index).await?).await.map_err(status)?;
         Ok(Response::new(GetResponse { entry: existing(found)? }))
     }
 
     async fn first_entry(&self, request: Request<FirstEntryRequest>) -> Answer<FirstEntryResponse> {
-        let found = self.indexed_map(request.into_inner().id).first().await.map_err(status)?;
+        let found = self.indexed_map(request.into_inner().id).await?.first().await.map_err(status)?;
         Ok(Response::new(FirstEntryResponse { entry: existing(found)? }))
     }
 
     async fn last_entry(&self, request: Request<LastEntryRequest>) -> Answer<LastEntryResponse> {
-        let found = self.indexed_map(request.into_inner().id).last().await.map_err(status)?;
+        let found = self.indexed_map(request.into_inner().id).await?.last().await.map_err(status)?;
         Ok(Response::new(LastEntryResponse { entry: existing(found)? }))
     }
 
     async fn prev_entry(&self, request: Request<PrevEntryRequest>) -> Answer<PrevEntryResponse> {
         let PrevEntryRequest { id, index } = request.into_inner();
-        let found = self.indexed_map(id).last_before(index).await.map_err(status)?;
+        let found = self.indexed_map(id).await?.last_before(index).await.map_err(status)?;
         Ok(Response::new(PrevEntryResponse { entry: existing(found)? }))
     }
 
     async fn next_entry(&self, request: Request<NextEntryRequest>) -> Answer<NextEntryResponse> {
         let NextEntryRequest { id, index } = request.into_inner();
-        let found = self.indexed_map(id).next_after(index).await.map_err(status)?;
+        let found = self.indexed_map(id).await?.next_after(index).await.map_err(status)?;
         Ok(Response::new(NextEntryResponse { entry: existing(found)? }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<RemoveResponse> {
         let RemoveRequest { id, key, index, prev_version } = request.into_inner();
-        let map = self.indexed_map(id);
+        let map = self.indexed_map(id).await?;
         let mut remove = map.remove(select(&map, key, index).await?);
         if prev_version > 0 {
             remove = remove.if_version(Version(prev_version));
@@ -205,7 +206,7 @@ impl IndexedMap for Gateway {
     }
 
     async fn clear(&self, request: Request<ClearRequest>) -> Answer<ClearResponse> {
-        self.indexed_map(request.into_inner().id).clear().await.map_err(status)?;
+        self.indexed_map(request.into_inner().id).await?.clear().await.map_err(status)?;
         Ok(Response::new(ClearResponse {}))
     }
 
@@ -213,21 +214,21 @@ impl IndexedMap for Gateway {
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
         let EventsRequest { id, key } = request.into_inner();
-        let map = self.indexed_map(id);
+        let map = self.indexed_map(id).await?;
         let events = if key.is_empty() { map.events() } else { map.events().key(key.as_str()) };
         let events = events.await.map_err(status)?;
         let mut copy = Copy::read(&self.copies, &map, &key).await?;
         let response = |event| EventsResponse { event: Some(event) };
         let later =
             changes(events, move |change| Ok(copy.apply(change)?.into_iter().map(response).collect()));
-        self.stream(stream::iter([Ok(response(Event::default()))]).chain(later))
+        self.event_stream(stream::iter([Ok(response(Event::default()))]).chain(later))
     }
 
     type EntriesStream = Responses<EntriesResponse>;
 
     async fn entries(&self, request: Request<EntriesRequest>) -> Answer<Self::EntriesStream> {
         let EntriesRequest { id, watch } = request.into_inner();
-        let map = self.indexed_map(id);
+        let map = self.indexed_map(id).await?;
         let response = |found: &Found| EntriesResponse { entry: entry(found) };
         if !watch {
             return self.stream(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use synod_client::list::Change;
-use synod_client::{Event as Happened, List as Handle, Version};
+use synod_client::{Event as Happened, List as Handle, PrimitiveKind, Version};
 use synod_proto::atomix_v4::list::v1::event::{Event as WireChange, Inserted, Removed, Updated};
 use synod_proto::atomix_v4::list::v1::list_server::List;
 use synod_proto::atomix_v4::list::v1::lists_server::Lists;
@@ -13,14 +13,13 @@ use tonic::{Request, Response, Status};
 
 use super::copies::{Budget, Copied};
 use super::errors::{not_found, status};
-use super::request::name;
 use super::streams::{Responses, changes, size};
 use super::{Answer, Gateway, open_and_close};
 
 /// How often a list is read again, because it has changed in between.
 const ATTEMPTS: usize = 10;
 
-open_and_close!(Lists, |group, name| async move { group.list(name).len().await }.boxed());
+open_and_close!(Lists, List, |group, name| async move { group.list(name).len().await }.boxed());
 
 fn value(value: Bytes) -> Option<Value> {
     Some(Value { value })
@@ -124,8 +123,8 @@ impl Copy {
 }
 
 impl Gateway {
-    fn list(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.list(name(id))
+    async fn list(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.list(self.name(PrimitiveKind::List, id).await?))
     }
 }
 
@@ -140,44 +139,44 @@ impl List for Gateway {
     }
 
     async fn size(&self, request: Request<SizeRequest>) -> Answer<SizeResponse> {
-        let values = self.list(request.into_inner().id).len().await.map_err(status)?;
+        let values = self.list(request.into_inner().id).await?.len().await.map_err(status)?;
         Ok(Response::new(SizeResponse { size: size(values) }))
     }
 
     async fn append(&self, request: Request<AppendRequest>) -> Answer<AppendResponse> {
         let AppendRequest { id, value } = request.into_inner();
-        self.list(id).append([value.unwrap_or_default().value]).await.map_err(status)?;
+        self.list(id).await?.append([value.unwrap_or_default().value]).await.map_err(status)?;
         Ok(Response::new(AppendResponse {}))
     }
 
     async fn insert(&self, request: Request<InsertRequest>) -> Answer<InsertResponse> {
         let InsertRequest { id, index, value } = request.into_inner();
         let value = value.unwrap_or_default().value;
-        self.list(id).insert(index.into(), [value.clone()]).await.map_err(status)?;
+        self.list(id).await?.insert(index.into(), [value.clone()]).await.map_err(status)?;
         Ok(Response::new(InsertResponse { item: item(index, value) }))
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
         let GetRequest { id, index } = request.into_inner();
-        let found = self.list(id).get(index.into()).await.map_err(status)?;
+        let found = self.list(id).await?.get(index.into()).await.map_err(status)?;
         Ok(Response::new(GetResponse { item: item(index, found.ok_or_else(|| not_found("index"))?) }))
     }
 
     async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
         let SetRequest { id, index, value } = request.into_inner();
         let value = value.unwrap_or_default().value;
-        self.list(id).set(index.into(), value.clone()).await.map_err(status)?;
+        self.list(id).await?.set(index.into(), value.clone()).await.map_err(status)?;
         Ok(Response::new(SetResponse { item: item(index, value) }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<RemoveResponse> {
         let RemoveRequest { id, index } = request.into_inner();
-        let removed = self.list(id).remove(index.into()).await.map_err(status)?;
+        let removed = self.list(id).await?.remove(index.into()).await.map_err(status)?;
         Ok(Response::new(RemoveResponse { item: item(index, removed) }))
     }
 
     async fn clear(&self, request: Request<ClearRequest>) -> Answer<ClearResponse> {
-        self.list(request.into_inner().id).clear().await.map_err(status)?;
+        self.list(request.into_inner().id).await?.clear().await.map_err(status)?;
         Ok(Response::new(ClearResponse {}))
     }
 
@@ -185,7 +184,7 @@ impl List for Gateway {
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
         let EventsRequest { id, replay } = request.into_inner();
-        let list = self.list(id);
+        let list = self.list(id).await?;
         let events = list.events().await.map_err(status)?;
         let mut copy = Copy::read(&self.copies, &list).await?;
         let replayed = if replay { copy.values.clone() } else { Vec::new() };
@@ -194,14 +193,14 @@ impl List for Gateway {
         let response = |event| EventsResponse { event: Some(event) };
         let later =
             changes(events, move |change| Ok(copy.apply(change)?.into_iter().map(response).collect()));
-        self.stream(stream::iter(first).map(move |event| Ok(response(event))).chain(later))
+        self.event_stream(stream::iter(first).map(move |event| Ok(response(event))).chain(later))
     }
 
     type ItemsStream = Responses<ItemsResponse>;
 
     async fn items(&self, request: Request<ItemsRequest>) -> Answer<Self::ItemsStream> {
         let ItemsRequest { id, watch } = request.into_inner();
-        let list = self.list(id);
+        let list = self.list(id).await?;
         let response = |(index, value)| ItemsResponse { item: item(index, value) };
         if !watch {
             let values = list.values(0).enumerate();

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_client::ErrorCode;
 use synod_client::lock::Guard;
+use synod_client::{ErrorCode, PrimitiveKind};
 use synod_proto::atomix_v4::lock::v1::lock_server::Lock;
 use synod_proto::atomix_v4::lock::v1::locks_server::Locks;
 use synod_proto::atomix_v4::lock::v1::*;
@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::errors::{not_found, status};
 use super::ownership::Caller;
-use super::request::{name, wait};
+use super::request::wait;
 use super::{Answer, Gateway};
 
 /// The name of the lock for a key.
@@ -82,7 +82,7 @@ impl Gateway {
 impl Locks for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         let caller = self.caller(&request)?;
-        let name = name(request.into_inner().id);
+        let name = self.name(PrimitiveKind::Lock, request.into_inner().id).await?;
         self.group.lock(&name).status().await.map_err(status)?;
         self.ownership.opened(caller, &format!("lock/{name}"))?;
         Ok(Response::new(CreateResponse { config: Some(Config {}) }))
@@ -91,7 +91,7 @@ impl Locks for Gateway {
     /// Releases the lock, if it belongs to this connection, and the client has closed it as often as it has opened it.
     async fn close(&self, request: Request<CloseRequest>) -> Answer<CloseResponse> {
         let caller = self.caller(&request)?;
-        let name = name(request.into_inner().id);
+        let name = self.name(PrimitiveKind::Lock, request.into_inner().id).await?;
         if self.ownership.closed(caller, &format!("lock/{name}"))
             && let Some(guard) = self.ownership.take_own_lock(caller, &name)
         {
@@ -118,7 +118,8 @@ impl Lock for Gateway {
     async fn lock(&self, request: Request<LockRequest>) -> Answer<LockResponse> {
         let wait = wait(&request, request.get_ref().timeout)?;
         let caller = self.caller(&request)?;
-        let guard = self.acquire(&name(request.into_inner().id), wait).await?;
+        let guard =
+            self.acquire(&self.name(PrimitiveKind::Lock, request.into_inner().id).await?, wait).await?;
         let version = guard.fence().get();
         self.ownership.add_lock(caller, guard)?;
         Ok(Response::new(LockResponse { version }))
@@ -126,12 +127,17 @@ impl Lock for Gateway {
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
         let caller = self.caller(&request)?;
-        self.release(caller, &name(request.into_inner().id)).await?;
+        self.release(caller, &self.name(PrimitiveKind::Lock, request.into_inner().id).await?).await?;
         Ok(Response::new(UnlockResponse {}))
     }
 
     async fn get_lock(&self, request: Request<GetLockRequest>) -> Answer<GetLockResponse> {
-        let lock = self.group.lock(name(request.into_inner().id)).status().await.map_err(status)?;
+        let lock = self
+            .group
+            .lock(self.name(PrimitiveKind::Lock, request.into_inner().id).await?)
+            .status()
+            .await
+            .map_err(status)?;
         let holder = lock.holders.first().ok_or_else(|| not_found("holder of the lock"))?;
         Ok(Response::new(GetLockResponse { version: holder.fence.get() }))
     }

@@ -2,7 +2,7 @@
 
 use futures::{FutureExt as _, StreamExt as _};
 use synod_client::map::{Change, Entry as Found, Transaction, TransactionResult};
-use synod_client::{Map as Handle, Version, Versioned, Watched};
+use synod_client::{Map as Handle, PrimitiveKind, Version, Versioned, Watched};
 use synod_proto::atomix_v4::map::v1::commit_request::operation::Operation as What;
 use synod_proto::atomix_v4::map::v1::commit_request::{self, Operation};
 use synod_proto::atomix_v4::map::v1::commit_response::result::Result as Done;
@@ -15,11 +15,11 @@ use synod_proto::atomix_v4::v1::PrimitiveId;
 use tonic::{Request, Response, Status};
 
 use super::errors::{not_found, status};
-use super::request::{name, ttl, wait};
+use super::request::{ttl, wait};
 use super::streams::{Responses, events, size};
 use super::{Answer, Gateway, open_and_close};
 
-open_and_close!(Maps, |group, name| async move { group.map(name).len().await }.boxed());
+open_and_close!(Maps, Map, |group, name| async move { group.map(name).len().await }.boxed());
 
 fn versioned(Versioned { value, version }: Versioned) -> VersionedValue {
     VersionedValue { value, version: version.get() }
@@ -101,8 +101,8 @@ fn result(kind: &What, TransactionResult { version, previous }: TransactionResul
 }
 
 impl Gateway {
-    fn map(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.map(name(id))
+    async fn map(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.map(self.name(PrimitiveKind::Map, id).await?))
     }
 }
 
@@ -117,13 +117,13 @@ impl Map for Gateway {
     }
 
     async fn size(&self, request: Request<SizeRequest>) -> Answer<SizeResponse> {
-        let entries = self.map(request.into_inner().id).len().await.map_err(status)?;
+        let entries = self.map(request.into_inner().id).await?.len().await.map_err(status)?;
         Ok(Response::new(SizeResponse { size: size(entries) }))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Answer<PutResponse> {
         let PutRequest { id, key, value, ttl: time, prev_version } = request.into_inner();
-        let mut put = self.map(id).put(key, value).skip_if_equal();
+        let mut put = self.map(id).await?.put(key, value).skip_if_equal();
         if let Some(ttl) = ttl(time)? {
             put = put.ttl(ttl);
         }
@@ -137,7 +137,7 @@ impl Map for Gateway {
 
     async fn insert(&self, request: Request<InsertRequest>) -> Answer<InsertResponse> {
         let InsertRequest { id, key, value, ttl: time } = request.into_inner();
-        let mut insert = self.map(id).insert(key, value);
+        let mut insert = self.map(id).await?.insert(key, value);
         if let Some(ttl) = ttl(time)? {
             insert = insert.ttl(ttl);
         }
@@ -146,7 +146,7 @@ impl Map for Gateway {
 
     async fn update(&self, request: Request<UpdateRequest>) -> Answer<UpdateResponse> {
         let UpdateRequest { id, key, value, ttl: time, prev_version } = request.into_inner();
-        let mut update = self.map(id).update(key, value);
+        let mut update = self.map(id).await?.update(key, value);
         if let Some(ttl) = ttl(time)? {
             update = update.ttl(ttl);
         }
@@ -160,13 +160,13 @@ impl Map for Gateway {
 
     async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
         let GetRequest { id, key } = request.into_inner();
-        let found = self.map(id).get(key).await.map_err(status)?.ok_or_else(|| not_found("key"))?;
+        let found = self.map(id).await?.get(key).await.map_err(status)?.ok_or_else(|| not_found("key"))?;
         Ok(Response::new(GetResponse { value: Some(versioned(found)) }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<RemoveResponse> {
         let RemoveRequest { id, key, prev_version } = request.into_inner();
-        let mut remove = self.map(id).remove(key);
+        let mut remove = self.map(id).await?.remove(key);
         if prev_version > 0 {
             remove = remove.if_version(Version(prev_version));
         }
@@ -175,7 +175,7 @@ impl Map for Gateway {
     }
 
     async fn clear(&self, request: Request<ClearRequest>) -> Answer<ClearResponse> {
-        self.map(request.into_inner().id).clear().await.map_err(status)?;
+        self.map(request.into_inner().id).await?.clear().await.map_err(status)?;
         Ok(Response::new(ClearResponse {}))
     }
 
@@ -183,14 +183,14 @@ impl Map for Gateway {
         let wait = wait(&request, request.get_ref().timeout)?;
         let caller = self.caller(&request)?;
         let LockRequest { id, keys, .. } = request.into_inner();
-        self.lock_keys(caller, &name(id), keys, wait).await?;
+        self.lock_keys(caller, &self.name(PrimitiveKind::Map, id).await?, keys, wait).await?;
         Ok(Response::new(LockResponse {}))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
         let caller = self.caller(&request)?;
         let UnlockRequest { id, keys } = request.into_inner();
-        self.unlock_keys(caller, &name(id), keys).await?;
+        self.unlock_keys(caller, &self.name(PrimitiveKind::Map, id).await?, keys).await?;
         Ok(Response::new(UnlockResponse {}))
     }
 
@@ -198,17 +198,17 @@ impl Map for Gateway {
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
         let EventsRequest { id, key } = request.into_inner();
-        let changes = self.map(id).events();
+        let changes = self.map(id).await?.events();
         let changes = if key.is_empty() { changes } else { changes.key(key) };
         let first = EventsResponse { event: Some(Event::default()) };
-        self.stream(events(first, changes.await.map_err(status)?, event))
+        self.event_stream(events(first, changes.await.map_err(status)?, event))
     }
 
     type EntriesStream = Responses<EntriesResponse>;
 
     async fn entries(&self, request: Request<EntriesRequest>) -> Answer<Self::EntriesStream> {
         let EntriesRequest { id, watch } = request.into_inner();
-        let map = self.map(id);
+        let map = self.map(id).await?;
         if watch {
             let entry = |step: synod_client::Result<_>| step.map(watched).map_err(status).transpose();
             self.stream(map.watch().filter_map(move |step| std::future::ready(entry(step))))
@@ -220,7 +220,7 @@ impl Map for Gateway {
     async fn commit(&self, request: Request<CommitRequest>) -> Answer<CommitResponse> {
         let CommitRequest { id, operations } = request.into_inner();
         let kinds: Vec<_> = operations.iter().filter_map(|operation| operation.operation.clone()).collect();
-        let transaction = operations.into_iter().try_fold(self.map(id).transaction(), operate)?;
+        let transaction = operations.into_iter().try_fold(self.map(id).await?.transaction(), operate)?;
         let results = transaction.commit().await.map_err(status)?;
         let results = kinds.iter().zip(results).map(|(kind, done)| result(kind, done)).collect();
         Ok(Response::new(CommitResponse { results }))

@@ -11,6 +11,7 @@
 //!
 //! Invariants:
 //! - Clients retry after UNAVAILABLE. So this code means that the request was not executed.
+//! - Clients also open a stream again after UNAVAILABLE. So a stream of events never ends with this code.
 //! - A lock or candidate is released as soon as the program that owns it has ended, but not when it only closes an idle
 //!   connection.
 //! - Clients never cache: the gateway tells them so, because their caches can return removed entries.
@@ -30,6 +31,7 @@ mod list;
 mod lock;
 mod map;
 mod multimap;
+mod names;
 mod ownership;
 mod request;
 mod runtime;
@@ -49,7 +51,7 @@ use futures::StreamExt as _;
 use synod_client::Group;
 use synod_proto::atomix_v4 as wire;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tonic::service::RoutesBuilder;
 use tonic::{Response, Status};
 
@@ -57,6 +59,7 @@ use self::connection::Tracked;
 use self::copies::Budget;
 use self::ownership::Ownership;
 use self::runtime::Stores;
+use crate::atomix::names::Names;
 
 pub use self::health::serve as serve_health;
 pub use self::source::is_from_group;
@@ -87,6 +90,8 @@ struct Gateway {
     stores: Stores,
     streams: Arc<Semaphore>,
     copies: Budget,
+    names: Names,
+    stopping: watch::Sender<bool>,
 }
 
 impl Gateway {
@@ -97,21 +102,23 @@ impl Gateway {
             stores: Stores::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             copies: Budget::default(),
+            names: Names::default(),
+            stopping: watch::Sender::new(false),
         }
     }
 }
 
-/// Implements the service that opens and closes primitives of one type. To open one reads it, which fails if the name belongs
-/// to another type.
+/// Implements the service that opens and closes primitives of one type. To open one reads it, which fails if the client cannot
+/// use it.
 macro_rules! open_and_close {
-    ($Service:ident, $read:expr) => {
+    ($Service:ident, $Kind:ident, $read:expr) => {
         #[tonic::async_trait]
         impl $Service for $crate::atomix_v4::Gateway {
             async fn create(
                 &self,
                 request: tonic::Request<CreateRequest>,
             ) -> $crate::atomix_v4::Answer<CreateResponse> {
-                let name = $crate::atomix_v4::request::name(request.into_inner().id);
+                let name = self.name(synod_client::PrimitiveKind::$Kind, request.into_inner().id).await?;
                 let read: fn(synod_client::Group, String) -> futures::future::BoxFuture<'static, _> = $read;
                 read(self.group.clone(), name).await.map_err($crate::atomix_v4::errors::status)?;
                 let response = CreateResponse { config: Some(Config::default()) };
@@ -168,8 +175,7 @@ pub async fn serve(
         topic: topic_server::TopicServer, topics_server::TopicsServer;
         value: value_server::ValueServer, values_server::ValuesServer;
     }
-    routes.add_service(wire::v1::runtime_server::RuntimeServer::from_arc(gateway));
-    let (stopping, stopped) = tokio::sync::oneshot::channel::<()>();
+    routes.add_service(wire::v1::runtime_server::RuntimeServer::from_arc(gateway.clone()));
     let server = synod_node::grpc_server()
         .max_concurrent_streams(CALLS_MAX)
         .http2_keepalive_interval(Some(PING_INTERVAL))
@@ -177,11 +183,11 @@ pub async fn serve(
         .add_routes(routes.routes())
         .serve_with_incoming_shutdown(connections, async {
             stop.await;
-            drop(stopping);
+            gateway.stopping.send_replace(true);
         });
-    // Streams of changes never end by themselves.
+    // Watches and requests for locks do not end by themselves.
     let time_limit = async {
-        let _ = stopped.await;
+        let _ = gateway.stopping.subscribe().wait_for(|stopping| *stopping).await;
         tokio::time::sleep(STOP_TIMEOUT).await;
     };
     tokio::select! {

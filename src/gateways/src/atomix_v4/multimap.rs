@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use synod_client::multimap::Change;
-use synod_client::{Event as Happened, MultiMap as Handle};
+use synod_client::{Event as Happened, MultiMap as Handle, PrimitiveKind};
 use synod_proto::atomix_v4::multimap::v1::event::{Added, Event as WireChange, Removed};
 use synod_proto::atomix_v4::multimap::v1::multi_map_server::MultiMap;
 use synod_proto::atomix_v4::multimap::v1::multi_maps_server::MultiMaps;
@@ -14,7 +14,6 @@ use tonic::{Request, Response, Status};
 
 use super::copies::Copied;
 use super::errors::{not_found, status};
-use super::request::name;
 use super::streams::{Responses, changes, size};
 use super::{Answer, Gateway, open_and_close};
 
@@ -27,7 +26,7 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// Number of keys that are read at the same time.
 const READS: usize = 16;
 
-open_and_close!(MultiMaps, |group, name| async move { group.multimap(name).len().await }.boxed());
+open_and_close!(MultiMaps, MultiMap, |group, name| async move { group.multimap(name).len().await }.boxed());
 
 /// All values of a key.
 async fn values(map: &Handle, key: &str) -> Result<Vec<String>, Status> {
@@ -114,8 +113,8 @@ impl Copy {
 }
 
 impl Gateway {
-    fn multimap(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.multimap(name(id))
+    async fn multimap(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.multimap(self.name(PrimitiveKind::MultiMap, id).await?))
     }
 
     /// Copies a key, or all keys.
@@ -151,13 +150,13 @@ impl MultiMap for Gateway {
     }
 
     async fn size(&self, request: Request<SizeRequest>) -> Answer<SizeResponse> {
-        let keys = self.multimap(request.into_inner().id).len().await.map_err(status)?;
+        let keys = self.multimap(request.into_inner().id).await?.len().await.map_err(status)?;
         Ok(Response::new(SizeResponse { size: size(keys) }))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Answer<PutResponse> {
         let PutRequest { id, key, value } = request.into_inner();
-        let is_new = add(&self.multimap(id), &key, &[value]).await?;
+        let is_new = add(&self.multimap(id).await?, &key, &[value]).await?;
         if is_new {
             Ok(Response::new(PutResponse {}))
         } else {
@@ -167,13 +166,13 @@ impl MultiMap for Gateway {
 
     async fn put_all(&self, request: Request<PutAllRequest>) -> Answer<PutAllResponse> {
         let PutAllRequest { id, key, values } = request.into_inner();
-        let updated = add(&self.multimap(id), &key, &values).await?;
+        let updated = add(&self.multimap(id).await?, &key, &values).await?;
         Ok(Response::new(PutAllResponse { updated }))
     }
 
     async fn put_entries(&self, request: Request<PutEntriesRequest>) -> Answer<PutEntriesResponse> {
         let PutEntriesRequest { id, entries } = request.into_inner();
-        let (map, mut updated) = (self.multimap(id), false);
+        let (map, mut updated) = (self.multimap(id).await?, false);
         for Entry { key, values } in entries {
             updated |= add(&map, &key, &values).await?;
         }
@@ -182,7 +181,7 @@ impl MultiMap for Gateway {
 
     async fn replace(&self, request: Request<ReplaceRequest>) -> Answer<ReplaceResponse> {
         let ReplaceRequest { id, key, values: new } = request.into_inner();
-        let map = self.multimap(id);
+        let map = self.multimap(id).await?;
         let prev_values = values(&map, &key).await?;
         let (first, others) = new.split_at(new.len().min(VALUES_MAX));
         map.replace(key.as_str(), first).await.map_err(status)?;
@@ -193,18 +192,19 @@ impl MultiMap for Gateway {
     async fn contains(&self, request: Request<ContainsRequest>) -> Answer<ContainsResponse> {
         let ContainsRequest { id, key, value } = request.into_inner();
         // Clients of Java never send the value.
-        let result = !value.is_empty() && self.multimap(id).contains(key, value).await.map_err(status)?;
+        let result =
+            !value.is_empty() && self.multimap(id).await?.contains(key, value).await.map_err(status)?;
         Ok(Response::new(ContainsResponse { result }))
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
         let GetRequest { id, key } = request.into_inner();
-        Ok(Response::new(GetResponse { values: values(&self.multimap(id), &key).await? }))
+        Ok(Response::new(GetResponse { values: values(&self.multimap(id).await?, &key).await? }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<RemoveResponse> {
         let RemoveRequest { id, key, value } = request.into_inner();
-        let map = self.multimap(id);
+        let map = self.multimap(id).await?;
         let (removed, values) = if value.is_empty() {
             let values = values(&map, &key).await?;
             let no_values: [String; 0] = [];
@@ -217,13 +217,13 @@ impl MultiMap for Gateway {
 
     async fn remove_all(&self, request: Request<RemoveAllRequest>) -> Answer<RemoveAllResponse> {
         let RemoveAllRequest { id, key, values } = request.into_inner();
-        let updated = remove(&self.multimap(id), &key, &values).await?;
+        let updated = remove(&self.multimap(id).await?, &key, &values).await?;
         Ok(Response::new(RemoveAllResponse { updated }))
     }
 
     async fn remove_entries(&self, request: Request<RemoveEntriesRequest>) -> Answer<RemoveEntriesResponse> {
         let RemoveEntriesRequest { id, entries } = request.into_inner();
-        let (map, mut updated) = (self.multimap(id), false);
+        let (map, mut updated) = (self.multimap(id).await?, false);
         for Entry { key, values } in entries {
             updated |= remove(&map, &key, &values).await?;
         }
@@ -231,7 +231,7 @@ impl MultiMap for Gateway {
     }
 
     async fn clear(&self, request: Request<ClearRequest>) -> Answer<ClearResponse> {
-        self.multimap(request.into_inner().id).clear().await.map_err(status)?;
+        self.multimap(request.into_inner().id).await?.clear().await.map_err(status)?;
         Ok(Response::new(ClearResponse {}))
     }
 
@@ -239,21 +239,21 @@ impl MultiMap for Gateway {
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
         let EventsRequest { id, key } = request.into_inner();
-        let map = self.multimap(id);
+        let map = self.multimap(id).await?;
         let events = if key.is_empty() { map.events() } else { map.events().key(key.as_str()) };
         let events = events.await.map_err(status)?;
         let (mut copy, apply) = (self.copy_multimap(&map, &key).await?, self.apply());
         let response = |event| EventsResponse { event: Some(event) };
         let later =
             changes(events, move |change| Ok(apply(&mut copy, change)?.into_iter().map(response).collect()));
-        self.stream(stream::iter([Ok(response(Event::default()))]).chain(later))
+        self.event_stream(stream::iter([Ok(response(Event::default()))]).chain(later))
     }
 
     type EntriesStream = Responses<EntriesResponse>;
 
     async fn entries(&self, request: Request<EntriesRequest>) -> Answer<Self::EntriesStream> {
         let EntriesRequest { id, watch } = request.into_inner();
-        let map = self.multimap(id);
+        let map = self.multimap(id).await?;
         let response = |entry| EntriesResponse { entry: Some(entry) };
         if !watch {
             let keys = map.keys().map_err(status);

@@ -2,13 +2,7 @@
 
 use std::time::Duration;
 
-use synod_proto::atomix_v4::v1::PrimitiveId;
 use tonic::{Request, Status};
-
-/// The name of the primitive. An empty one is rejected when it is used.
-pub(super) fn name(id: Option<PrimitiveId>) -> String {
-    id.unwrap_or_default().name
-}
 
 /// A time to live. Clients send 0 if the program has set none.
 pub(super) fn ttl(ttl: Option<prost_types::Duration>) -> Result<Option<Duration>, Status> {

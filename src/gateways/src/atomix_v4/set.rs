@@ -2,7 +2,7 @@
 
 use futures::{FutureExt as _, StreamExt as _};
 use synod_client::set::Change;
-use synod_client::{Set as Handle, Watched};
+use synod_client::{PrimitiveKind, Set as Handle, Watched};
 use synod_proto::atomix_v4::set::v1::event::{Added, Event as WireChange, Removed};
 use synod_proto::atomix_v4::set::v1::set_server::Set;
 use synod_proto::atomix_v4::set::v1::sets_server::Sets;
@@ -11,11 +11,11 @@ use synod_proto::atomix_v4::v1::PrimitiveId;
 use tonic::{Request, Response, Status};
 
 use super::errors::{not_found, status};
-use super::request::{name, ttl};
+use super::request::ttl;
 use super::streams::{Responses, events, size};
 use super::{Answer, Gateway, open_and_close};
 
-open_and_close!(Sets, |group, name| async move { group.set(name).len().await }.boxed());
+open_and_close!(Sets, Set, |group, name| async move { group.set(name).len().await }.boxed());
 
 fn element(value: String) -> Option<Element> {
     Some(Element { value })
@@ -44,8 +44,8 @@ fn watched(step: Watched<String, Change>) -> Option<String> {
 }
 
 impl Gateway {
-    fn set_of(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.set(name(id))
+    async fn set_of(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.set(self.name(PrimitiveKind::Set, id).await?))
     }
 }
 
@@ -60,19 +60,20 @@ impl Set for Gateway {
     }
 
     async fn size(&self, request: Request<SizeRequest>) -> Answer<SizeResponse> {
-        let elements = self.set_of(request.into_inner().id).len().await.map_err(status)?;
+        let elements = self.set_of(request.into_inner().id).await?.len().await.map_err(status)?;
         Ok(Response::new(SizeResponse { size: size(elements) }))
     }
 
     async fn contains(&self, request: Request<ContainsRequest>) -> Answer<ContainsResponse> {
         let ContainsRequest { id, element } = request.into_inner();
-        let contains = self.set_of(id).contains(element.unwrap_or_default().value).await.map_err(status)?;
+        let contains =
+            self.set_of(id).await?.contains(element.unwrap_or_default().value).await.map_err(status)?;
         Ok(Response::new(ContainsResponse { contains }))
     }
 
     async fn add(&self, request: Request<AddRequest>) -> Answer<AddResponse> {
         let AddRequest { id, element, ttl: time } = request.into_inner();
-        let mut add = self.set_of(id).add(element.unwrap_or_default().value);
+        let mut add = self.set_of(id).await?.add(element.unwrap_or_default().value);
         if let Some(ttl) = ttl(time)? {
             add = add.ttl(ttl);
         }
@@ -87,28 +88,29 @@ impl Set for Gateway {
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Answer<RemoveResponse> {
         let RemoveRequest { id, element } = request.into_inner();
-        let removed = self.set_of(id).remove(element.unwrap_or_default().value).await.map_err(status)?;
+        let removed =
+            self.set_of(id).await?.remove(element.unwrap_or_default().value).await.map_err(status)?;
         if removed { Ok(Response::new(RemoveResponse { removed })) } else { Err(not_found("element")) }
     }
 
     async fn clear(&self, request: Request<ClearRequest>) -> Answer<ClearResponse> {
-        self.set_of(request.into_inner().id).clear().await.map_err(status)?;
+        self.set_of(request.into_inner().id).await?.clear().await.map_err(status)?;
         Ok(Response::new(ClearResponse {}))
     }
 
     type EventsStream = Responses<EventsResponse>;
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
-        let changes = self.set_of(request.into_inner().id).events().await.map_err(status)?;
+        let changes = self.set_of(request.into_inner().id).await?.events().await.map_err(status)?;
         let first = EventsResponse { event: Some(Event::default()) };
-        self.stream(events(first, changes, event))
+        self.event_stream(events(first, changes, event))
     }
 
     type ElementsStream = Responses<ElementsResponse>;
 
     async fn elements(&self, request: Request<ElementsRequest>) -> Answer<Self::ElementsStream> {
         let ElementsRequest { id, watch } = request.into_inner();
-        let set = self.set_of(id);
+        let set = self.set_of(id).await?;
         let response = |found| ElementsResponse { element: element(found) };
         if watch {
             let element = move |step: synod_client::Result<_>| step.map(watched).map_err(status).transpose();

@@ -3,7 +3,7 @@
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 use synod_client::{Event, EventStream, Result};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::errors::status;
 use super::{Answer, Gateway};
@@ -30,6 +30,23 @@ impl Gateway {
             std::future::ready(next)
         };
         Ok(Response::new(responses.scan(false, until_error).boxed()))
+    }
+
+    /// As [`Gateway::stream`], for events that another stream would not repeat. Ends with DATA_LOSS when the gateway stops.
+    pub(super) fn event_stream<R: Send + 'static>(
+        &self,
+        events: impl Stream<Item = Result<R, Status>> + Send + 'static,
+    ) -> Answer<Responses<R>> {
+        let mut stopping = self.stopping.subscribe();
+        let stopped = async move { drop(stopping.wait_for(|stopping| *stopping).await) };
+        let end = stream::iter([Err(Status::unavailable("the gateway is stopping"))]);
+        self.stream(events.take_until(stopped).chain(end).map(|event| match event {
+            Err(status) if status.code() == Code::Unavailable => Err(Status::data_loss(format!(
+                "later events are missed: {}: listen again, and read the current state",
+                status.message()
+            ))),
+            event => event,
+        }))
     }
 }
 

@@ -5,34 +5,40 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use synod_client::stream::{Change, Message, Options};
-use synod_client::{ErrorCode, EventStream, Result, Stream as Handle};
+use synod_client::{ErrorCode, EventStream, PrimitiveKind, Result, Stream as Handle};
 use synod_proto::atomix_v4::topic::v1::topic_server::Topic;
 use synod_proto::atomix_v4::topic::v1::topics_server::Topics;
 use synod_proto::atomix_v4::topic::v1::*;
 use tonic::{Request, Response};
 
 use super::errors::status;
-use super::request::name;
 use super::streams::Responses;
 use super::{Answer, Gateway, open_and_close};
 
 /// The subject of all messages.
 const SUBJECT: &str = "message";
 
-/// How long the group keeps messages for subscribers that lag behind, and how many. Other options can be set before the first
-/// message.
+/// How long the group keeps messages for subscribers that lag behind, and how many. Other options can be set with a Synod
+/// client.
 const MAX_AGE: Duration = Duration::from_secs(600);
 const MAX_BYTES: u64 = 64 << 20;
 
-open_and_close!(Topics, |group, name| async move { group.stream(name).info().await.map(drop) }.boxed());
+open_and_close!(Topics, Stream, |group, name| async move { group.stream(name).info().await.map(drop) }
+    .boxed());
+
+/// Creates a topic with its limits.
+pub(super) async fn create(topic: &Handle) -> Result<()> {
+    topic
+        .configure(Options { max_age: Some(MAX_AGE), max_bytes: Some(MAX_BYTES), ..Options::default() })
+        .await
+}
 
 /// Publishes a message, and creates the topic if it does not exist.
 async fn publish(topic: Handle, payload: bytes::Bytes) -> Result<()> {
     let existing = topic.clone().existing();
     match existing.publish(SUBJECT, payload.clone()).await {
         Err(error) if error.code() == ErrorCode::NotFound => {
-            let limits = Options { max_age: Some(MAX_AGE), max_bytes: Some(MAX_BYTES), ..Options::default() };
-            topic.configure(limits).await?;
+            create(&topic).await?;
             topic.publish(SUBJECT, payload).await.map(drop)
         }
         published => published.map(drop),
@@ -94,20 +100,22 @@ impl Topic for Gateway {
 
     async fn publish(&self, request: Request<PublishRequest>) -> Answer<PublishResponse> {
         let PublishRequest { id, payload } = request.into_inner();
-        publish(self.group.stream(name(id)), payload).await.map_err(status)?;
+        publish(self.group.stream(self.name(PrimitiveKind::Stream, id).await?), payload)
+            .await
+            .map_err(status)?;
         Ok(Response::new(PublishResponse {}))
     }
 
     type SubscribeStream = Responses<SubscribeResponse>;
 
     async fn subscribe(&self, request: Request<SubscribeRequest>) -> Answer<Self::SubscribeStream> {
-        let topic = self.group.stream(name(request.into_inner().id));
+        let topic = self.group.stream(self.name(PrimitiveKind::Stream, request.into_inner().id).await?);
         let subscriber = Subscriber::new(topic).await.map_err(status)?;
         let messages = stream::try_unfold(subscriber, |mut subscriber| async move {
             let message = subscriber.next().await.map_err(status)?;
             Ok(message.map(|message| (message, subscriber)))
         });
-        self.stream(messages.map_ok(|Message { sequence, time, payload, .. }| SubscribeResponse {
+        self.event_stream(messages.map_ok(|Message { sequence, time, payload, .. }| SubscribeResponse {
             offset: sequence,
             timestamp: Some(time.into()),
             payload,

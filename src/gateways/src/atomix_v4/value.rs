@@ -2,20 +2,20 @@
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use synod_client::value::Change;
-use synod_client::{Value as Handle, Version, Versioned};
+use synod_client::{PrimitiveKind, Value as Handle, Version, Versioned};
 use synod_proto::atomix_v4::v1::PrimitiveId;
 use synod_proto::atomix_v4::value::v1::event::{Created, Deleted, Event as WireChange, Updated};
 use synod_proto::atomix_v4::value::v1::value_server::Value;
 use synod_proto::atomix_v4::value::v1::values_server::Values;
 use synod_proto::atomix_v4::value::v1::*;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
 use super::errors::{not_found, status};
-use super::request::{name, ttl};
+use super::request::ttl;
 use super::streams::{Responses, changes, events};
 use super::{Answer, Gateway, open_and_close};
 
-open_and_close!(Values, |group, name| async move { group.value(name).get().await.map(drop) }.boxed());
+open_and_close!(Values, Value, |group, name| async move { group.value(name).get().await.map(drop) }.boxed());
 
 fn versioned(Versioned { value, version }: Versioned) -> VersionedValue {
     VersionedValue { value, version: version.get() }
@@ -36,8 +36,8 @@ fn event(change: Change) -> EventsResponse {
 }
 
 impl Gateway {
-    fn value(&self, id: Option<PrimitiveId>) -> Handle {
-        self.group.value(name(id))
+    async fn value(&self, id: Option<PrimitiveId>) -> Result<Handle, Status> {
+        Ok(self.group.value(self.name(PrimitiveKind::Value, id).await?))
     }
 }
 
@@ -53,7 +53,7 @@ impl Value for Gateway {
 
     async fn set(&self, request: Request<SetRequest>) -> Answer<SetResponse> {
         let SetRequest { id, value, ttl: time } = request.into_inner();
-        let mut set = self.value(id).set(value);
+        let mut set = self.value(id).await?.set(value);
         if let Some(ttl) = ttl(time)? {
             set = set.ttl(ttl);
         }
@@ -64,7 +64,7 @@ impl Value for Gateway {
 
     async fn insert(&self, request: Request<InsertRequest>) -> Answer<InsertResponse> {
         let InsertRequest { id, value, ttl: time } = request.into_inner();
-        let mut insert = self.value(id).insert(value);
+        let mut insert = self.value(id).await?.insert(value);
         if let Some(ttl) = ttl(time)? {
             insert = insert.ttl(ttl);
         }
@@ -73,7 +73,7 @@ impl Value for Gateway {
 
     async fn update(&self, request: Request<UpdateRequest>) -> Answer<UpdateResponse> {
         let UpdateRequest { id, value, prev_version, ttl: time } = request.into_inner();
-        let mut update = self.value(id).update(value);
+        let mut update = self.value(id).await?.update(value);
         if let Some(ttl) = ttl(time)? {
             update = update.ttl(ttl);
         }
@@ -86,14 +86,14 @@ impl Value for Gateway {
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Answer<GetResponse> {
-        let found = self.value(request.into_inner().id).get().await.map_err(status)?;
+        let found = self.value(request.into_inner().id).await?.get().await.map_err(status)?;
         let value = Some(versioned(found.ok_or_else(|| not_found("value"))?));
         Ok(Response::new(GetResponse { value }))
     }
 
     async fn delete(&self, request: Request<DeleteRequest>) -> Answer<DeleteResponse> {
         let DeleteRequest { id, prev_version } = request.into_inner();
-        let mut delete = self.value(id).delete();
+        let mut delete = self.value(id).await?.delete();
         if prev_version > 0 {
             delete = delete.if_version(Version(prev_version));
         }
@@ -104,7 +104,7 @@ impl Value for Gateway {
     type WatchStream = Responses<WatchResponse>;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Answer<Self::WatchStream> {
-        let value = self.value(request.into_inner().id);
+        let value = self.value(request.into_inner().id).await?;
         // Subscribe first, so that no change is missed after the value was read.
         let events = value.events().await.map_err(status)?;
         let current = value.get().await.map_err(status)?;
@@ -124,8 +124,8 @@ impl Value for Gateway {
     type EventsStream = Responses<EventsResponse>;
 
     async fn events(&self, request: Request<EventsRequest>) -> Answer<Self::EventsStream> {
-        let changes = self.value(request.into_inner().id).events().await.map_err(status)?;
+        let changes = self.value(request.into_inner().id).await?.events().await.map_err(status)?;
         let first = EventsResponse { event: Some(Event::default()) };
-        self.stream(events(first, changes, event))
+        self.event_stream(events(first, changes, event))
     }
 }

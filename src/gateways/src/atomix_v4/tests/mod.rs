@@ -2,7 +2,9 @@
 
 mod collections;
 mod maps;
+mod names;
 mod ownership;
+mod restarts;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -97,11 +99,10 @@ async fn all<R>(response: Result<Response<Streaming<R>>, Status>) -> Vec<R> {
 }
 
 #[tokio::test]
-async fn primitives_exist_before_they_are_opened_and_names_have_one_type() {
+async fn primitives_exist_before_they_are_opened() {
     use synod_proto::atomix_v4::counter::v1::counter_client::CounterClient;
     use synod_proto::atomix_v4::counter::v1::counters_client::CountersClient;
     use synod_proto::atomix_v4::counter::v1::*;
-    use synod_proto::atomix_v4::map::v1::maps_client::MapsClient;
 
     let server = Server::start().await;
     let mut counter = CounterClient::new(server.connect());
@@ -125,8 +126,6 @@ async fn primitives_exist_before_they_are_opened_and_names_have_one_type() {
         counters.close(CloseRequest { id: id("hits") }).await.unwrap();
         counter.close(CloseRequest { id: id("other") }).await.unwrap();
     }
-    let create = synod_proto::atomix_v4::map::v1::CreateRequest { id: id("hits"), tags: Vec::new() };
-    assert_eq!(code(MapsClient::new(server.connect()).create(create).await), Code::PermissionDenied);
 }
 
 #[tokio::test]
