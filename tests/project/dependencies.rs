@@ -20,7 +20,8 @@ const ALLOWED: [(&str, &[&str]); 23] = [
     ("grants", &["types", "proto"]),
     ("transactions", &["types", "proto"]),
     ("protocol", &["types"]),
-    ("paxos", &["types"]),
+    // Its tests depend on the crate itself, to enable a feature.
+    ("paxos", &["types", "paxos"]),
     ("storage", &["types"]),
     ("primitives", &["types", "proto", "storage"]),
     ("replica", &["types", "proto", "transactions", "protocol", "storage", "primitives"]),

@@ -37,10 +37,15 @@ impl Acceptor {
     /// # Errors
     /// If the log fails.
     pub fn handle(&mut self, request: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.handle_up_to(request, VALUE_BYTES_MAX)
+    }
+
+    /// As [`Acceptor::handle`], with another maximum size of a value.
+    pub(crate) fn handle_up_to(&mut self, request: &[u8], bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
         let Ok(Request { tag, sizes, slot, ballot, value }) = Request::decode(request) else {
             return Ok(None);
         };
-        if slot > SLOT_MAX || value.as_ref().is_some_and(|value| value.data.len() > VALUE_BYTES_MAX) {
+        if slot > SLOT_MAX || value.as_ref().is_some_and(|value| value.data.len() > bytes_max) {
             return Ok(None);
         }
         let record = if value.is_none() { self.log.get(slot + 1)? } else { None };

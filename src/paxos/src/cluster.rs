@@ -127,6 +127,10 @@ impl Cluster {
         Self { canceller, ..self }
     }
 
+    pub(crate) fn value_bytes_max(&self) -> usize {
+        self.transport.value_bytes_max()
+    }
+
     pub(crate) fn after(&self, duration: Duration) -> Duration {
         self.timer.now().saturating_add(duration)
     }

@@ -5,6 +5,8 @@
 //!
 //! The file starts with a record without data. Its number is the size of the acknowledged records that follow, and is updated
 //! in place when another record is durable. Without it, damage at the end would look like an interrupted write.
+//!
+//! The log with the prefix `P` is in the subdirectory `log-P`.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -14,7 +16,8 @@ use std::path::{Path, PathBuf};
 
 use crc32c::crc32c;
 
-use crate::{Log, MemoryLog};
+use crate::prefix::check_prefix;
+use crate::{Log, MemoryLog, PrefixedLog};
 
 const HEADER_BYTES: usize = 20;
 
@@ -109,6 +112,14 @@ impl Log for FileLog {
         self.file.take().ok_or_else(failed)?;
         self.memory.remove(numbers)?;
         self.rewrite()
+    }
+}
+
+impl PrefixedLog for FileLog {
+    /// Each prefix can be open only once at a time.
+    fn with_prefix(&self, prefix: &str) -> io::Result<Self> {
+        check_prefix(prefix)?;
+        Self::open(self.path.with_file_name(format!("log-{prefix}")))
     }
 }
 

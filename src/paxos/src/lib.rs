@@ -1,11 +1,17 @@
 //! Paxos as a library, for programs that agree on one value or on a log of values without a Synod group.
 //!
+//! For a log in several processes, start a [`Participant`] in each. It has all roles, stores the chosen values, and can
+//! [follow a feed](Participant::follow) of members. Other programs append and observe through a [`Remote`]. The example
+//! `three_processes` shows both. The feature `tls` adds TLS to [`Security`].
+//!
+//! A participant consists of parts that also work alone:
+//!
 //! | part | job |
 //! |---|---|
-//! | [`Acceptor`] | stores promises and votes in a [`Log`]: [`MemoryLog`] or [`FileLog`] |
+//! | [`Acceptor`] | stores promises and votes in a [`Log`]: [`MemoryLog`] or [`FileLog`], also under a [prefix](PrefixedLog) |
 //! | [`Proposer`] | has values chosen, with ballots from an [`IdGenerator`] |
 //! | [`Observer`] | reads the chosen values in order |
-//! | [`Cluster`] | reaches the acceptors through a [`Transport`]: [`Local`], [`Udp`], or [`Lossy`] for tests |
+//! | [`Cluster`] | reaches the acceptors through a [`Transport`]: [`Local`], [`Rpc`], [`Udp`], or [`Lossy`] for tests |
 //!
 //! ```
 //! use std::time::Duration;
@@ -41,7 +47,10 @@ mod message;
 #[cfg(test)]
 mod model;
 mod observer;
+mod participant;
+mod prefix;
 mod proposer;
+mod rpc;
 mod successor;
 #[cfg(test)]
 mod tests;
@@ -54,12 +63,19 @@ pub use file_log::FileLog;
 pub use ids::{Id, IdGenerator};
 pub use log::{Log, MemoryLog};
 pub use observer::Observer;
+pub use participant::{
+    Config, ConfigError, Member, Membership, Observation, Participant, Remote, Submission,
+};
+pub use prefix::PrefixedLog;
 pub use proposer::{Chosen, Proposal, Proposer};
+pub use rpc::{Problems, RPC_VALUE_BYTES_MAX, Rpc, RpcServer, Security};
 pub use successor::Successor;
 pub use transport::{Local, Lossy, Transport};
 pub use udp::Udp;
 
-/// Maximum size of a value. Every message fits into one datagram.
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Maximum size of a value, except over [`Rpc`]. Every message fits into one datagram.
 pub const VALUE_BYTES_MAX: usize = 60_000;
 
 /// Why a call has failed.
@@ -80,8 +96,8 @@ pub enum Error {
         /// The first slot that is left.
         first: u64,
     },
-    /// The value is longer than [`VALUE_BYTES_MAX`].
-    #[error("the value has {0} bytes: use at most {VALUE_BYTES_MAX}")]
+    /// The value is longer than [`VALUE_BYTES_MAX`], or than [`RPC_VALUE_BYTES_MAX`] where that applies.
+    #[error("the value has {0} bytes: use at most {VALUE_BYTES_MAX}, or {RPC_VALUE_BYTES_MAX} over RPC")]
     TooLarge(usize),
     /// An acceptor has taken part in a cluster with other quorums, or the cluster is not that of the proposal.
     #[error("an acceptor has other quorums: use the same acceptors and accept quorum everywhere")]
@@ -89,4 +105,8 @@ pub enum Error {
     /// A log or a socket has failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use crate::prefix::check_prefix;
+use crate::{PrefixedLog, lock};
 
 /// Records, ordered by number. Each acceptor and each ID generator needs its own log.
 ///
@@ -29,11 +32,24 @@ pub trait Log: Send {
 
 /// A log that lasts as long as the process. Clones share their records, so a test can restart an acceptor.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryLog(Arc<Mutex<BTreeMap<u64, Vec<u8>>>>);
+pub struct MemoryLog(Arc<Contents>);
+
+#[derive(Debug, Default)]
+struct Contents {
+    records: Mutex<BTreeMap<u64, Vec<u8>>>,
+    prefixed: Mutex<BTreeMap<String, MemoryLog>>,
+}
 
 impl MemoryLog {
     pub(crate) fn records(&self) -> MutexGuard<'_, BTreeMap<u64, Vec<u8>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.records)
+    }
+}
+
+impl PrefixedLog for MemoryLog {
+    fn with_prefix(&self, prefix: &str) -> io::Result<Self> {
+        check_prefix(prefix)?;
+        Ok(lock(&self.0.prefixed).entry(prefix.to_owned()).or_default().clone())
     }
 }
 

@@ -37,6 +37,11 @@ impl Observer {
         self.cluster = cluster;
     }
 
+    /// Continues with this slot.
+    pub(crate) const fn seek(&mut self, slot: u64) {
+        self.next = slot;
+    }
+
     /// Waits for the next slot, and returns it with its value. The slot of a reconfiguration has no value.
     ///
     /// # Errors

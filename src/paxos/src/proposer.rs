@@ -4,10 +4,13 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use crate::message::{Request, Response, Value, end, latest_value};
-use crate::{Cluster, Error, Id, IdGenerator, Successor, VALUE_BYTES_MAX};
+use crate::{Cluster, Error, Id, IdGenerator, Successor};
 
 /// Maximum pause after a conflict with another proposer.
 const BACKOFF_MS_MAX: u64 = 1_000;
+
+/// Maximum time to find out whether a slot has a vote.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A value to propose. However often it is passed to [`Proposer::append`], it is chosen at most once.
 #[derive(Debug)]
@@ -68,7 +71,7 @@ impl Proposer {
     /// [`Error::TooLarge`], or [`Error::Io`] if the ID generator fails.
     pub fn proposal(&mut self, data: impl Into<Vec<u8>>) -> Result<Proposal, Error> {
         let data = data.into();
-        if data.len() > VALUE_BYTES_MAX {
+        if data.len() > self.cluster.value_bytes_max() {
             return Err(Error::TooLarge(data.len()));
         }
         let (session, sequence) = match self.last_proposal {
@@ -128,6 +131,24 @@ impl Proposer {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Makes one attempt to have a value chosen that already has a vote in the slot, and returns its data.
+    pub(crate) fn complete(&mut self, slot: u64, timeout: Duration) -> Result<Option<Vec<u8>>, Error> {
+        let (deadline, needed) = (self.cluster.after(timeout), self.cluster.quorums.election);
+        // A read leaves the lead to its proposer. It names a slot without votes, because these can be large.
+        let read = Request { slot: slot.saturating_add(1), ..Request::default() };
+        let until = self.cluster.after(PROBE_TIMEOUT).min(deadline);
+        let responses = self.cluster.ask(read, until, &|responses| responses.len() >= needed)?;
+        if slot < self.cluster.first_slot || responses.len() < needed || end(&responses) <= slot {
+            return Ok(None);
+        }
+        self.lead = None;
+        self.highest = responses.iter().map(|response| response.state.promised).fold(self.highest, Id::max);
+        let ballot = self.ids.next_above(self.highest)?;
+        let promises = self.run_phase(ballot, slot, None, deadline)?.unwrap_or_default();
+        let Some(value) = latest_value(&promises) else { return Ok(None) };
+        Ok(self.run_phase(ballot, slot, Some(value.clone()), deadline)?.map(|_| value.data.clone()))
     }
 
     /// Tries until a value is chosen for the slot, and returns it.

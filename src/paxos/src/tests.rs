@@ -1,7 +1,10 @@
 //! Scenarios for all parts of the library.
 
 mod cancellation;
+mod participants;
+mod prefixes;
 mod reconfiguration;
+mod rpc;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::Acceptor;
+use crate::{Acceptor, VALUE_BYTES_MAX};
 
 /// Maximum number of messages that wait in a transport of this module. Beyond it, the oldest one is lost.
 const QUEUE_MAX: usize = 256;
@@ -20,6 +20,12 @@ pub trait Transport: Send {
 
     /// The next response and its sender. `None` if there is none within the timeout.
     fn receive(&mut self, timeout: Duration) -> Option<(usize, Vec<u8>)>;
+
+    /// Maximum size of a value. [`Acceptor::handle`] ignores larger ones than the default, so only a transport that wraps
+    /// [`Rpc`](crate::Rpc) can raise it.
+    fn value_bytes_max(&self) -> usize {
+        VALUE_BYTES_MAX
+    }
 }
 
 type Queue = VecDeque<(usize, Vec<u8>)>;
@@ -123,5 +129,9 @@ impl Transport for Lossy {
             response = self.inner.receive(Duration::ZERO)?;
         }
         Some(response)
+    }
+
+    fn value_bytes_max(&self) -> usize {
+        self.inner.value_bytes_max()
     }
 }

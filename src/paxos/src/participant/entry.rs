@@ -1,0 +1,52 @@
+//! What participants store in a slot.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::SystemTime;
+
+use super::config::Members;
+use crate::{Error, RPC_VALUE_BYTES_MAX};
+
+/// The largest value, and the other fields of its entry.
+pub(super) const ENTRY_BYTES_MAX: usize = RPC_VALUE_BYTES_MAX + 64;
+
+/// A value or a reconfiguration. The field numbers are PERSISTED.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Entry {
+    /// Of the entries with the same ID, only the first one counts.
+    #[prost(message, required, tag = "1")]
+    pub(super) id: EntryId,
+    #[prost(bytes = "vec", tag = "2")]
+    pub(super) value: Vec<u8>,
+    /// The members that choose the later slots.
+    #[prost(message, optional, tag = "3")]
+    pub(super) members: Option<Members>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub(super) struct EntryId {
+    #[prost(fixed64, tag = "1")]
+    high: u64,
+    #[prost(fixed64, tag = "2")]
+    low: u64,
+}
+
+/// A value with a random ID. However often it is appended, through any participants, observers receive it at most once.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Submission(pub(super) Entry);
+
+impl Submission {
+    /// Gives a value an identity. Sends nothing.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`] if the value is longer than [`RPC_VALUE_BYTES_MAX`].
+    pub fn new(value: impl Into<Vec<u8>>) -> Result<Self, Error> {
+        let value = value.into();
+        if value.len() > RPC_VALUE_BYTES_MAX {
+            return Err(Error::TooLarge(value.len()));
+        }
+        // Each state has other keys, which start at random in each thread.
+        let random = || RandomState::new().hash_one((std::process::id(), SystemTime::now()));
+        Ok(Self(Entry { id: EntryId { high: random(), low: random() }, value, members: None }))
+    }
+}
