@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use bytes::Bytes;
-use futures::{TryStreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use synod_client::election::Term as Found;
 use synod_client::{Election as Handle, Map, PrimitiveKind, Version};
 use synod_proto::atomix_v4::election::v1::leader_election_server::LeaderElection;
@@ -182,13 +182,11 @@ impl LeaderElection for Gateway {
     async fn watch(&self, request: Request<WatchRequest>) -> Answer<Self::WatchStream> {
         let caller = self.caller(&request)?;
         let view = self.view(caller, request.into_inner().id).await?;
-        let terms = stream::try_unfold((view.election.watch(), view), |(mut terms, mut view)| async move {
+        // Before the first leader, there is nothing to report.
+        let terms = view.election.watch().try_skip_while(|term| ready(Ok(term.leader.is_none()))).boxed();
+        self.stream(stream::try_unfold((terms, view), |(mut terms, mut view)| async move {
             let Some(term) = terms.try_next().await.map_err(status)? else { return Ok(None) };
             Ok(Some((WatchResponse { term: view.term(term).await }, (terms, view))))
-        });
-        // Before the first leader, there is nothing to report.
-        self.stream(
-            terms.try_filter(|response| ready(response.term.as_ref().is_some_and(|term| term.term > 0))),
-        )
+        }))
     }
 }

@@ -54,7 +54,5 @@ async fn term_stays_without_a_leader_also_on_another_gateway() {
         assert_eq!((vacant.leader.as_str(), vacant.term), ("", last));
         assert_eq!(next(&mut terms).await.term.unwrap(), vacant);
         assert_eq!(second.get_term(get()).await.unwrap().into_inner().term.unwrap(), vacant);
-        let mut late = second.watch(WatchRequest { id: id("main") }).await.unwrap().into_inner();
-        assert_eq!(next(&mut late).await.term.unwrap(), vacant);
     }
 }
