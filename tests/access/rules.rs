@@ -104,6 +104,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Reject",
             "Extend",
             "Redrive",
+            "RedriveOne",
             "Clear",
             "Withdraw",
         ],
@@ -117,7 +118,11 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
         WRITE,
         &["Transact", "Compact", "GrantLease", "RenewLeases", "RevokeLease"],
     ),
-    ("synod.stream.v1.Stream", READ, &["Get", "List", "Info", "ListConsumers", "Watch"]),
+    (
+        "synod.stream.v1.Stream",
+        READ,
+        &["Get", "List", "Info", "ListConsumers", "ListFailed", "Backlog", "Watch"],
+    ),
     (
         "synod.stream.v1.Stream",
         WRITE,
@@ -127,6 +132,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Purge",
             "CreateConsumer",
             "DeleteConsumer",
+            "Redrive",
             "Fetch",
             "Withdraw",
             "Acknowledge",

@@ -87,7 +87,8 @@ fn bearer_of_file(path: &Path, read: std::io::Result<String>) -> Result<Metadata
 }
 
 fn bearer(token: &str, what: &str) -> Result<MetadataValue<Ascii>> {
-    let token = token.trim();
+    // Editors on Windows start a file with a byte order mark.
+    let token = token.trim_start_matches('\u{feff}').trim();
     let is_word = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
     let value = Some(token).filter(|_| is_word);
     let value = value.and_then(|token| format!("Bearer {token}").parse::<MetadataValue<Ascii>>().ok());

@@ -67,6 +67,14 @@ macro_rules! handle {
                 self.handle.name()
             }
 
+            /// The options that were stored last, or `None` if the primitive was never configured.
+            ///
+            /// # Errors
+            /// See [`Error`](crate::Error).
+            pub async fn stored_options(&self) -> $crate::Result<Option<$crate::controller::Options>> {
+                self.handle.stored_options().await
+            }
+
             /// Creates the primitive if it does not exist, until it is deleted.
             ///
             /// Optional: the first write does this too. A lock, election or value that was created by a write

@@ -3,9 +3,24 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use synod_proto::primitive::v1::{self as wire, CollectionOptions};
+use synod_proto::primitive::v1::{self as wire, CollectionOptions, Describe, DescribeResponse};
 
+use crate::Consistency;
 use crate::clock::millis;
+use crate::error::Result;
+use crate::handle::Handle;
+
+impl Handle {
+    /// The current options, which the name partition has.
+    pub(crate) async fn stored_options(&self) -> Result<Option<wire::Options>> {
+        let mut handle = self.clone();
+        handle.consistency = Consistency::Linearizable;
+        let (application, name) = (handle.group.application().to_owned(), handle.name().to_owned());
+        let describe = wire::query::Operation::Describe(Describe { application, name, page: 0 });
+        let found: Option<DescribeResponse> = handle.read(handle.name_partition(), describe).await?;
+        Ok(found.unwrap_or_default().primitives.into_iter().find_map(|found| found.options))
+    }
+}
 
 /// Options of a list, a multimap, an indexed map or objects. Changes apply to later writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod peer;
 pub(crate) mod scans;
 mod session;
 mod unary;
+mod waits;
 
 use synod_proto::types::v1 as wire;
 use synod_types::Error;

@@ -27,6 +27,7 @@ use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
 use crate::service::group_client::{GroupClient, Retry};
 use crate::service::status;
+use crate::service::waits::Waits;
 use crate::telemetry::audit::Source;
 
 /// Maximum number of requests in flight per stream. Above it, the node stops reading from the stream, and flow control
@@ -142,6 +143,7 @@ struct FlowControl {
     unreported_bytes: AtomicUsize,
     /// Why the node ends the stream, if not because of the replica.
     end: OnceLock<Status>,
+    waits: Waits,
 }
 
 impl Connection {
@@ -220,6 +222,7 @@ impl Connection {
             return true;
         }
         self.flow.unanswered.fetch_add(requests.len(), Ordering::AcqRel);
+        self.flow.waits.requested(&requests);
         let tags: Vec<_> = requests.iter().map(|request| request.tag).collect();
         let admitted =
             self.host.drain.admit_stream().and_then(|()| self.replica.send_requests(self.client, requests));
@@ -245,6 +248,7 @@ impl Connection {
             Some(reply::Body::Chunk(chunk)) => chunk.last,
             _ => true,
         };
+        self.flow.waits.answered(&outgoing.replies);
         let answered = outgoing.replies.iter().filter(|reply| is_last(&reply.body)).count();
         // A watch gets two replies, at its start and at its end, so the count must not drop below zero.
         let _ = self.flow.unanswered.fetch_update(Ordering::AcqRel, Ordering::Acquire, |unanswered| {
@@ -268,6 +272,7 @@ impl Connection {
     }
 
     fn close(&self) {
+        self.flow.waits.withdraw(&self.replica, self.client);
         self.replica.send(Mail::Disconnect(self.client));
     }
 }

@@ -59,11 +59,15 @@ pub(crate) fn first(view: &View<'_>, line: &[u8]) -> Outcome<Option<(Vec<u8>, Wa
     Ok(next(view, line)?.filter(|(place, _)| place.starts_with(line)))
 }
 
-/// The waiting request of this session with an ID, and its place.
-pub(crate) fn own(context: &Context<'_>, request_id: &str) -> Outcome<Option<(Vec<u8>, Waiter)>> {
+/// The waiting request of a session with an ID, and its place. Session 0 means that of the command.
+pub(crate) fn of_session(
+    context: &Context<'_>,
+    session: u64,
+    request_id: &str,
+) -> Outcome<Option<(Vec<u8>, Waiter)>> {
     let view = context.view();
     let Some(place) = view.get(Record::Request, request_id.as_bytes())? else { return Ok(None) };
-    let session = context.environment.session.get();
+    let session = if session == 0 { context.environment.session.get() } else { session };
     let waiter = at(&view, &place)?.filter(|waiter| waiter.session == session);
     Ok(waiter.map(|waiter| (place.to_vec(), waiter)))
 }
@@ -73,7 +77,7 @@ pub(crate) fn is_repeated(context: &Context<'_>, request_id: &str) -> Outcome<bo
     if context.view().get(Record::Request, request_id.as_bytes())?.is_none() {
         return Ok(false);
     }
-    if own(context, request_id)?.is_some() {
+    if of_session(context, 0, request_id)?.is_some() {
         return Ok(true);
     }
     Err(Failure::rejected(ErrorCode::AlreadyExists, "another session uses the request ID: use a new one"))

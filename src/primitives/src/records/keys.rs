@@ -86,7 +86,8 @@
 //! | keyspace | `Role` | name | {ID, permissions}; a permission is an `authpb.Permission` |
 //! | stream | `Item` | sequence(8) | `synod.stream.v1.Message` without the sequence number; field 15 is its log time, if that is not its time |
 //! | stream | `Subject` | subject `\0` sequence(8) | {messages of the subject, if this is the last one} |
-//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals, timer of failures?, first unchecked `Holder`, whether it keeps removed messages} |
+//! | stream | `Consumer` | name | {name, number, options, next sequence, pending, waiting, timers, removals, timer of failures?, first unchecked `Holder`, whether it keeps removed messages, failures} |
+//! | stream | `Dead` | consumer(8) sequence(8) | {deliveries} |
 //! | stream | `Holder` | consumer(8) deadline ms(8) sequence(8) | {deliveries, acknowledgment wait ms} |
 //! | stream | `Delivered` | sequence(8) consumer(8) | {deadline ms, name of the consumer} |
 //! | stream | `Removed` | first sequence(8) | {last sequence} |

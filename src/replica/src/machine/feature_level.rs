@@ -38,6 +38,10 @@ const ADDED: &[Feature] = &[
     Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 301, 6], value: None },
     Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 306, 2, 1, 6], value: None },
     Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 308, 2, 1, 6], value: None },
+    Feature { level: FeatureLevel(2), name: "session_id in a withdrawal", path: &[4, 1109, 3], value: None },
+    Feature { level: FeatureLevel(2), name: "session_id in a withdrawal", path: &[4, 1407, 3], value: None },
+    Feature { level: FeatureLevel(2), name: "redriving one dead letter", path: &[4, 1111], value: None },
+    Feature { level: FeatureLevel(2), name: "redriving a failed message", path: &[4, 1411], value: None },
 ];
 
 /// Something that a feature level added to the log.

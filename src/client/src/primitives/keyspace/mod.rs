@@ -19,7 +19,6 @@ use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_proto::primitive::v1::{Describe, DescribeResponse};
 
 pub use self::background::{Callback, TemporaryKey};
 pub use self::lease::Lease;
@@ -244,13 +243,8 @@ impl Keyspace {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn options(&self) -> Result<Options> {
-        let handle = self.clone().consistency(crate::Consistency::Linearizable).handle;
-        let (application, name) = (handle.group.application().to_owned(), handle.name().to_owned());
-        let found: Option<DescribeResponse> = handle
-            .read(handle.name_partition(), Read::Describe(Describe { application, name, page: 0 }))
-            .await?;
-        let DescribeResponse { primitives, .. } = found.unwrap_or_default();
-        let Some(OfType::Keyspace(options)) = primitives.into_iter().find_map(|found| found.options?.of_type)
+        let Some(OfType::Keyspace(options)) =
+            self.stored_options().await?.and_then(|options| options.of_type)
         else {
             return Ok(Options::default());
         };

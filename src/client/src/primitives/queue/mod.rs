@@ -95,6 +95,22 @@ impl From<wire::Message> for Message {
     }
 }
 
+/// A message that was delivered too often.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// Identifies it, for [`Queue::redrive_one`] and [`Queue::discard_dead_letter`].
+    pub id: u64,
+    /// The message.
+    pub message: Message,
+}
+
+impl From<wire::Message> for DeadLetter {
+    fn from(message: wire::Message) -> Self {
+        Self { id: message.dead_letter_id, message: message.into() }
+    }
+}
+
 versioned!(Queue, QueueVersion);
 
 impl Queue {
@@ -202,7 +218,12 @@ impl Queue {
         self.list(true)
     }
 
-    fn list(&self, dead: bool) -> BoxStream<'static, Result<Message>> {
+    /// As [`Queue::dead_letters`], with their IDs.
+    pub fn dead_letters_with_ids(&self) -> BoxStream<'static, Result<DeadLetter>> {
+        self.list(true)
+    }
+
+    fn list<M: From<wire::Message> + Send + 'static>(&self, dead: bool) -> BoxStream<'static, Result<M>> {
         let handle = self.handle.clone();
         pages::pages(Bytes::new(), move |after| {
             let handle = handle.clone();
@@ -210,7 +231,7 @@ impl Queue {
                 let list = Read::QueueList(wire::ListRequest { primitive: None, dead, after, limit: 0 });
                 let page: Option<wire::ListResponse> = handle.read(handle.name_partition(), list).await?;
                 let wire::ListResponse { messages, next } = page.unwrap_or_default();
-                let messages = messages.into_iter().map(Message::from).collect();
+                let messages = messages.into_iter().map(M::from).collect();
                 Ok((messages, Some(next).filter(|next| !next.is_empty())))
             })
         })
@@ -230,6 +251,30 @@ impl Queue {
     /// See [`Error`](crate::Error). After an error, some of them might have been removed.
     pub async fn discard_dead_letters(&self) -> Result<u64> {
         self.move_dead_letters(true).await
+    }
+
+    /// Returns one [dead letter](Queue::dead_letters_with_ids) to the end of the queue. Returns whether it existed.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotSupported`](synod_types::ErrorCode::NotSupported) at feature level 1. See also [`Error`](crate::Error).
+    pub async fn redrive_one(&self, id: u64) -> Result<bool> {
+        self.move_dead_letter(id, false).await
+    }
+
+    /// Removes one dead letter. Returns whether it existed.
+    ///
+    /// # Errors
+    /// As [`Queue::redrive_one`].
+    pub async fn discard_dead_letter(&self, id: u64) -> Result<bool> {
+        self.move_dead_letter(id, true).await
+    }
+
+    async fn move_dead_letter(&self, dead_letter_id: u64, discard: bool) -> Result<bool> {
+        let redrive =
+            Write::QueueRedriveOne(wire::RedriveOneRequest { primitive: None, discard, dead_letter_id });
+        let response: Option<wire::RedriveResponse> =
+            self.handle.write_if_exists(self.handle.name_partition(), redrive).await?;
+        Ok(response.unwrap_or_default().moved > 0)
     }
 
     async fn move_dead_letters(&self, discard: bool) -> Result<u64> {

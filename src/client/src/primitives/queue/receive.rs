@@ -81,7 +81,7 @@ impl Waits for Receive {
     }
 
     fn withdraw(request_id: String) -> Write {
-        Write::QueueWithdraw(wire::WithdrawRequest { primitive: None, request_id })
+        Write::QueueWithdraw(wire::WithdrawRequest { request_id, ..Default::default() })
     }
 
     fn answer(response: wire::ReceiveResponse) -> Answer<wire::Message> {

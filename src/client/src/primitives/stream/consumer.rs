@@ -8,6 +8,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
+use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::stream::v1 as wire;
 use synod_proto::stream::v1::event::Event as WireChange;
 use synod_types::ErrorCode;
@@ -16,6 +17,7 @@ use super::{Acknowledgment, ConsumerOptions, Message, StartAt};
 use crate::clock::millis;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
+use crate::primitives::pages;
 use crate::primitives::waiting::{self, Answer, Outcome, Waits};
 
 /// How many messages [`Consumer::messages`] fetches at a time, and how long one request waits.
@@ -170,6 +172,73 @@ impl Consumer {
         Ok(response.map_or(0, |wire::AcknowledgeResponse { acknowledged }| acknowledged))
     }
 
+    /// Counts the messages that the consumer has not delivered yet. With filters or after removals, this reads the stream from
+    /// the position of the consumer on, so the count is not that of a single point in time.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotFound`] if the consumer does not exist. See also [`Error`].
+    pub async fn backlog(&self) -> Result<u64> {
+        let (mut total, mut sequence) = (0, 0);
+        loop {
+            let request = wire::BacklogRequest { primitive: None, consumer: self.name.clone(), sequence };
+            let page: wire::BacklogResponse = self.read(Read::StreamBacklog(request)).await?;
+            (total, sequence) = (total + page.messages, page.next_sequence);
+            if sequence == 0 {
+                return Ok(total);
+            }
+        }
+    }
+
+    /// Streams the messages that were delivered too often or [terminated](Delivery::terminate), if the stream still has them.
+    /// A consumer remembers up to 10,000, from feature level 2 on. The stream ends after an error.
+    pub fn failed(&self) -> BoxStream<'static, Result<FailedMessage>> {
+        let this = self.clone();
+        pages::pages(0, move |sequence| {
+            let this = this.clone();
+            Box::pin(async move {
+                let request =
+                    wire::ListFailedRequest { primitive: None, consumer: this.name.clone(), sequence };
+                let wire::ListFailedResponse { messages, next_sequence } =
+                    this.read(Read::StreamListFailed(request)).await?;
+                let failed = |wire::Delivery { message, deliveries, .. }| FailedMessage {
+                    message: message.unwrap_or_default().into(),
+                    deliveries,
+                };
+                Ok((messages.into_iter().map(failed).collect(), Some(next_sequence).filter(|next| *next > 0)))
+            })
+        })
+    }
+
+    /// Delivers a [failed](Consumer::failed) message again, with a new count of deliveries. Returns `false` if it is not
+    /// among the failed ones.
+    ///
+    /// # Errors
+    /// [`ErrorCode::ResourceExhausted`] if the consumer has its maximum of pending messages. [`ErrorCode::NotSupported`] at
+    /// feature level 1. See also [`Error`].
+    pub async fn redrive(&self, sequence: u64) -> Result<bool> {
+        self.end_failure(sequence, false).await
+    }
+
+    /// Treats a failed message as acknowledged. Returns `false` if it is not among the failed ones.
+    ///
+    /// # Errors
+    /// As [`Consumer::redrive`].
+    pub async fn discard_failed(&self, sequence: u64) -> Result<bool> {
+        self.end_failure(sequence, true).await
+    }
+
+    async fn end_failure(&self, sequence: u64, discard: bool) -> Result<bool> {
+        let request =
+            wire::RedriveRequest { primitive: None, consumer: self.name.clone(), sequence, discard };
+        let response = self.write(Write::StreamRedrive(request)).await?;
+        Ok(response.is_some_and(|wire::RedriveResponse { found }| found))
+    }
+
+    async fn read<R: prost::Message + Default>(&self, query: Read) -> Result<R> {
+        let missing = || Error::new(ErrorCode::NotFound, format!("consumer {:?} not found", self.name));
+        self.handle.read(self.handle.name_partition(), query).await?.ok_or_else(missing)
+    }
+
     /// Deletes the consumer. Returns whether it existed.
     ///
     /// # Errors
@@ -184,6 +253,16 @@ impl Consumer {
     async fn write<R: prost::Message + Default>(&self, operation: Write) -> Result<Option<R>> {
         self.handle.write_if_exists(self.handle.name_partition(), operation).await
     }
+}
+
+/// A message that a consumer no longer delivers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedMessage {
+    /// The message.
+    pub message: Message,
+    /// How often the message was delivered.
+    pub deliveries: u32,
 }
 
 /// A pending [`Consumer::fetch`]. Awaiting it returns the messages.
@@ -229,7 +308,7 @@ impl Waits for Fetch {
     }
 
     fn withdraw(request_id: String) -> Write {
-        Write::StreamWithdraw(wire::WithdrawRequest { primitive: None, request_id })
+        Write::StreamWithdraw(wire::WithdrawRequest { request_id, ..Default::default() })
     }
 
     fn answer(response: wire::FetchResponse) -> Answer<wire::Delivery> {

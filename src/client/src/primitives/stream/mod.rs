@@ -1,6 +1,7 @@
 //! The stream: messages with subjects, which consumers read at their own pace.
 
 mod consumer;
+mod follow;
 mod options;
 mod publish;
 
@@ -18,7 +19,7 @@ use synod_proto::primitive::v1::query::Operation as Read;
 use synod_proto::stream::v1 as wire;
 use synod_proto::stream::v1::event::Event as WireChange;
 
-pub use self::consumer::{Consumer, CreateConsumer, Delivery, Fetch};
+pub use self::consumer::{Consumer, CreateConsumer, Delivery, FailedMessage, Fetch};
 pub use self::options::{Acknowledgment, ConsumerOptions, Options, Retention, StartAt};
 pub use self::publish::{NewMessage, Publish, Published};
 use super::pages;
@@ -201,7 +202,7 @@ impl Stream {
     }
 
     /// Streams the stored messages from a sequence number on. Ends after the last message, or after an error. To wait for new
-    /// messages, use a [consumer](Stream::consumer).
+    /// messages, use [`Stream::follow`] or a [consumer](Stream::consumer).
     pub fn messages(&self, from_sequence: u64) -> BoxStream<'static, Result<Message>> {
         self.messages_of("", from_sequence)
     }
@@ -228,6 +229,19 @@ impl Stream {
                 Ok((messages, Some(next_sequence).filter(|next| *next > 0)))
             })
         })
+    }
+
+    /// As [`Stream::messages_of`], but then waits for new messages. It needs no consumer, and only the permission to read.
+    ///
+    /// No stored message is skipped or repeated, also after a connection loss or leader change. Messages that the stream removes
+    /// before they are read are missing. The stream ends after an error that a retry cannot fix:
+    /// [`ErrorCode::Compacted`](synod_types::ErrorCode::Compacted) if the stream was deleted.
+    pub fn follow(
+        &self,
+        filter: impl Into<String>,
+        from_sequence: u64,
+    ) -> BoxStream<'static, Result<Message>> {
+        follow::follow(self.clone(), filter.into(), from_sequence)
     }
 
     /// Returns the size of the stream.

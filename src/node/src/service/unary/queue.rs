@@ -26,6 +26,7 @@ primitive_requests!(
     ListRequest,
     LenRequest,
     RedriveRequest,
+    RedriveOneRequest,
     ClearRequest,
     WatchRequest
 );
@@ -40,6 +41,7 @@ service! {
         reject: RejectRequest -> RejectResponse = QueueReject,
         extend: ExtendRequest -> ExtendResponse = QueueExtend,
         redrive: RedriveRequest -> RedriveResponse = QueueRedrive,
+        redrive_one: RedriveOneRequest -> RedriveResponse = QueueRedriveOne,
         clear: ClearRequest -> ClearResponse = QueueClear,
         withdraw: WithdrawRequest -> WithdrawResponse = QueueWithdraw,
         r#move: MoveRequest -> MoveResponse = QueueMove,
@@ -66,7 +68,7 @@ impl Waits for ReceiveRequest {
     }
 
     fn withdraw(request_id: String) -> Operation {
-        Operation::QueueWithdraw(WithdrawRequest { primitive: None, request_id })
+        Operation::QueueWithdraw(WithdrawRequest { request_id, ..Default::default() })
     }
 
     fn position(answer: &ReceiveResponse) -> Option<u64> {

@@ -29,6 +29,9 @@ primitive_requests!(
     AcknowledgeRequest,
     RejectRequest,
     ExtendRequest,
+    BacklogRequest,
+    ListFailedRequest,
+    RedriveRequest,
     WatchRequest
 );
 
@@ -45,12 +48,15 @@ service! {
         acknowledge: AcknowledgeRequest -> AcknowledgeResponse = StreamAcknowledge,
         reject: RejectRequest -> RejectResponse = StreamReject,
         extend: ExtendRequest -> ExtendResponse = StreamExtend,
+        redrive: RedriveRequest -> RedriveResponse = StreamRedrive,
     }
     read {
         get: GetRequest -> GetResponse = StreamGet,
         list: ListRequest -> ListResponse = StreamList,
         info: InfoRequest -> InfoResponse = StreamInfo,
         list_consumers: ListConsumersRequest -> ListConsumersResponse = StreamListConsumers,
+        list_failed: ListFailedRequest -> ListFailedResponse = StreamListFailed,
+        backlog: BacklogRequest -> BacklogResponse = StreamBacklog,
     }
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchResponse>, Status> {
         self.receive_or_wait(request).await
@@ -69,7 +75,7 @@ impl Waits for FetchRequest {
     }
 
     fn withdraw(request_id: String) -> Operation {
-        Operation::StreamWithdraw(WithdrawRequest { primitive: None, request_id })
+        Operation::StreamWithdraw(WithdrawRequest { request_id, ..Default::default() })
     }
 
     fn position(answer: &FetchResponse) -> Option<u64> {

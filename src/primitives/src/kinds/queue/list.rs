@@ -6,7 +6,7 @@ use synod_proto::queue::v1::{LenRequest, LenResponse, ListRequest, ListResponse}
 use super::record::{Header, Stored};
 use crate::engine::context::{Outcome, View, decode};
 use crate::engine::query::Execute;
-use crate::records::keys::Record;
+use crate::records::keys::{self, Record};
 use crate::records::page::Page;
 
 impl Execute for ListRequest {
@@ -19,7 +19,11 @@ impl Execute for ListRequest {
         for pair in contents.scan_from(record, &self.after) {
             let (place, stored) = pair?;
             let bytes = stored.len();
-            if !page.push(decode::<Stored>(stored, "message")?.message(0), bytes) {
+            let mut message = decode::<Stored>(stored, "message")?.message(0);
+            if self.dead {
+                message.dead_letter_id = keys::subkey_number(&place).unwrap_or_default();
+            }
+            if !page.push(message, bytes) {
                 next = place.into();
                 break;
             }

@@ -78,6 +78,7 @@ impl StateMachine for Queue {
             Command::QueueReject(request) => encode(request.apply(context)),
             Command::QueueExtend(request) => encode(request.apply(context)),
             Command::QueueRedrive(request) => encode(request.apply(context)),
+            Command::QueueRedriveOne(request) => encode(request.apply(context)),
             Command::QueueClear(request) => encode(request.apply(context)),
             Command::QueueWithdraw(request) => encode(request.apply(context)),
             _ => Err(not_supported()),

@@ -114,6 +114,7 @@ impl Stored {
     }
 
     pub(super) fn message(self, receipt: u64) -> Message {
-        Message { receipt, value: self.value, deliveries: self.deliveries, priority: self.priority }
+        let Self { value, deliveries, priority, .. } = self;
+        Message { receipt, value, deliveries, priority, dead_letter_id: 0 }
     }
 }

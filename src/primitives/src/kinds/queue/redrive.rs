@@ -1,7 +1,8 @@
 //! `queue redrive`: returns dead letters to the queue, or removes them.
 
 use synod_proto::queue::v1::event::{Discarded, Event as EventKind, Redriven};
-use synod_proto::queue::v1::{RedriveRequest, RedriveResponse};
+use synod_proto::queue::v1::{RedriveOneRequest, RedriveRequest, RedriveResponse};
+use synod_storage::state::Blob;
 
 use super::record::Stored;
 use super::transition::Transition;
@@ -20,27 +21,51 @@ impl Apply for RedriveRequest {
         let mut transition = Transition::start(context)?;
         let mut moved = 0;
         while moved < count && !transition.context.is_exhausted() {
-            let mut contents = transition.contents();
-            let Some((number, stored)) = contents.view().scan(Record::Dead).next().transpose()? else {
-                break;
-            };
-            contents.delete(Record::Dead, &number)?;
-            transition.header.dead = transition.header.dead.saturating_sub(1);
+            let first = transition.contents().view().scan(Record::Dead).next().transpose()?;
+            let Some((number, stored)) = first else { break };
+            transition.redrive(&number, stored, self.discard)?;
             moved += 1;
-            if !self.discard {
-                let order = transition.header.next_order(false);
-                let message = decode::<Stored>(stored, "message")?;
-                transition.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })?;
-            }
         }
-        let event = if self.discard {
+        transition.finish_redrive(moved, self.discard)
+    }
+}
+
+impl Apply for RedriveOneRequest {
+    type Response = RedriveResponse;
+
+    fn apply(self, context: &mut Context<'_>) -> Outcome<RedriveResponse> {
+        let mut transition = Transition::start(context)?;
+        let number = self.dead_letter_id.to_be_bytes();
+        let found = transition.contents().view().get(Record::Dead, &number)?;
+        let moved = u64::from(found.is_some());
+        if let Some(stored) = found {
+            transition.redrive(&number, stored, self.discard)?;
+        }
+        transition.finish_redrive(moved, self.discard)
+    }
+}
+
+impl Transition<'_, '_> {
+    fn redrive(&mut self, number: &[u8], stored: Blob, discard: bool) -> Outcome<()> {
+        self.contents().delete(Record::Dead, number)?;
+        self.header.dead = self.header.dead.saturating_sub(1);
+        if !discard {
+            let order = self.header.next_order(false);
+            let message = decode::<Stored>(stored, "message")?;
+            self.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })?;
+        }
+        Ok(())
+    }
+
+    fn finish_redrive(mut self, moved: u64, discard: bool) -> Outcome<RedriveResponse> {
+        let event = if discard {
             EventKind::Discarded(Discarded { count: moved })
         } else {
             EventKind::Redriven(Redriven { count: moved })
         };
-        transition.report(moved, event);
-        let left = transition.header.dead;
-        transition.finish()?;
+        self.report(moved, event);
+        let left = self.header.dead;
+        self.finish()?;
         Ok(RedriveResponse { moved, left })
     }
 }

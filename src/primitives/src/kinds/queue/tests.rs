@@ -410,3 +410,33 @@ fn failed_message_stays_ready_until_the_next_request_at_the_first_level() {
     assert_eq!(queue.len(), [1, 0, 0, 0, 0]);
     assert_eq!((queue.take(), queue.len()), (None, [0, 0, 0, 1, 0]));
 }
+
+#[test]
+fn withdrawal_can_name_the_session_of_the_request() {
+    let mut queue = Queue::new();
+    queue.machine.session = synod_types::SessionId(7);
+    queue.receive(ReceiveRequest { max_wait_ms: Some(10_000), ..Default::default() });
+    queue.machine.session = synod_types::SessionId(0);
+    for (session_id, was_waiting) in [(0, false), (8, false), (7, true), (7, false)] {
+        let withdraw = WithdrawRequest { primitive: None, request_id: "r1".into(), session_id };
+        let done = queue.machine.apply(queue.id, Operation::QueueWithdraw(withdraw));
+        assert_eq!(done, Ok(WithdrawResponse { was_waiting }), "{session_id}");
+    }
+}
+
+#[test]
+fn redrive_of_one_dead_letter_leaves_the_others() {
+    let mut queue = Queue::new();
+    queue.add(&["a", "b", "c"]);
+    queue.receive(ReceiveRequest { count: 3, max_deliveries: 1, ..Default::default() });
+    queue.machine.advance_ms(100);
+    let list = Query::QueueList(ListRequest { dead: true, ..Default::default() });
+    let dead = queue.machine.query::<ListResponse>(queue.id, list).unwrap().messages;
+    for (letter, discard, moved, left) in [(1, false, 1, 2), (1, false, 0, 2), (2, true, 1, 1)] {
+        let request =
+            RedriveOneRequest { primitive: None, discard, dead_letter_id: dead[letter].dead_letter_id };
+        let done = queue.machine.apply(queue.id, Operation::QueueRedriveOne(request));
+        assert_eq!(done, Ok(RedriveResponse { moved, left }));
+    }
+    assert_eq!(queue.pop(9, false), ["b"]);
+}

@@ -27,6 +27,7 @@ impl Apply for AcknowledgeRequest {
             }
             if self.failed {
                 transition.report_failure(consumer, receipt.sequence);
+                transition.remember_failure(consumer, &receipt)?;
             }
             Ok(receipts.len() as u64)
         })

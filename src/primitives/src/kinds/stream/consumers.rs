@@ -13,7 +13,7 @@ use super::transition::Transition;
 use super::{EXPIRY, delivery, subject, timer_of};
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
-use crate::engine::context::{Context, Failure, Outcome, decode};
+use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::features::waiting;
 use crate::records::keys::{Record, Timer};
@@ -104,6 +104,15 @@ impl Apply for DeleteConsumerRequest {
     }
 }
 
+/// The consumer with a name in the contents of a stream. Rejects with `NotFound` if there is none.
+pub(super) fn named(contents: &View<'_>, name: &str) -> Outcome<Consumer> {
+    let missing = || {
+        let message = format!("consumer \"{name}\" not found: create it; unused ones can have an expiry");
+        Failure::rejected(ErrorCode::NotFound, message)
+    };
+    contents.read(Record::Consumer, name.as_bytes(), "consumer")?.ok_or_else(missing)
+}
+
 impl Transition<'_, '_> {
     pub(super) fn find_consumer(&self, name: &str) -> Outcome<Option<Consumer>> {
         self.view().read(Record::Consumer, name.as_bytes(), "consumer")
@@ -111,11 +120,7 @@ impl Transition<'_, '_> {
 
     /// The consumer with a name. Rejects with `NotFound` if there is none.
     pub(super) fn consumer(&self, name: &str) -> Outcome<Consumer> {
-        let missing = || {
-            let message = format!("consumer \"{name}\" not found: create it; unused ones can have an expiry");
-            Failure::rejected(ErrorCode::NotFound, message)
-        };
-        self.find_consumer(name)?.ok_or_else(missing)
+        named(&self.view(), name)
     }
 
     fn new_consumer(&mut self, name: String, options: ConsumerOptions) -> Outcome<Consumer> {
@@ -251,6 +256,9 @@ impl Transition<'_, '_> {
         self.interests = None;
         self.contents().delete(Record::Consumer, consumer.name.as_bytes())?;
         self.retire(&consumer)?;
+        if consumer.failed > 0 {
+            self.contents().discard(Record::Dead, &line)?;
+        }
         if self.options.retention() == Retention::Interest {
             self.header.unchecked = 1;
             self.remove_superfluous()?;

@@ -27,6 +27,7 @@ impl Transition<'_, '_> {
         self.delete_pending(consumer, receipt)?;
         if self.log_view().contains(Record::Item, &receipt.sequence.to_be_bytes()) {
             self.report_failure(consumer, receipt.sequence);
+            self.remember_failure(consumer, receipt)?;
         }
         Ok(())
     }

@@ -57,7 +57,7 @@ impl Apply for WithdrawRequest {
     type Response = WithdrawResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<WithdrawResponse> {
-        let Some((place, waiter)) = waiting::own(context, &self.request_id)? else {
+        let Some((place, waiter)) = waiting::of_session(context, self.session_id, &self.request_id)? else {
             return Ok(WithdrawResponse { was_waiting: false });
         };
         let mut transition = Transition::start(context)?;

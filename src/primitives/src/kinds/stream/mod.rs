@@ -5,17 +5,18 @@
 //! - Sequence numbers are 1, 2, 3… They never repeat, until the stream is deleted. A recovery leaves a gap.
 //! - A consumer delivers each message that matches until it is acknowledged, and to one client at a time. New messages are
 //!   delivered in the order of the stream, after those that must be delivered again.
-//! - An acknowledged message is never delivered again to the same consumer.
+//! - An acknowledged message is never delivered again to the same consumer. A failed one is, but only after a redrive.
 //! - While requests wait, nothing can be delivered to them, or a timer is set that continues.
 //! - After a leader change, a delivered message stays with its client for its full acknowledgment wait again.
 //!
 //! Records: `Header`, while the stream is in use; `Item`, the options; `Queue` and `Request`, the [waiting](crate::features::waiting)
 //! requests, with the number of the consumer as line. In the [contents](crate::records::contents): `Consumer`, the consumers; `Holder`, the
-//! messages that they have delivered; `Request` and `Change`, see `duplicates.rs`; others in `cleanup.rs`.
+//! messages that they have delivered; `Request` and `Change`, see `duplicates.rs`; others in `cleanup.rs` and `redrive.rs`.
 //! In the same or other contents: `Item`, the
 //! messages; `Subject`, the messages of each subject; `Interest`, see `interest.rs`.
 
 mod acknowledge;
+mod backlog;
 mod cleanup;
 mod consumers;
 mod delivery;
@@ -29,6 +30,7 @@ mod purge;
 mod read;
 mod record;
 mod recovery;
+mod redrive;
 mod subject;
 mod transition;
 
@@ -98,6 +100,7 @@ impl StateMachine for Stream {
             Command::StreamAcknowledge(request) => encode(request.apply(context)),
             Command::StreamReject(request) => encode(request.apply(context)),
             Command::StreamExtend(request) => encode(request.apply(context)),
+            Command::StreamRedrive(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
     }
@@ -107,6 +110,8 @@ impl StateMachine for Stream {
             Query::StreamGet(request) => encode(request.execute(view)),
             Query::StreamList(request) => encode(request.execute(view)),
             Query::StreamInfo(request) => encode(request.execute(view)),
+            Query::StreamListFailed(request) => encode(request.execute(view)),
+            Query::StreamBacklog(request) => encode(request.execute(view)),
             Query::StreamListConsumers(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
@@ -122,6 +127,7 @@ impl StateMachine for Stream {
     /// A full partition can still deliver its messages.
     fn adds_data(&self, command: &Command) -> bool {
         matches!(command, Command::StreamPublish(_) | Command::StreamCreateConsumer(_))
+            || matches!(command, Command::StreamRedrive(request) if !request.discard)
     }
 
     fn key_of<'a>(&self, command: &'a Command) -> Cow<'a, str> {
@@ -137,6 +143,7 @@ impl StateMachine for Stream {
             Command::StreamAcknowledge(request) => (&request.consumer).into(),
             Command::StreamReject(request) => (&request.consumer).into(),
             Command::StreamExtend(request) => (&request.consumer).into(),
+            Command::StreamRedrive(request) => (&request.consumer).into(),
             _ => "".into(),
         }
     }
@@ -145,6 +152,8 @@ impl StateMachine for Stream {
         match query {
             Query::StreamGet(request) => &request.subject,
             Query::StreamList(request) => &request.filter,
+            Query::StreamListFailed(request) => &request.consumer,
+            Query::StreamBacklog(request) => &request.consumer,
             _ => "",
         }
     }

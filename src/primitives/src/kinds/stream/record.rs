@@ -123,6 +123,9 @@ pub(super) struct Consumer {
     /// Whether removed messages can be pending, because their receipts also acknowledge earlier ones.
     #[prost(bool, tag = "14")]
     pub(super) keeps_removed: bool,
+    /// Number of failures that the consumer remembers, including those of removed messages.
+    #[prost(uint64, tag = "15")]
+    pub(super) failed: u64,
 }
 
 /// A message that a consumer has delivered, and that was not acknowledged.

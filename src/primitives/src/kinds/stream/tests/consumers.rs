@@ -672,3 +672,85 @@ fn deliveries_of_the_first_level_end_at_the_next_one() {
     stream.machine.advance_ms(0);
     assert_eq!((stream.info_of("c").pending, stream.events()), (0, vec![("c".into(), vec![2])]));
 }
+
+impl Stream {
+    fn failed(&mut self, consumer: &str) -> Vec<u64> {
+        let request = ListFailedRequest { consumer: consumer.into(), ..Default::default() };
+        let page: ListFailedResponse = self.machine.query(self.id, Query::StreamListFailed(request)).unwrap();
+        sequences(&page.messages)
+    }
+
+    fn redrive(&mut self, consumer: &str, sequence: u64, discard: bool) -> Result<bool, ErrorCode> {
+        let request = RedriveRequest { primitive: None, consumer: consumer.into(), sequence, discard };
+        self.machine.apply(self.id, Operation::StreamRedrive(request)).map(|RedriveResponse { found }| found)
+    }
+
+    fn backlog(&mut self, consumer: &str) -> u64 {
+        let request = BacklogRequest { consumer: consumer.into(), ..Default::default() };
+        self.machine.query::<BacklogResponse>(self.id, Query::StreamBacklog(request)).unwrap().messages
+    }
+}
+
+#[test]
+fn failed_messages_are_listed_and_redriven_one_by_one() {
+    let mut stream = Stream::new();
+    stream.publish(&["a", "a", "a", "a"]).unwrap();
+    stream.consumer("c", ConsumerOptions { max_deliveries: 1, ..options() }).unwrap();
+    stream.consumer("other", options()).unwrap();
+    let deliveries = stream.fetch("c", 4);
+    stream.end("c", &deliveries[..1], true);
+    stream.reject("c", &deliveries[1], None);
+    stream.acknowledge("c", &deliveries[3..]);
+    stream.machine.advance_ms(100);
+    assert_eq!((stream.failed("c"), stream.failed("other")), (vec![1, 2, 3], vec![]));
+
+    assert_eq!(stream.redrive("c", 4, false), Ok(false), "it was acknowledged");
+    assert_eq!(stream.redrive("other", 2, false), Ok(false));
+    assert_eq!((stream.redrive("c", 2, false), stream.redrive("c", 2, false)), (Ok(true), Ok(false)));
+    assert_eq!(stream.redrive("c", 3, true), Ok(true));
+    let again = stream.fetch("c", 4);
+    assert_eq!((sequences(&again), again[0].deliveries, stream.failed("c")), (vec![2], 1, vec![1]));
+    stream.machine.advance_ms(100);
+    assert_eq!(stream.failed("c"), [1, 2], "it can fail again");
+
+    stream.consumer("c", ConsumerOptions { max_pending: 1, ..options() }).unwrap();
+    assert_eq!(stream.redrive("c", 1, false), Ok(true));
+    assert_eq!(stream.redrive("c", 2, false), Err(ErrorCode::ResourceExhausted));
+    stream.delete_consumer("c");
+    stream.consumer("c", options()).unwrap();
+    assert_eq!(stream.failed("c"), [0; 0]);
+}
+
+#[test]
+fn discarded_failure_frees_the_message_of_a_work_queue() {
+    let mut stream = Stream::with(Options { retention: Retention::WorkQueue.into(), ..Default::default() });
+    stream.publish(&["a"]).unwrap();
+    stream.consumer("c", ConsumerOptions { max_deliveries: 1, ..options() }).unwrap();
+    stream.fetch("c", 1);
+    stream.machine.advance_ms(100);
+    assert_eq!((stream.list(""), stream.redrive("c", 1, true)), (vec![1], Ok(true)));
+    assert_eq!((stream.list(""), stream.failed("c")), (vec![], vec![]));
+}
+
+#[test]
+fn backlog_is_the_number_of_messages_that_a_consumer_will_deliver() {
+    let last_per_subject = Some(StartAt::StartAt(Start::LastPerSubject.into()));
+    for has_gap in [false, true] {
+        let mut stream = Stream::new();
+        stream.publish(&["a", "b", "c", "a", "b"]).unwrap();
+        if has_gap {
+            let remove = Operation::StreamRemove(RemoveRequest { primitive: None, sequence: 3 });
+            stream.machine.apply::<RemoveResponse>(stream.id, remove).unwrap();
+        }
+        for (name, options) in [
+            ("all", options()),
+            ("some", ConsumerOptions { filters: vec!["a".into(), "c".into()], ..options() }),
+            ("last", ConsumerOptions { start: last_per_subject, ..options() }),
+        ] {
+            stream.consumer(name, options).unwrap();
+            stream.fetch(name, 1);
+            assert_eq!(stream.backlog(name), stream.fetch(name, 9).len() as u64, "{name}");
+            assert_eq!(stream.backlog(name), 0, "{name}");
+        }
+    }
+}

@@ -147,7 +147,8 @@ impl Model for Queue {
             Write::QueueExtend(extend) => {
                 require(self.receipts.contains(&extend.receipt), "invalid receipt accepted")
             }
-            Write::QueueRedrive(redrive) if redrive.discard => {
+            Write::QueueRedrive(wire::RedriveRequest { discard: true, .. })
+            | Write::QueueRedriveOne(wire::RedriveOneRequest { discard: true, .. }) => {
                 self.remove(done.response::<wire::RedriveResponse>()?.moved, Some(done.index))
             }
             Write::QueueClear(_) => {

@@ -1,6 +1,6 @@
 //! The deliveries of one consumer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_proto::stream::v1::{self as wire, Acknowledgment};
@@ -19,6 +19,8 @@ pub(super) struct Consumer {
     next: u64,
     /// The messages that were delivered and not acknowledged, including those that the stream has removed.
     pending: BTreeMap<u64, Pending>,
+    /// The messages that have failed and were not redriven.
+    failed: BTreeSet<u64>,
 }
 
 #[derive(Default)]
@@ -113,8 +115,18 @@ impl Consumer {
         }
     }
 
+    pub(super) fn redrive(&mut self, sequence: u64, discard: bool) -> Verdict {
+        if discard {
+            self.pending.remove(&sequence);
+        } else {
+            self.pending.insert(sequence, Pending::default());
+        }
+        require(self.failed.remove(&sequence), "redrive of a message that has not failed")
+    }
+
     /// Follows the event about a failed message. If a client has reported the failure, the message is no longer pending.
     pub(super) fn fail(&mut self, sequence: u64) -> Verdict {
+        self.failed.insert(sequence);
         let Some(pending) = self.pending.get_mut(&sequence) else { return Ok(()) };
         (pending.receipt, pending.has_failed) = (Bytes::new(), true);
         require((1..=pending.deliveries).contains(&self.options.max_deliveries), "failed too early")

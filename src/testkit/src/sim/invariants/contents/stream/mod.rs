@@ -82,7 +82,7 @@ impl Stream {
         deliveries.iter().try_for_each(|delivery| consumer.deliver(&self.messages, delivery, between_ms))
     }
 
-    /// Executes a command that uses receipts.
+    /// Executes a command that changes a delivery.
     fn use_receipts(&mut self, command: Write, done: &Done) -> Verdict {
         let Self { options, messages, consumers, .. } = self;
         match command {
@@ -109,6 +109,13 @@ impl Stream {
                 let receipt = receipts.into_iter().find(|receipt| !receipt.is_empty());
                 if let Some(sequence) = consumer.changed(messages, &request.receipts, receipt.is_some())? {
                     consumer.extend(sequence, receipt.unwrap_or_default(), done.now_ms);
+                }
+            }
+            Write::StreamRedrive(request) if done.response::<wire::RedriveResponse>()?.found => {
+                let consumer = consumers.get_mut(&request.consumer).ok_or("unknown consumer")?;
+                consumer.redrive(request.sequence, request.discard)?;
+                if request.discard && options.retention() == Retention::WorkQueue {
+                    messages.remove(&request.sequence);
                 }
             }
             _ => {}

@@ -1,0 +1,111 @@
+//! The failed messages of a consumer: `stream failed` lists them, and `stream redrive` delivers one again.
+//!
+//! Record in the contents: `Dead`, by consumer and sequence number. It stays when the stream removes the message, so that a
+//! removal needs no search. The limit for each consumer bounds such records. The first feature level stores none.
+
+use synod_proto::stream::v1::{
+    Delivery, ListFailedRequest, ListFailedResponse, RedriveRequest, RedriveResponse,
+};
+use synod_types::ErrorCode;
+
+use super::consumers;
+use super::record::{self, Consumer, Header, Receipt};
+use super::transition::Transition;
+use crate::engine::apply::Apply;
+use crate::engine::context::{Context, Failure, Outcome, View, decode};
+use crate::engine::query::Execute;
+use crate::records::keys::{self, Record};
+use crate::records::page::Page;
+
+/// How many failures a consumer remembers. All replicas must use the same number.
+const FAILED_MAX: u64 = 10_000;
+
+/// A failure. The tags are persisted: they and their meaning never change.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Failed {
+    #[prost(uint32, tag = "1")]
+    deliveries: u32,
+}
+
+fn subkey(consumer: &Consumer, sequence: u64) -> [u8; 16] {
+    ((u128::from(consumer.number) << 64) | u128::from(sequence)).to_be_bytes()
+}
+
+impl Transition<'_, '_> {
+    /// Adds a message to the failed ones. At the limit, the consumer forgets the one that is first in the stream.
+    pub(super) fn remember_failure(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
+        if self.context.environment.is_first_level() {
+            return Ok(());
+        }
+        if consumer.failed < FAILED_MAX {
+            consumer.failed += 1;
+        } else {
+            let first = self.view().scan_from(Record::Dead, &subkey(consumer, 0)).next().transpose()?;
+            if let Some((first, _)) = first {
+                self.contents().delete(Record::Dead, &first)?;
+            }
+        }
+        let failed = Failed { deliveries: receipt.deliveries };
+        Ok(self.contents().write(Record::Dead, &subkey(consumer, receipt.sequence), &failed)?)
+    }
+}
+
+impl Apply for RedriveRequest {
+    type Response = RedriveResponse;
+
+    /// Rejects with `NotFound` if the consumer does not exist, and with `ResourceExhausted` if it has too many pending messages.
+    fn apply(self, context: &mut Context<'_>) -> Outcome<RedriveResponse> {
+        let mut transition = Transition::start(context)?;
+        let mut consumer = transition.consumer(&self.consumer)?;
+        let (sequence, subkey) = (self.sequence, subkey(&consumer, self.sequence));
+        let found = transition.view().contains(Record::Dead, &subkey)
+            && transition.log_view().contains(Record::Item, &sequence.to_be_bytes());
+        if !found {
+            return Ok(RedriveResponse { found });
+        }
+        if self.discard {
+            transition.release(&consumer, sequence)?;
+        } else if consumer.capacity() == 0 {
+            let message =
+                "the consumer has its maximum of pending messages: process some, then redrive again";
+            return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+        } else {
+            let receipt = Receipt { deadline: transition.context.now(), sequence, deliveries: 0 };
+            transition.put_pending(&mut consumer, &receipt, 0)?;
+            transition.retain(&consumer, sequence)?;
+        }
+        transition.contents().delete(Record::Dead, &subkey)?;
+        consumer.failed = consumer.failed.saturating_sub(1);
+        transition.used(&mut consumer);
+        transition.serve(&mut consumer)?;
+        transition.save(consumer)?;
+        transition.finish()?;
+        Ok(RedriveResponse { found })
+    }
+}
+
+impl Execute for ListFailedRequest {
+    type Response = ListFailedResponse;
+
+    /// Rejects with `NotFound` if the consumer does not exist.
+    fn execute(&self, view: &View<'_>) -> Outcome<ListFailedResponse> {
+        let header = Header::read(view)?;
+        let (contents, log) = (view.within(header.contents), view.within(header.log()));
+        let consumer = consumers::named(&contents, &self.consumer)?;
+        let mut page = Page::new(0);
+        for pair in contents.scan_from(Record::Dead, &subkey(&consumer, self.sequence)) {
+            let (subkey, stored) = pair?;
+            let of_consumer = subkey.strip_prefix(&consumer.number.to_be_bytes());
+            let Some(sequence) = of_consumer.and_then(keys::subkey_number) else { break };
+            if let Some(message) = record::get(&log, sequence)? {
+                let (bytes, Failed { deliveries }) = (record::size(&message), decode(stored, "failure")?);
+                page.push(Delivery { message: Some(message), deliveries, ..Delivery::default() }, bytes);
+            }
+            if page.more || view.is_exhausted() {
+                let next_sequence = sequence + u64::from(!page.more);
+                return Ok(ListFailedResponse { messages: page.items, next_sequence });
+            }
+        }
+        Ok(ListFailedResponse { messages: page.items, next_sequence: 0 })
+    }
+}
