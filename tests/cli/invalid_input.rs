@@ -40,7 +40,7 @@ async fn invalid_input_is_rejected_and_changes_nothing() {
         (&["map", "get", "users", "alice", "--namespace", "other"], 3, "\"other\""),
         (&["map", "get", "users", "alice", "--group", "Not A Label"], 2, "lowercase"),
         (&["map", "get", "users", "alice", "--controller", "ftp://x"], 2, "http://host:port"),
-        (&["map", "get", "users", "alice", "--timeout", "0s"], 2, "request_timeout"),
+        (&["map", "get", "users", "alice", "--timeout", "0s"], 2, "--timeout"),
         (&["group", "get", "other"], 3, "sample"),
         (&["group", "delete", "other"], 3, "sample"),
         (&["group", "create", "/no/such/file"], 2, "/no/such/file"),

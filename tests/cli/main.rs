@@ -3,11 +3,15 @@
 mod atomix;
 mod atomix_failures;
 mod bench;
+mod bulk;
 mod inspection;
 mod invalid_input;
+mod jobs;
 mod kinds;
 mod messaging;
 mod primitives;
+mod rules;
 mod run;
 mod synod;
 mod watches;
+mod workers;

@@ -123,7 +123,7 @@ async fn removal(synod: &Synod) {
         ("stream get orders --last eu.2", 3, ""),
         ("stream get orders 4", 0, "d\n"),
         ("stream get orders", 2, ""),
-        ("stream configure recent --max-messages 1", 0, ""),
+        ("stream configure recent --max-messages 1", 0, "max-messages: 1 (was unset)\n"),
         ("stream publish recent status old", 0, "1\n"),
         ("stream publish recent status new", 0, "2\n"),
     ];

@@ -74,12 +74,15 @@ async fn values(synod: &Synod) {
 async fn caches(synod: &Synod) {
     for (kind, put) in [("map", ["a", "1"]), ("hash", ["a", "field=1"])] {
         let limits = ["--max-entries", "100", "--policy", "oldest", "--default-ttl", "1h"];
-        assert_eq!(synod.ok(&[&[kind, "configure", "cache"][..], &limits].concat()).await, "");
+        assert_eq!(synod.ok(&[&[kind, "configure", "cache"][..], &limits].concat()).await.lines().count(), 3);
         let verb = if kind == "map" { "put" } else { "set" };
         synod.ok(&[kind, verb, "cache", put[0], put[1]]).await;
         let stats = synod.json(&[kind, "stats", "cache"]).await;
         assert_eq!((&stats[0]["entries"], &stats[0]["evictions"]), (&json!(1), &json!(0)));
-        assert_eq!(synod.ok(&[kind, "configure", "cache", "--no-eviction"]).await, "");
+        assert_eq!(
+            synod.ok(&[kind, "configure", "cache", "--no-eviction"]).await.matches(": unset (was ").count(),
+            3
+        );
         assert_eq!(synod.json(&[kind, "stats", "cache"]).await[0]["entries"], 0);
         assert_eq!(synod.run(&[kind, "configure", "cache"]).await.code, 2);
         synod.ok(&["primitive", "delete", kind, "cache"]).await;
@@ -209,7 +212,11 @@ async fn conditions(synod: &Synod) {
         (add.as_str(), 0, ""),
         (add.as_str(), 4, ""),
         ("multimap expire teams missing 1h", 3, ""),
-        ("queue configure chores --max-len 5 --default-ttl 1h", 0, ""),
+        (
+            "queue configure chores --max-len 5 --default-ttl 1h",
+            0,
+            "default-ttl: 1h (was unset)\nmax-len: 5 (was unset)\n",
+        ),
         ("queue push chores c --if-version 0", 4, ""),
         ("queue pop chores --wait 10s", 0, "a\n"),
         ("queue push chores c --if-version 0 --ttl 2h", 0, ""),

@@ -10,6 +10,17 @@ use tokio::process::Child;
 use super::synod::{Synod, TIMEOUT};
 
 #[tokio::test]
+async fn lock_run_holds_a_lease() {
+    let synod = Synod::start(1, 1).await;
+    for locks in ["deploy", "deploy --and other"] {
+        let script = format!("synod lock run {locks} --lease 1m -- synod lock status deploy -o json");
+        let output = synod.shell(&script).output().await.unwrap();
+        let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert!((1..=60_000).contains(&status["holders"][0]["lease_left_ms"].as_u64().unwrap()), "{status}");
+    }
+}
+
+#[tokio::test]
 async fn command_runs_only_while_lock_or_leadership_is_held() {
     let synod = Synod::start(1, 1).await;
     exit_codes(&synod).await;

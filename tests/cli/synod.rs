@@ -3,10 +3,11 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process};
 use synod_tests::running::{Dev, binary};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 /// Timeout for every operation. It is long because many tests share a host.
@@ -106,8 +107,44 @@ impl Synod {
         output.out
     }
 
+    /// Like [`Synod::ok`], for arguments without spaces.
+    pub async fn line(&self, line: &str) -> String {
+        self.ok(&words(line)).await
+    }
+
+    /// Repeats a command until its JSON output satisfies a condition.
+    pub async fn wait_until(&self, line: &str, condition: impl Fn(&serde_json::Value) -> bool) {
+        let polling = async {
+            loop {
+                let output = self.run(&words(&format!("{line} -o json"))).await;
+                if serde_json::from_str(&output.out).is_ok_and(|json| condition(&json)) {
+                    return;
+                }
+            }
+        };
+        timeout(TIMEOUT, polling).await.expect(line);
+    }
+
+    /// Returns a command that runs a script in the temporary directory, with `synod` in its path.
+    pub fn shell(&self, script: &str) -> Command {
+        let mut shell = self.command_of(Command::new("sh"), &["-c", script]);
+        let path = format!("{}:{}", binary().parent().unwrap().display(), std::env::var("PATH").unwrap());
+        shell.env("PATH", path).current_dir(self.dir.path());
+        shell
+    }
+
     /// Like [`Synod::ok`], with JSON output.
     pub async fn json(&self, arguments: &[&str]) -> serde_json::Value {
         serde_json::from_str(&self.ok(&[arguments, &["-o", "json"]].concat()).await).unwrap()
     }
+}
+
+pub fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// Sends a signal to a running command, and returns its output.
+pub async fn end_with(child: Child, signal: Signal) -> std::process::Output {
+    kill_process(Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap(), signal).unwrap();
+    timeout(TIMEOUT, child.wait_with_output()).await.expect("the command does not end").unwrap()
 }

@@ -5,12 +5,14 @@ use std::process::ExitCode;
 
 use synod_client::ErrorCode;
 
+use crate::{field_names, output};
+
 /// The section on exit codes in `synod --help`.
 pub const HELP: &str = "\
 Exit codes:
   0  success
   1  internal error, or an error of this host
-  2  invalid argument or input; nothing changed
+  2  invalid argument or input; nothing changed, except for the lines that `import` reports
   3  not found
   4  condition not met: different version or value, already exists, or lock not acquired in time
   5  unavailable; nothing changed, safe to retry
@@ -42,7 +44,7 @@ impl Exit {
     /// The program of `run` was not found; same code as in shells.
     pub(crate) const NO_PROGRAM: Self = Self(127);
     /// The reader of standard output closed it; same code as in shells (128 + SIGPIPE).
-    const BROKEN_PIPE: Self = Self(128 + 13);
+    pub(crate) const BROKEN_PIPE: Self = Self(128 + 13);
 
     /// Returns the exit code for a client error.
     fn of(error: &synod_client::Error) -> Self {
@@ -116,7 +118,7 @@ impl Failure {
             text.push_str(&format!("hint: {hint}\n"));
         }
         // If standard error is closed, there is no way to report that.
-        let _ = io::stderr().write_all(text.as_bytes());
+        let _ = io::stderr().write_all(output::printable_lines(&text).as_bytes());
         self.exit
     }
 }
@@ -126,7 +128,7 @@ impl From<synod_client::Error> for Failure {
         let exit = Exit::of(&error);
         // Messages about denied permissions already say what to do.
         let hint = error.hint().filter(|_| exit != Exit::FORBIDDEN).map(str::to_owned);
-        Self { exit, message: error.message().to_owned(), hint }
+        Self { exit, message: field_names::replace(error.message()), hint }
     }
 }
 

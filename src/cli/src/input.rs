@@ -1,15 +1,19 @@
-//! Parsing of arguments and standard input: values, durations, manifests.
+//! Parsing of arguments and standard input: values, durations, sizes, manifests.
 
 use std::ffi::OsString;
 use std::io::{self, Read};
+use std::ops::RangeInclusive;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use jiff::SpanRelativeTo;
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use jiff::fmt::friendly::SpanParser;
+use jiff::{SpanRelativeTo, Timestamp};
+use synod_client::PrimitiveKind;
 
 use crate::exit::{Exit, Failure};
 
@@ -26,9 +30,94 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Reads a text file.
+/// Parses a time with an offset, or a duration before now.
+pub(crate) fn time(text: &str) -> Result<SystemTime, String> {
+    let ago = || SystemTime::now().checked_sub(duration(text).ok()?);
+    text.parse::<Timestamp>().ok().map(SystemTime::from).or_else(ago).ok_or_else(|| {
+        "use a time with its offset, for example \"2026-03-01T12:00:00Z\", or a duration before now, for example \"2h\""
+            .to_owned()
+    })
+}
+
+/// Returns the parser of an option for a number of bytes in a range. It accepts units, as in `2Gi` and `100MB`.
+pub fn size<T: TryFrom<u64>>(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<T, String> + Clone {
+    move |text| {
+        let bytes = Some(bytes_of(text)?).filter(|bytes| range.contains(bytes));
+        let outside = || format!("use {} to {} bytes", range.start(), range.end());
+        bytes.and_then(|bytes| T::try_from(bytes).ok()).ok_or_else(outside)
+    }
+}
+
+fn bytes_of(text: &str) -> Result<u64, String> {
+    let text = text.trim().trim_start_matches('+');
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+    if unit == "m" {
+        return Err("in Kubernetes, \"m\" means a thousandth: use \"M\" or \"Mi\"".to_owned());
+    }
+    let unit = unit.trim_start().to_ascii_lowercase();
+    let exponent = unit.strip_prefix('e').and_then(|exponent| exponent.parse().ok());
+    let power = |prefix: &str| ["k", "m", "g", "t", "p", "e"].into_iter().zip(1..).find(|it| it.0 == prefix);
+    let prefix = unit.strip_suffix('b').unwrap_or(&unit);
+    let factor = match (exponent, prefix.strip_suffix('i')) {
+        (Some(exponent), _) => 10_u128.checked_pow(exponent),
+        (None, Some(prefix)) => power(prefix).map(|(_, power)| 1_024_u128.pow(power)),
+        (None, None) if prefix.is_empty() => Some(1),
+        (None, None) => power(prefix).map(|(_, power)| 1_000_u128.pow(power)),
+    };
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let bytes = || {
+        let (factor, divisor) = (factor?, 10_u128.checked_pow(fraction.len().try_into().ok()?)?);
+        let scaled = format!("{whole}{fraction}").parse::<u128>().ok()?.checked_mul(factor)?;
+        // Without a unit, "1.000" might mean a thousand.
+        u64::try_from(scaled.div_ceil(divisor)).ok().filter(|_| factor > 1 || fraction.is_empty())
+    };
+    bytes().ok_or_else(|| {
+        "use a whole number of bytes, or a number with a unit, for example \"512Ki\", \"100MB\" or \"1.5GiB\"".to_owned()
+    })
+}
+
+/// Parses the name of a primitive type in any letter case, as in `IndexedMap` and `indexed-map`.
+pub(crate) fn kind(text: &str) -> Result<PrimitiveKind, synod_types::Error> {
+    let letters = |name: &str| name.replace(['-', '_'], "").to_ascii_lowercase();
+    let found = PrimitiveKind::ALL.into_iter().find(|kind| letters(kind.as_str()) == letters(text));
+    found.map_or_else(|| text.parse(), Ok)
+}
+
+/// Reads a text file, without its byte order mark.
 pub(crate) fn text_of_file(path: &str) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| format!("cannot read the file: {error}"))
+    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the file: {error}"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Returns the parser of an argument with data: its bytes, or standard input for `-`.
+pub(crate) fn data() -> impl TypedValueParser<Value = Bytes> {
+    OsStringValueParser::new().try_map(|argument| bytes_or_input(argument.into_vec()).map(Bytes::from))
+}
+
+/// As [`data`], for data that must be text.
+pub(crate) fn text(argument: &str) -> Result<String, String> {
+    String::from_utf8(bytes_or_input(argument.into())?)
+        .map_err(|_| "standard input is not UTF-8 text".to_owned())
+}
+
+pub(crate) fn bytes_or_input(argument: Vec<u8>) -> Result<Vec<u8>, String> {
+    static IS_READ: AtomicBool = AtomicBool::new(false);
+    if argument != b"-" {
+        return Ok(argument);
+    }
+    if IS_READ.swap(true, Ordering::Relaxed) {
+        return Err("standard input is one value: use - only once".to_owned());
+    }
+    read_all(io::stdin().lock()).map_err(|failure| failure.message)
+}
+
+/// Decodes base64, also with line breaks, a byte order mark or no padding.
+pub(crate) fn base64(text: &[u8]) -> Result<Bytes, base64::DecodeError> {
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+    let mut symbols: Vec<u8> = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    symbols.resize(symbols.len().next_multiple_of(4), b'=');
+    STANDARD.decode(symbols).map(Bytes::from)
 }
 
 /// The option `--ttl`.
@@ -45,7 +134,8 @@ pub(crate) struct TimeToLive {
 #[group(skip)]
 pub(crate) struct ValueArgument {
     /// Value to write, or - to read standard input unchanged.
-    value: OsString,
+    #[arg(value_parser = data())]
+    value: Bytes,
 
     /// Decode the value from base64 before writing it.
     #[arg(long)]
@@ -53,15 +143,12 @@ pub(crate) struct ValueArgument {
 }
 
 impl ValueArgument {
-    /// Returns the decoded value. Reads standard input if the argument is `-`.
+    /// Returns the decoded value.
     pub(crate) fn read(self) -> Result<Bytes, Failure> {
-        let Self { value, base64 } = self;
-        let bytes = if value == "-" { read_all(io::stdin().lock())? } else { value.into_vec() };
-        if !base64 {
-            return Ok(bytes.into());
+        if !self.base64 {
+            return Ok(self.value);
         }
-        let decoded = STANDARD.decode(bytes.trim_ascii());
-        decoded.map(Bytes::from).map_err(|error| {
+        base64(&self.value).map_err(|error| {
             Failure::usage(format!("invalid base64 value: {error}"))
                 .hint("omit --base64 to write the value unchanged")
         })
@@ -121,12 +208,33 @@ mod tests {
     }
 
     #[test]
+    fn size_has_decimal_or_binary_unit_in_any_case() {
+        let sizes = [("7", 7), ("7B", 7), ("1k", 1_000), ("100MB", 100_000_000), ("100 mb", 100_000_000)];
+        let binary =
+            [("2Gi", 2 << 30), ("2GiB", 2 << 30), ("1.5ki", 1_536), ("1Ei", 1 << 60), ("12e3", 12_000)];
+        for (text, bytes) in sizes.into_iter().chain(binary) {
+            assert_eq!(bytes_of(text), Ok(bytes), "{text}");
+        }
+        for bad in ["", "Gi", "-1", "100m", "1.000", "1,5G", "1.2.3M", "16Ei", "1e99", "5 parsecs", "2i"] {
+            assert!(bytes_of(bad).is_err(), "{bad}");
+        }
+        assert_eq!(size::<u16>(1..=4_096)("5k"), Err("use 1 to 4096 bytes".to_owned()));
+    }
+
+    #[test]
+    fn time_requires_offset_or_unit() {
+        assert_eq!(time("1970-01-01T01:00:05+01:00"), Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(5)));
+        assert!(time("1h").unwrap().elapsed().unwrap() >= Duration::from_secs(3_599));
+        assert!(time("2026-03-01 12:00").is_err() && time("17").is_err());
+    }
+
+    #[test]
     fn value_is_unchanged_or_decoded_from_base64() {
-        let value =
-            |value: &[u8], base64| ValueArgument { value: OsString::from_vec(value.to_vec()), base64 };
+        let value = |value: &[u8], base64| ValueArgument { value: Bytes::copy_from_slice(value), base64 };
         assert_eq!(value(b"\xff 1", false).read().unwrap(), &b"\xff 1"[..]);
         assert_eq!(value(b"", false).read().unwrap(), &b""[..]);
         assert_eq!(value(b"/w==", true).read().unwrap(), &b"\xff"[..]);
+        assert_eq!(value(b"\xef\xbb\xbfYWJj\r\nZA\r\n", true).read().unwrap(), &b"abcd"[..]);
         assert_eq!(value(b"no!", true).read().unwrap_err().exit, Exit::USAGE);
     }
 

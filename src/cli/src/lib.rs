@@ -3,11 +3,18 @@
 pub mod bench;
 pub mod commands;
 pub mod exit;
+mod field_names;
+mod files;
 mod input;
 pub mod kubectl;
 mod output;
 mod progress;
+mod stop;
+mod syntax;
 pub mod target;
+
+pub use input::size;
+pub use syntax::{parse, with_shared_rules};
 
 /// The version for `--version`. An unoptimized build says so, because it is many times slower.
 pub const VERSION: &str = if cfg!(unoptimized) {

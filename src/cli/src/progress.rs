@@ -4,6 +4,10 @@ use std::io::Write as _;
 use std::pin::pin;
 use std::time::Duration;
 
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+
+use crate::output;
+
 /// Time until the first message. The time between messages doubles.
 const FIRST_MESSAGE_AFTER: Duration = Duration::from_secs(2);
 
@@ -30,10 +34,30 @@ pub(crate) async fn with_messages<T>(
     }
 }
 
+/// Returns a display of transferred bytes. Like [`entries`], it appears only on a terminal, and disappears when dropped.
+pub(crate) fn bytes(total: Option<u64>) -> ProgressBar {
+    let template = match total {
+        Some(_) => "{bar:30} {bytes} of {total_bytes}, {bytes_per_sec}, {eta} left",
+        None => "{bytes}, {bytes_per_sec}",
+    };
+    display(total, template)
+}
+
+/// Returns a display of transferred entries.
+pub(crate) fn entries() -> ProgressBar {
+    display(None, "{human_pos} entries in {elapsed}")
+}
+
+fn display(total: Option<u64>, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new);
+    bar.with_style(style).with_finish(ProgressFinish::AndClear)
+}
+
 /// Prints a line on standard error.
 pub(crate) fn notice(text: &str) {
     // If standard error is closed, there is no way to report that.
-    let _ = writeln!(std::io::stderr(), "{text}");
+    let _ = writeln!(std::io::stderr(), "{}", output::printable_lines(text));
 }
 
 /// Prints a line on standard error without waiting for it: a terminal that is paused with Ctrl-S accepts no output.

@@ -32,7 +32,7 @@ pub struct Target {
     #[arg(long, short, global = true, value_name = "NAME", env = "SYNOD_NAMESPACE")]
     namespace: Option<String>,
 
-    /// Name of the group [default: the only group of the namespace].
+    /// Name of the group, or NAMESPACE/NAME, which overrides --namespace [default: the only group of the namespace].
     #[arg(long, short, global = true, value_name = "NAME", env = "SYNOD_GROUP")]
     group: Option<String>,
 
@@ -121,7 +121,16 @@ impl Target {
 
     /// Returns the name of the group, or an empty string if none is set.
     pub(crate) fn group_name(&self) -> String {
-        non_empty(self.group.as_ref()).unwrap_or_default()
+        let group = self.group.as_deref().unwrap_or_default();
+        self.qualified_group().map_or(group, |(_, name)| name).to_owned()
+    }
+
+    /// Returns the namespace and the name, if the group is given with both.
+    fn qualified_group(&self) -> Option<(&str, &str)> {
+        self.group
+            .as_ref()?
+            .split_once('/')
+            .filter(|(namespace, name)| !namespace.is_empty() && !name.is_empty())
     }
 
     /// Replaces the name of the group, if there is one.
@@ -132,7 +141,8 @@ impl Target {
 
     /// Returns the namespace, or an empty string if none is set.
     pub(crate) fn namespace_name(&self) -> String {
-        non_empty(self.namespace.as_ref()).unwrap_or_default()
+        let of_group = self.qualified_group().map(|(namespace, _)| namespace);
+        of_group.or(self.namespace.as_deref()).unwrap_or_default().to_owned()
     }
 
     /// Returns a client builder with these options.
@@ -147,10 +157,10 @@ impl Target {
         if let Some(ca) = &self.ca {
             builder = builder.ca(ca);
         }
-        if let Some(namespace) = non_empty(self.namespace.as_ref()) {
+        if let Some(namespace) = non_empty(Some(&self.namespace_name())) {
             builder = builder.namespace(namespace);
         }
-        if let Some(group) = non_empty(self.group.as_ref()) {
+        if let Some(group) = non_empty(Some(&self.group_name())) {
             builder = builder.group(group);
         }
         builder

@@ -46,12 +46,16 @@ enum Command {
     },
 }
 
+fn program() -> clap::Command {
+    synod_commands::with_shared_rules(Arguments::command())
+}
+
 /// Runs the command that the arguments of this process name.
 pub fn run() -> ExitCode {
     if kubectl::is_called() {
         return kubectl::run();
     }
-    let matches = help::with_groups(Arguments::command()).get_matches();
+    let matches = synod_commands::parse(help::with_groups(program()), std::env::args_os().collect());
     let Arguments { logging, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     logging.start(match command {
@@ -59,7 +63,7 @@ pub fn run() -> ExitCode {
         Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => "info",
     });
     let result = match command {
-        Command::Client(command) => Ok(command.run(Arguments::command)),
+        Command::Client(command) => Ok(command.run(program)),
         Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Dev(arguments) => synod_dev::run(arguments),

@@ -57,11 +57,11 @@ pub struct Arguments {
     keys: u64,
 
     /// Size of a key in bytes, 1 to 4096.
-    #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=4096))]
+    #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = crate::size::<u16>(1..=4096))]
     key_bytes: u16,
 
     /// Size of a value in bytes, at most 4 MiB.
-    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = clap::value_parser!(u32).range(..=4 << 20))]
+    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = crate::size::<u32>(0..=4 << 20))]
     value_bytes: u32,
 
     /// Distribution of the keys.

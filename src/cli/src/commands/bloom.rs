@@ -4,6 +4,7 @@ use serde::Serialize;
 use synod_client::bloom::{Info as FilterInfo, Options};
 use synod_client::{Bloom, Group};
 
+use super::configure::Configure;
 use super::sketches::{self, Removal};
 use super::versions::{self, Expected};
 use super::watching::{self, Since};
@@ -54,12 +55,8 @@ enum Verb {
     Configure {
         /// Name of the filter.
         name: String,
-        /// Expected number of items: 1 to 10,000,000. The filter grows when it is full.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().capacity)]
-        capacity: u64,
-        /// Maximum number of false positives per million checks: 1 to 250,000.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().errors_per_million)]
-        errors_per_million: u32,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     #[command(flatten)]
     Removal(Removal),
@@ -84,6 +81,18 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Expected number of items: 1 to 10,000,000. The filter grows when it is full.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().capacity)]
+    capacity: u64,
+    /// Maximum number of false positives per million checks: 1 to 250,000.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().errors_per_million)]
+    errors_per_million: u32,
 }
 
 impl Verb {
@@ -159,8 +168,16 @@ async fn run(
             let info = Info { items, capacity, bytes };
             printer.table(&info, std::slice::from_ref(&info))?;
         }
-        Verb::Configure { capacity, errors_per_million, .. } => {
-            bloom.configure(Options { capacity, errors_per_million }).await?;
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || bloom.stored_options().await,
+                    async |Settings { capacity, errors_per_million }| {
+                        bloom.configure(Options { capacity, errors_per_million }).await
+                    },
+                    printing,
+                )
+                .await?;
         }
         Verb::Removal(Removal::Expire { ttl, .. }) => bloom.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => bloom.reset().await?,

@@ -9,15 +9,15 @@ use crate::exit::Failure;
 use crate::input;
 use crate::output::{Printing, Row};
 
-/// The limits of a cache. They replace all earlier ones.
+/// The limits of a cache.
 #[derive(Clone, Copy, clap::Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct Limits {
     /// Maximum number of entries. Each partition enforces an equal share [default: no limit].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     max_entries: Option<u64>,
-    /// Maximum total size of keys and values in bytes. Each partition enforces an equal share [default: no limit].
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Maximum total size of keys and values, for example 100Mi. Each partition enforces an equal share [default: no limit].
+    #[arg(long, value_name = "BYTES", value_parser = input::size::<u64>(1..=u64::MAX))]
     max_bytes: Option<u64>,
     /// Eviction policy [default: least-recently-used].
     #[arg(long, value_name = "POLICY")]
@@ -43,13 +43,15 @@ enum Order {
 impl From<Limits> for Options {
     fn from(limits: Limits) -> Self {
         let Limits { max_entries, max_bytes, policy, default_ttl, no_eviction } = limits;
+        let is_cache = !no_eviction
+            && (max_entries.or(max_bytes).is_some() || policy.is_some() || default_ttl.is_some());
         let policy = match policy {
             None | Some(Order::LeastRecentlyUsed) => Policy::LeastRecentlyUsed,
             Some(Order::LeastFrequentlyUsed) => Policy::LeastFrequentlyUsed,
             Some(Order::Oldest) => Policy::Oldest,
         };
         let eviction = Eviction { max_entries, max_bytes, policy, default_ttl };
-        Self { eviction: (!no_eviction).then_some(eviction) }
+        Self { eviction: is_cache.then_some(eviction) }
     }
 }
 

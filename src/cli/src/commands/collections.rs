@@ -9,10 +9,10 @@ use clap::Arg;
 use synod_client::Span;
 use synod_client::list::{End, Options};
 
-use super::records::Value;
+use super::show::Show;
 use crate::exit::Failure;
 use crate::input;
-use crate::output::{Encoding, Printing};
+use crate::output::Printing;
 
 /// The options of the primitive. Each command replaces their help with [`max_len_help`] and [`default_ttl_help`].
 #[derive(Clone, Copy, clap::Args)]
@@ -91,6 +91,8 @@ pub(super) struct Route {
     /// Add the value at the front instead of the end.
     #[arg(long)]
     to_front: bool,
+    #[command(flatten)]
+    show: Show,
 }
 
 impl Route {
@@ -100,10 +102,15 @@ impl Route {
             if self.to_front { End::Front } else { End::Back },
         )
     }
-}
 
-/// Prints the result of a move.
-pub(super) fn print_moved(source: &str, moved: Option<Bytes>, printing: Printing) -> Result<(), Failure> {
-    let value = moved.ok_or_else(|| Failure::not_found(format!("{source:?} has nothing to move")))?;
-    printing.printer().line_or(&Value::new(&value), &Encoding::default().text(&value))
+    /// Prints the result of the move.
+    pub(super) fn print(
+        &self,
+        source: &str,
+        moved: Option<Bytes>,
+        printing: Printing,
+    ) -> Result<(), Failure> {
+        let value = moved.ok_or_else(|| Failure::not_found(format!("{source:?} has nothing to move")))?;
+        self.show.print_value(printing, &value)
+    }
 }

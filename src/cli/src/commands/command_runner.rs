@@ -40,7 +40,7 @@ const FORWARDED: [Signal; 6] =
 #[group(skip)]
 pub(super) struct Program {
     /// Time that the command has to stop after the lock or leadership is lost [default: a fiftieth of the session
-    /// timeout, at most 1s]
+    /// timeout or lease, at most 1s]
     ///
     /// With a tenth of the session timeout or more, the command might still run while another client holds the lock or
     /// leads.
@@ -111,6 +111,11 @@ impl Program {
         self.grace.unwrap_or_else(|| (self.session_timeout / 50).min(GRACE_MAX))
     }
 
+    /// Adapts the default grace period to a lease, which can end before the session.
+    pub(super) fn with_lease(self, lease: Option<Duration>) -> Self {
+        Self { grace: self.grace.or(lease.map(|lease| self.grace().min(lease / 50))), ..self }
+    }
+
     /// Runs the command until it ends, or until `lost` returns the reason to stop it.
     pub(super) async fn run(
         self,
@@ -148,13 +153,10 @@ impl Program {
     }
 
     fn start(&self, held: Held<'_>) -> Result<Child, Failure> {
-        let [program, arguments @ ..] = self.command.as_slice() else {
-            return Err(Failure::usage("no command given: add it after --"));
-        };
-        let mut command = Command::new(program);
-        command.args(arguments).env("SYNOD_FENCE", held.fence.to_string()).env(held.variable, held.name);
+        let mut command = command_of(&self.command)?;
+        command.env("SYNOD_FENCE", held.fence.to_string()).env(held.variable, held.name);
         let fences: Vec<_> = std::iter::once(&held.fence).chain(held.others).map(Fence::to_string).collect();
-        command.env("SYNOD_FENCES", fences.join(" ")).kill_on_drop(true);
+        command.env("SYNOD_FENCES", fences.join(" "));
         if !self.interactive {
             command.process_group(0);
             // A process outside the foreground process group is suspended when it reads from the terminal.
@@ -162,14 +164,29 @@ impl Program {
                 command.stdin(Stdio::null());
             }
         }
-        command.spawn().map_err(|error| {
-            let exit = match error.kind() {
-                io::ErrorKind::NotFound => Exit::NO_PROGRAM,
-                _ => Exit::NOT_EXECUTABLE,
-            };
-            Failure::new(exit, format!("cannot run command {program:?}: {error}"))
-        })
+        spawn(&mut command)
     }
+}
+
+/// Returns the command of a program and its arguments.
+pub(super) fn command_of(words: &[OsString]) -> Result<Command, Failure> {
+    let [program, arguments @ ..] = words else {
+        return Err(Failure::usage("no command given: add it after --"));
+    };
+    let mut command = Command::new(program);
+    command.args(arguments).kill_on_drop(true);
+    Ok(command)
+}
+
+/// Starts a command. Fails with the exit codes of shells.
+pub(super) fn spawn(command: &mut Command) -> Result<Child, Failure> {
+    command.spawn().map_err(|error| {
+        let exit = match error.kind() {
+            io::ErrorKind::NotFound => Exit::NO_PROGRAM,
+            _ => Exit::NOT_EXECUTABLE,
+        };
+        Failure::new(exit, format!("cannot run command {:?}: {error}", command.as_std().get_program()))
+    })
 }
 
 impl Running {
@@ -209,22 +226,18 @@ impl Running {
 
     /// Stops all processes of the command and waits for its end.
     async fn stop(&mut self, grace: Duration) -> Result<(), Failure> {
-        let stop = async {
-            if let Some(processes) = self.processes {
-                processes.stop(grace).await;
-            }
-        };
-        let ((), ended) = tokio::join!(stop, self.child.wait());
-        ended.map_err(unwaitable)?;
-        Ok(())
+        if let Some(processes) = self.processes {
+            processes.stop_child(&mut self.child, grace).await;
+        }
+        self.child.wait().await.map(drop).map_err(unwaitable)
     }
 }
 
-fn unwaitable(error: io::Error) -> Failure {
+pub(super) fn unwaitable(error: io::Error) -> Failure {
     Failure::new(Exit::FAULT, format!("cannot wait for the command: {error}"))
 }
 
-fn exit_of(status: ExitStatus) -> Exit {
+pub(super) fn exit_of(status: ExitStatus) -> Exit {
     let by_signal = || Exit::signalled(status.signal().unwrap_or_default());
     status.code().map_or_else(by_signal, |code| Exit(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
 }
@@ -379,6 +392,26 @@ mod tests {
         let ended = run(program(&script, Duration::from_secs(60)), lost).await;
         assert_eq!(ended, Ok(Ended::Lost("lost lock".to_owned())));
         assert_eq!(written(&asked).await, "yes");
+    }
+
+    #[tokio::test]
+    async fn stop_reaps_the_orphans_of_the_command() {
+        let dir = tempfile::tempdir().unwrap();
+        let started = dir.path().join("started");
+        let script = format!("sh -c 'echo $$ > {}; exec sleep 600' & exec sleep 600", started.display());
+        let lost = async { written(&started).await };
+        let ended = tokio::time::timeout(
+            Duration::from_secs(60),
+            run(program(&script, Duration::from_secs(600)), lost),
+        );
+        let Ok(Ok(Ended::Lost(pid))) = ended.await else { panic!("the stop waits for a zombie") };
+        assert!(!std::path::Path::new("/proc").join(pid).exists());
+    }
+
+    #[test]
+    fn default_grace_ends_before_the_lease() {
+        let program = Program { grace: None, ..program("", Duration::ZERO) };
+        assert_eq!(program.with_lease(Some(Duration::from_secs(1))).grace(), Duration::from_millis(20));
     }
 
     #[tokio::test]

@@ -3,6 +3,7 @@
 use synod_client::count_min::Options;
 use synod_client::{CountMin, Group};
 
+use super::configure::Configure;
 use super::records::Count;
 use super::sketches::{self, Removal};
 use super::versions::{self, Expected};
@@ -58,12 +59,8 @@ enum Verb {
     Configure {
         /// Name of the sketch.
         name: String,
-        /// Cells in each row. The error bound is 2 / width of the sum of all counts. Width x depth is at most 262,144.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().width)]
-        width: u32,
-        /// Number of rows: 1 to 32. An estimate exceeds the error bound with a probability of 1 / 2^depth.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().depth)]
-        depth: u32,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     #[command(flatten)]
     Removal(Removal),
@@ -79,6 +76,18 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Cells in each row. The error bound is 2 / width of the sum of all counts. Width x depth is at most 262,144.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().width)]
+    width: u32,
+    /// Number of rows: 1 to 32. An estimate exceeds the error bound with a probability of 1 / 2^depth.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().depth)]
+    depth: u32,
 }
 
 impl Verb {
@@ -121,8 +130,14 @@ async fn run(
             sketch.merge(&access.count_min(group, other)).await?;
             return Ok(Exit::SUCCESS);
         }
-        Verb::Configure { width, depth, .. } => {
-            sketch.configure(Options { width, depth }).await?;
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || sketch.stored_options().await,
+                    async |Settings { width, depth }| sketch.configure(Options { width, depth }).await,
+                    printing,
+                )
+                .await?;
             return Ok(Exit::SUCCESS);
         }
         Verb::Removal(Removal::Expire { ttl, .. }) => {

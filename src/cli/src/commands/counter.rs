@@ -6,6 +6,7 @@ use serde::Serialize;
 use synod_client::Counter;
 use synod_client::counter::Options;
 
+use super::configure::Configure;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
@@ -73,9 +74,8 @@ enum Verb {
     Configure {
         /// Name of the counter.
         name: String,
-        /// Time after a change from 0 until the value becomes 0 again; a running TTL does not restart [default: no expiry].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        default_ttl: Option<Duration>,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     /// Print every change until Ctrl-C.
     Watch {
@@ -84,6 +84,15 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Time after a change from 0 until the value becomes 0 again; a running TTL does not restart [default: no expiry].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    default_ttl: Option<Duration>,
 }
 
 impl Verb {
@@ -138,8 +147,14 @@ async fn run(counter: Counter, verb: Verb, printing: Printing) -> Result<Exit, F
             counter.expire(ttl).await?;
             return Ok(Exit::SUCCESS);
         }
-        Verb::Configure { default_ttl, .. } => {
-            counter.configure(Options { default_ttl }).await?;
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || counter.stored_options().await,
+                    async |Settings { default_ttl }| counter.configure(Options { default_ttl }).await,
+                    printing,
+                )
+                .await?;
             return Ok(Exit::SUCCESS);
         }
         Verb::Watch { from, .. } => {

@@ -76,6 +76,8 @@ impl Arguments {
                 printer.result(&Group::from(created), "")?;
             }
             Verb::Delete { name } => {
+                let target = target.with_group_name(Some(name));
+                let name = target.group_name();
                 let delete = async |controller: &synod_client::controller::Controller, namespace: &str| {
                     controller.delete_group(namespace, &name).await
                 };

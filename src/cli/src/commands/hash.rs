@@ -6,9 +6,12 @@ use serde::Serialize;
 use synod_client::Hash;
 use synod_client::hash::{Change, Field as HashField, Remove};
 
+use super::bulk::{Collection, Export, Import};
 use super::caches::{self, Limits};
 use super::collections::Part;
-use super::records::{self, Added, Cleared, Condition, Count, Number, Show, Text};
+use super::configure::Configure;
+use super::records::{self, Added, Cleared, Condition, Count, Number, Text};
+use super::show::Show;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, TimeToLive};
@@ -36,9 +39,9 @@ enum Verb {
     Set {
         #[command(flatten)]
         at: Key,
-        /// The fields and their values, for example role=admin.
+        /// The fields and their values, for example role=admin. The value - reads standard input.
         #[arg(required = true, value_name = "FIELD=VALUE", value_parser = assignment)]
-        fields: Vec<(String, String)>,
+        fields: Vec<(String, Vec<u8>)>,
         /// Fail with exit code 4 if one of the fields exists.
         #[arg(long, conflicts_with = "if_version")]
         if_absent: bool,
@@ -110,12 +113,12 @@ enum Verb {
     },
     /// Create a hash with limits, or replace all its limits. The hash is then a cache, which evicts keys.
     ///
-    /// An option that you leave out returns to its default.
+    /// Without --merge, an option that you leave out returns to its default. Prints what has changed.
     Configure {
         /// Name of the hash.
         name: String,
         #[command(flatten)]
-        limits: Limits,
+        options: Configure<Limits>,
     },
     /// Print the statistics of a hash with limits.
     Stats {
@@ -127,6 +130,10 @@ enum Verb {
         /// Name of the hash.
         name: String,
     },
+    /// Create or replace fields from JSON lines or CSV with the columns key, field and value.
+    Import(Import),
+    /// Write all fields as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the hash.
@@ -149,10 +156,10 @@ struct Key {
     key: String,
 }
 
-fn assignment(text: &str) -> Result<(String, String), String> {
+fn assignment(text: &str) -> Result<(String, Vec<u8>), String> {
     let parts = text.split_once('=').filter(|(name, _)| !name.is_empty());
     let (name, value) = parts.ok_or_else(|| "use FIELD=VALUE".to_owned())?;
-    Ok((name.to_owned(), value.to_owned()))
+    Ok((name.to_owned(), input::bytes_or_input(value.into())?))
 }
 
 /// A field, for output.
@@ -184,6 +191,7 @@ impl Row for Field {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Set { at, .. }
             | Self::Get { at, .. }
             | Self::Fields { at, .. }
@@ -215,6 +223,8 @@ impl Arguments {
 async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::Hash(hash), printing).await?,
+        Verb::Export(export) => export.run(Collection::Hash(hash)).await?,
         Verb::Set { at, fields, if_absent, condition, ttl } => {
             let mut set = hash.set(at.key, fields);
             if if_absent {
@@ -256,7 +266,15 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
         }
         Verb::Keys { part, .. } => records::list(printing, hash.keys_in(part.span()), Text).await?,
         Verb::Len { .. } => Count::print(hash.len().await?, printing)?,
-        Verb::Configure { limits, .. } => hash.configure(limits.into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || hash.stored_options().await,
+                    async |limits| hash.configure(limits.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Stats { .. } => caches::print(printing, hash.stats().await?)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: hash.clear().await? }, "")?,
         Verb::Watch { key, from, .. } => {
@@ -319,7 +337,7 @@ mod tests {
     #[test]
     fn field_needs_a_name_and_can_have_an_empty_value() {
         assert_eq!(assignment("a=b=c"), Ok(("a".into(), "b=c".into())));
-        assert_eq!(assignment("a="), Ok(("a".into(), String::new())));
+        assert_eq!(assignment("a="), Ok(("a".into(), Vec::new())));
         assert!(assignment("a").is_err() && assignment("=b").is_err());
     }
 }

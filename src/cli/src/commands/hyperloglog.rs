@@ -3,6 +3,7 @@
 use synod_client::hyperloglog::Options;
 use synod_client::{Group, HyperLogLog};
 
+use super::configure::Configure;
 use super::records::Count;
 use super::sketches::{self, Removal};
 use super::versions::{self, Expected};
@@ -61,9 +62,8 @@ enum Verb {
     Configure {
         /// Name of the HyperLogLog.
         name: String,
-        /// Base-2 logarithm of the size, 10 (1 KiB, standard error 3.3%) to 16 (64 KiB, 0.4%).
-        #[arg(long, value_name = "NUMBER", default_value_t = 14)]
-        precision: u32,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     /// Print every change until Ctrl-C.
     Watch {
@@ -72,6 +72,15 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Base-2 logarithm of the size, 10 (1 KiB, standard error 3.3%) to 16 (64 KiB, 0.4%).
+    #[arg(long, value_name = "NUMBER", default_value_t = 14)]
+    precision: u32,
 }
 
 impl Verb {
@@ -116,7 +125,15 @@ async fn run(
         Verb::Removal(Removal::Expire { ttl, .. }) => sketch.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => sketch.reset().await?,
         Verb::Version { .. } => versions::print(sketch.version().await?, printing)?,
-        Verb::Configure { precision, .. } => sketch.configure(Options { precision }).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || sketch.stored_options().await,
+                    async |Settings { precision }| sketch.configure(Options { precision }).await,
+                    printing,
+                )
+                .await?
+        }
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(sketch.events()), printing, sketches::report).await?;
         }

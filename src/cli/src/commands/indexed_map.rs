@@ -4,8 +4,11 @@ use serde::Serialize;
 use synod_client::IndexedMap;
 use synod_client::indexed_map::{Change, Entry as MapEntry, EntryId};
 
+use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part};
-use super::records::{self, Cleared, Condition, Count, Show};
+use super::configure::Configure;
+use super::records::{self, Cleared, Condition, Count};
+use super::show::Show;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};
@@ -97,8 +100,12 @@ enum Verb {
         /// Name of the indexed map.
         name: String,
         #[command(flatten)]
-        limits: Limits,
+        options: Configure<Limits>,
     },
+    /// Append entries from JSON lines or CSV with the columns key and value.
+    Import(Import),
+    /// Write all entries as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the indexed map.
@@ -166,11 +173,13 @@ impl Row for Entry {
 #[derive(Serialize)]
 struct Index {
     index: u64,
+    version: u64,
 }
 
 impl Verb {
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Update { entry, .. } | Self::Get { entry, .. } | Self::Remove { entry, .. } => &entry.name,
             Self::Append { name, .. }
             | Self::List { name, .. }
@@ -197,13 +206,15 @@ impl Arguments {
 async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::IndexedMap(map), printing).await?,
+        Verb::Export(export) => export.run(Collection::IndexedMap(map)).await?,
         Verb::Append { key, value, ttl, .. } => {
             let mut append = map.append(key, value.read()?);
             if let Some(ttl) = ttl.ttl {
                 append = append.ttl(ttl);
             }
-            let index = append.await?;
-            printer.result(&Index { index }, &index.to_string())?;
+            let MapEntry { index, version, .. } = append.entry().await?;
+            printer.result(&Index { index, version: version.get() }, &index.to_string())?;
         }
         Verb::Update { entry, value, ttl, condition } => {
             let mut update = map.update(entry.id()?, value.read()?);
@@ -213,7 +224,8 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
             if let Some(version) = condition.if_version {
                 update = update.if_version(version);
             }
-            update.await?;
+            let MapEntry { index, version, .. } = update.entry().await?;
+            printer.result(&Index { index, version: version.get() }, "")?;
         }
         Verb::Get { entry, show } => {
             let found = map.get(entry.id()?).await?;
@@ -237,7 +249,15 @@ async fn run(map: IndexedMap, verb: Verb, printing: Printing) -> Result<Exit, Fa
             let removed = u64::from(remove.await?.is_some());
             printer.result(&Cleared { removed }, "")?;
         }
-        Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || map.stored_options().await,
+                    async |limits| map.configure(limits.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Watch { key, from, .. } => {

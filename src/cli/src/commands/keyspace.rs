@@ -6,11 +6,14 @@ use serde::Serialize;
 use synod_client::Keyspace;
 use synod_client::keyspace::{Change, Entry as KeyEntry, Keys, Options};
 
-use super::records::{self, Cleared, Show};
-use super::watching::Stop;
+use super::bulk::{Collection, Export, Import};
+use super::configure::Configure;
+use super::records::{self, Cleared};
+use super::show::Show;
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
 use crate::output::{Encoding, Printing, Row, Versioned};
+use crate::stop::Stop;
 use crate::target::{Access, Target};
 
 /// Read and change keyspaces, which keep the history of their keys.
@@ -90,16 +93,8 @@ enum Verb {
     Configure {
         /// Name of the keyspace.
         name: String,
-        /// Number of versions of each key that remain after a compaction: 1 to 64. A write removes no versions: add --max-age
-        /// to compact automatically [default: unchanged, initially 1].
-        #[arg(long, value_name = "NUMBER")]
-        history: Option<u32>,
-        /// Time from the replacement of a revision until it is compacted, at least 1s [default: unchanged, initially no limit].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        max_age: Option<Duration>,
-        /// Remove the maximum age.
-        #[arg(long, conflicts_with = "max_age")]
-        no_max_age: bool,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     /// Forget all revisions before the given one.
     Compact {
@@ -108,6 +103,10 @@ enum Verb {
         /// The oldest revision to keep.
         revision: i64,
     },
+    /// Create or replace keys from JSON lines or CSV with the columns key and value.
+    Import(Import),
+    /// Write all keys as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the keyspace.
@@ -118,6 +117,22 @@ enum Verb {
         #[arg(long, value_name = "REVISION")]
         after: Option<i64>,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Number of versions of each key that remain after a compaction: 1 to 64. A write removes no versions: add --max-age
+    /// to compact automatically [default: unchanged, initially 1].
+    #[arg(long, value_name = "NUMBER")]
+    history: Option<u32>,
+    /// Time from the replacement of a revision until it is compacted, at least 1s [default: unchanged, initially no limit].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    max_age: Option<Duration>,
+    /// Remove the maximum age.
+    #[arg(long, conflicts_with = "max_age")]
+    no_max_age: bool,
 }
 
 /// The option `--prefix`.
@@ -138,10 +153,32 @@ struct Revision {
     revision: i64,
 }
 
+/// A key, for output. If it is not UTF-8 text, `key` is escaped and `keyBase64` is exact.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Key {
+    key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+}
+
+impl Key {
+    fn new(key: &[u8]) -> Self {
+        match std::str::from_utf8(key) {
+            Ok(text) => Self { key: text.to_owned(), key_base64: None },
+            Err(_) => Self {
+                key: Encoding::default().text(key),
+                key_base64: Some(Encoding { base64: true }.text(key)),
+            },
+        }
+    }
+}
+
 /// An entry, for output.
 #[derive(Serialize)]
 struct Entry {
-    key: String,
+    #[serde(flatten)]
+    key: Key,
     #[serde(flatten)]
     value: Versioned,
     revision: i64,
@@ -149,12 +186,17 @@ struct Entry {
     text: String,
 }
 
-impl From<KeyEntry> for Entry {
-    fn from(KeyEntry { key, value, revision, version, .. }: KeyEntry) -> Self {
-        let (key, text) = (Encoding::default().text(&key), Encoding::default().text(&value));
+impl Entry {
+    fn new(KeyEntry { key, value, revision, version, .. }: KeyEntry, encoding: Encoding) -> Self {
+        let (key, text) = (Key::new(&key), encoding.text(&value));
         let version = synod_client::Version(u64::try_from(version).unwrap_or(0));
-        let value = Encoding::default().versioned(&synod_client::Versioned { value, version });
-        Self { key, value, revision, text }
+        Self { key, value: encoding.versioned(&synod_client::Versioned { value, version }), revision, text }
+    }
+}
+
+impl From<KeyEntry> for Entry {
+    fn from(entry: KeyEntry) -> Self {
+        Self::new(entry, Encoding::default())
     }
 }
 
@@ -162,7 +204,7 @@ impl Row for Entry {
     const HEADERS: &'static [&'static str] = &["KEY", "VALUE", "REVISION"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.key.clone(), self.text.clone(), self.revision.to_string()]
+        vec![self.key.key.clone(), self.text.clone(), self.revision.to_string()]
     }
 }
 
@@ -201,6 +243,7 @@ struct Written {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Put { name, .. }
             | Self::Get { name, .. }
             | Self::List { name, .. }
@@ -227,6 +270,8 @@ impl Arguments {
 async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::Keyspace(keyspace), printing).await?,
+        Verb::Export(export) => export.run(Collection::Keyspace(keyspace)).await?,
         Verb::Put { key, value, if_revision, .. } => {
             let mut put = keyspace.put(key, value.read()?);
             if let Some(revision) = if_revision {
@@ -239,8 +284,7 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
             let mut found = keyspace.range_at(Keys::one(key.clone()), at.revision);
             let missing = || Failure::not_found(format!("key {key:?} does not exist"));
             let found = futures::TryStreamExt::try_next(&mut found).await?.ok_or_else(missing)?;
-            let version = synod_client::Version(u64::try_from(found.version).unwrap_or(0));
-            show.print(printing, &synod_client::Versioned { value: found.value, version })?;
+            show.print_record(printing, &found.value.clone(), &Entry::new(found, show.encoding))?;
         }
         Verb::List { keys, at, limit, .. } => {
             let found = keyspace.range_at(Keys::prefix(keys.prefix), at.revision);
@@ -253,10 +297,14 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
         Verb::History { key, limit, .. } => {
             records::list(printing, records::limited(keyspace.history(key), limit), Version::from).await?;
         }
-        Verb::Configure { history, max_age, no_max_age, .. } => {
-            let current = keyspace.options().await?;
-            let max_age = if no_max_age { None } else { max_age.or(current.max_age) };
-            keyspace.configure(Options { history: history.unwrap_or(current.history), max_age }).await?;
+        Verb::Configure { options, .. } => {
+            let store = async |Settings { history, max_age, no_max_age }| {
+                let max_age = max_age.filter(|_| !no_max_age);
+                keyspace
+                    .configure(Options { history: history.unwrap_or(Options::default().history), max_age })
+                    .await
+            };
+            options.merging().apply(async || keyspace.stored_options().await, store, printing).await?;
         }
         Verb::Compact { revision, .. } => keyspace.compact(revision).await?,
         Verb::Watch { keys, after, .. } => {
@@ -274,7 +322,8 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
 struct Record {
     event: &'static str,
     revision: i64,
-    key: String,
+    #[serde(flatten)]
+    key: Key,
     #[serde(flatten)]
     value: Option<Versioned>,
 }
@@ -287,7 +336,7 @@ fn report(Change { revision, key, entry, .. }: Change) -> (Record, String) {
         None => ("deleted", format!("{revision} deleted {shown}")),
     };
     let value = entry.map(|entry| Entry::from(entry).value);
-    (Record { event, revision, key: encoding.text(&key), value }, text)
+    (Record { event, revision, key: Key::new(&key), value }, text)
 }
 
 #[cfg(test)]

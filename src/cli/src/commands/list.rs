@@ -7,12 +7,15 @@ use serde::Serialize;
 use synod_client::list::Change;
 use synod_client::{List, Version};
 
+use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part, Route};
-use super::records::{self, Cleared, Condition, Count, Show, Value};
+use super::configure::Configure;
+use super::records::{self, Cleared, Condition, Count, Value};
+use super::show::Show;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{self, ValueArgument};
-use crate::output::{Encoding, Printing, RecordValue};
+use crate::output::{Encoding, Printing, RecordValue, Row};
 use crate::target::{Access, Target};
 
 /// Read and change lists.
@@ -36,9 +39,9 @@ enum Verb {
     Append {
         /// Name of the list.
         name: String,
-        /// The values, strings.
-        #[arg(required = true)]
-        values: Vec<String>,
+        /// The values; - reads one from standard input.
+        #[arg(required = true, value_parser = input::data())]
+        values: Vec<Bytes>,
         #[command(flatten)]
         condition: Condition,
     },
@@ -128,7 +131,7 @@ enum Verb {
         /// Name of the list.
         name: String,
         #[command(flatten)]
-        limits: Limits,
+        options: Configure<Limits>,
     },
     /// Set the time after which all values are removed.
     Expire {
@@ -138,6 +141,10 @@ enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
+    /// Append values from JSON lines or CSV with the column value.
+    Import(Import),
+    /// Write all values as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the list.
@@ -163,6 +170,7 @@ impl Verb {
 
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Append { name, .. }
             | Self::Insert { name, .. }
             | Self::Set { name, .. }
@@ -177,6 +185,22 @@ impl Verb {
             | Self::Expire { name, .. }
             | Self::Watch { name, .. } => name,
         }
+    }
+}
+
+/// A value, with the version that the list had before it was read.
+#[derive(Serialize)]
+struct Listed {
+    #[serde(flatten)]
+    value: Value,
+    version: u64,
+}
+
+impl Row for Listed {
+    const HEADERS: &'static [&'static str] = Value::HEADERS;
+
+    fn cells(&self) -> Vec<String> {
+        self.value.cells()
     }
 }
 
@@ -202,6 +226,8 @@ impl Arguments {
 async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::List(list), printing).await?,
+        Verb::Export(export) => export.run(Collection::List(list)).await?,
         Verb::Append { values, .. } => {
             printer.result(&Position { position: list.append(values).await? }, "")?;
         }
@@ -219,7 +245,8 @@ async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure
             let range = part.numbers()?;
             let count = part.limit.map_or(u64::MAX, |limit| limit as u64);
             let values = list.values_in(range.start..range.end.min(range.start.saturating_add(count)));
-            records::list(printing, values, |value| Value::new(&value)).await?;
+            let version = list.version().await?.get();
+            records::list(printing, values, |value| Listed { value: Value::new(&value), version }).await?;
         }
         Verb::Remove { position, .. } => drop(list.remove(position).await?),
         Verb::Trim { start, end, .. } => list.trim(start..end).await?,
@@ -227,9 +254,17 @@ async fn run(list: List, verb: Verb, printing: Printing) -> Result<Exit, Failure
         Verb::Clear { .. } => printer.result(&Cleared { removed: list.clear().await? }, "")?,
         Verb::Move { name, route, .. } => {
             let (from, to) = route.ends();
-            collections::print_moved(&name, list.move_to(&route.destination, from, to).await?, printing)?;
+            route.print(&name, list.move_to(&route.destination, from, to).await?, printing)?;
         }
-        Verb::Configure { limits, .. } => list.configure(limits.into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || list.stored_options().await,
+                    async |limits| list.configure(limits.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Expire { ttl, .. } => list.expire(ttl).await?,
         Verb::Watch { from, .. } => watching::changes(from.apply(list.events()), printing, report).await?,
     }

@@ -4,10 +4,12 @@
 //! the same.
 
 mod bloom;
+mod bulk;
 mod caches;
 mod collections;
 mod command_runner;
 mod completion;
+mod configure;
 mod count_min;
 mod counter;
 mod description;
@@ -22,6 +24,7 @@ mod list;
 mod lock;
 mod map;
 mod member;
+mod messages;
 mod multimap;
 mod objects;
 mod primitive;
@@ -30,6 +33,7 @@ mod receipts;
 mod records;
 mod semaphore;
 mod set;
+mod show;
 mod sketches;
 mod status;
 mod stream;
@@ -39,6 +43,7 @@ mod value;
 mod versions;
 mod watchdog;
 mod watching;
+mod worker;
 
 use std::process::ExitCode;
 
@@ -51,7 +56,12 @@ use crate::target::{Access, LockFence};
 pub fn run(command: impl Future<Output = Result<Exit, Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = match runtime {
-        Ok(runtime) => runtime.block_on(command),
+        Ok(runtime) => {
+            let result = runtime.block_on(command);
+            // After a signal, a thread can still wait for a pipe.
+            runtime.shutdown_background();
+            result
+        }
         Err(error) => Err(Failure::new(Exit::FAULT, format!("cannot start: {error}"))),
     };
     result.unwrap_or_else(|failure| failure.report()).into()

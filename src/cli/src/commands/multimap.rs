@@ -7,13 +7,16 @@ use serde::Serialize;
 use synod_client::MultiMap;
 use synod_client::multimap::Change;
 
+use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Part};
-use super::records::{self, Added, Cleared, Contained, Count, Text, Value};
+use super::configure::Configure;
+use super::records::{self, Added, Cleared, Contained, Count, Text};
+use super::show::Show;
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input;
-use crate::output::{Encoding, Printing, quoted};
+use crate::output::{Printing, quoted};
 use crate::target::{Access, Target};
 
 /// Read and change multimaps, which have a set of strings under each key.
@@ -65,6 +68,8 @@ enum Verb {
         name: String,
         /// The key.
         key: String,
+        #[command(flatten)]
+        show: Show,
     },
     /// List the values that at least one of the keys has.
     Union(Keys),
@@ -103,7 +108,7 @@ enum Verb {
         /// Name of the multimap.
         name: String,
         #[command(flatten)]
-        limits: Limits,
+        options: Configure<Limits>,
     },
     /// Set the time after which a key is removed; exit code 3 if it does not exist.
     Expire {
@@ -115,6 +120,10 @@ enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
+    /// Add values from JSON lines or CSV with the columns key and value.
+    Import(Import),
+    /// Write all values as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the multimap.
@@ -134,7 +143,7 @@ struct Values {
     name: String,
     /// The key.
     key: String,
-    /// The values, strings.
+    /// The values, strings; - reads one from standard input.
     values: Vec<String>,
 }
 
@@ -151,6 +160,7 @@ struct Keys {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Add(values) | Self::Remove(values) | Self::Replace(values) => &values.name,
             Self::Union(keys) | Self::Intersection(keys) | Self::Difference(keys) => &keys.name,
             Self::Get { name, .. }
@@ -170,6 +180,7 @@ impl Verb {
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let Self { target, access, expected, printing, verb } = self;
+        expected.reject_if(matches!(verb, Verb::Import(_)))?;
         let run = async |group| {
             let map = expected.apply(access.multimap(&group, verb.name().clone()), MultiMap::if_version);
             run(map, verb, printing).await
@@ -181,6 +192,8 @@ impl Arguments {
 async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::MultiMap(map), printing).await?,
+        Verb::Export(export) => export.run(Collection::MultiMap(map)).await?,
         Verb::Add(Values { key, values, .. }) => {
             printer.result(&Added { added: map.add(key, values).await? }, "")?;
         }
@@ -194,10 +207,9 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
         Verb::Contains { key, value, .. } => {
             return Contained::print(map.contains(key, value).await?, printing);
         }
-        Verb::Sample { name, key } => {
+        Verb::Sample { name, key, show } => {
             let missing = Failure::not_found(format!("key {key:?} not found in multimap {name:?}"));
-            let value: bytes::Bytes = map.sample(key).await?.ok_or(missing)?.into();
-            printer.line_or(&Value::new(&value), &Encoding::default().text(&value))?;
+            show.print_value(printing, map.sample(key).await?.ok_or(missing)?.as_bytes())?;
         }
         Verb::Union(Keys { keys, .. }) => print_values(map.union(keys).await?, printing).await?,
         Verb::Intersection(Keys { keys, .. }) => {
@@ -208,7 +220,15 @@ async fn run(map: MultiMap, verb: Verb, printing: Printing) -> Result<Exit, Fail
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Version { key, .. } => versions::print(map.version(key).await?, printing)?,
-        Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || map.stored_options().await,
+                    async |limits| map.configure(limits.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Expire { name, key, ttl, .. } => {
             if !map.expire(&key, ttl).await? {
                 return Err(Failure::not_found(format!("key {key:?} not found in multimap {name:?}")));

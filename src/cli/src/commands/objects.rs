@@ -1,23 +1,28 @@
 //! `synod objects`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
+use indicatif::ProgressBar;
 use jiff::Timestamp;
 use serde::Serialize;
 use synod_client::Objects;
 use synod_client::objects::{Change, Info as ObjectInfo, Object as Download};
-use tokio::fs::File;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, ReadBuf};
 
 use super::collections::{self, Limits, Part};
+use super::configure::Configure;
 use super::records;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input;
+use crate::files::{self, Destination};
 use crate::output::{Encoding, Printing, Row, quoted};
+use crate::stop::Stop;
 use crate::target::{Access, Target};
+use crate::{input, progress};
 
 /// Store and read files and other large data.
 ///
@@ -40,7 +45,7 @@ enum Verb {
     Put {
         #[command(flatten)]
         object: ObjectArguments,
-        /// File to read [default: standard input].
+        /// File to read, or - for standard input [default: -].
         file: Option<PathBuf>,
         /// Resume an interrupted upload that had the same ID and content.
         #[arg(long, value_name = "ID")]
@@ -58,7 +63,9 @@ enum Verb {
     Get {
         #[command(flatten)]
         object: ObjectArguments,
-        /// File to write [default: standard output]. It gets its name only when it is complete.
+        /// File to write, or - for the exact bytes also on a terminal [default: standard output].
+        ///
+        /// A regular file changes only when the object is complete, and keeps its mode and links.
         file: Option<PathBuf>,
     },
     /// Print the size, version and SHA-256 of an object; exit code 3 if it does not exist.
@@ -90,7 +97,7 @@ enum Verb {
         /// Name of the object store.
         name: String,
         #[command(flatten)]
-        limits: Limits,
+        options: Configure<Limits>,
     },
     /// Print every change until Ctrl-C.
     Watch {
@@ -184,11 +191,10 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
     let mut printer = printing.printer();
     match verb {
         Verb::Put { object, file, upload_id, metadata, ttl, condition } => {
-            let content: Box<dyn AsyncRead + Send + Unpin> = match file {
-                Some(path) => {
-                    Box::new(File::open(&path).await.map_err(|error| cannot("read", &path, &error))?)
-                }
-                None => Box::new(tokio::io::stdin()),
+            let content = Upload::new(files::open(file.as_deref())?);
+            let hint = match upload_id {
+                Some(_) => "to resume, repeat the command within 1 hour",
+                None => "repeat the command; with --upload-id, an interrupted upload can be resumed",
             };
             let mut put = objects.put(object.object, content).metadata(metadata.unwrap_or_default());
             if let Some(version) = condition.if_version {
@@ -200,15 +206,18 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
             if let Some(id) = upload_id {
                 put = put.upload_id(id);
             }
-            printer.result(&Info::from(put.await?), "")?;
+            let stored = Stop::new()?.or(put.into_future()).await;
+            let is_interrupted =
+                |failure: &Failure| failure.message.is_empty() || failure.exit == Exit::UNAVAILABLE;
+            let stored =
+                stored.map_err(|failure| if is_interrupted(&failure) { failure.hint(hint) } else { failure });
+            printer.result(&Info::from(stored?), "")?;
         }
         Verb::Get { object, file } => {
             let found =
                 objects.get(&object.object).await?.ok_or_else(|| missing(&objects, &object.object))?;
-            match file {
-                Some(path) => save(found, &path).await?,
-                None => copy(found, &mut tokio::io::stdout(), |error| error.into()).await?,
-            }
+            let destination = Destination::create(file.as_deref())?;
+            Stop::new()?.or(save(found, destination)).await?;
         }
         Verb::Info { object } => {
             let found = objects.info(&object.object).await?;
@@ -225,7 +234,15 @@ async fn run(objects: Objects, verb: Verb, printing: Printing) -> Result<Exit, F
             };
             printer.result(&Deleted { deleted }, "")?;
         }
-        Verb::Configure { limits, .. } => objects.configure(limits.into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || objects.stored_options().await,
+                    async |limits| objects.configure(limits.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Watch { prefix, from, .. } => {
             let events = from.apply(objects.events());
             let events = if let Some(prefix) = prefix { events.prefix(prefix) } else { events };
@@ -239,35 +256,47 @@ fn missing(objects: &Objects, name: &str) -> Failure {
     Failure::not_found(format!("object {name:?} not found in {:?}", objects.name()))
 }
 
-fn cannot(action: &str, path: &Path, error: &std::io::Error) -> Failure {
-    Failure::new(Exit::FAULT, format!("cannot {action} \"{}\": {error}", path.display()))
+/// A file that displays how much of it was read.
+struct Upload {
+    file: tokio::fs::File,
+    progress: ProgressBar,
 }
 
-/// Writes an object to a file, which gets its name only when it is complete and verified.
-async fn save(object: Download, path: &Path) -> Result<(), Failure> {
-    let mut partial = path.as_os_str().to_owned();
-    partial.push(".partial");
-    let partial = PathBuf::from(partial);
-    let failed = |error| cannot("write", &partial, &error);
-    let mut file = File::create(&partial).await.map_err(failed)?;
-    let copied = copy(object, &mut file, failed).await;
-    if copied.is_err() {
-        // The error of the download is more important than this one.
-        let _ = tokio::fs::remove_file(&partial).await;
-        return copied;
+impl Upload {
+    fn new(file: std::fs::File) -> Self {
+        let size = file.metadata().ok().filter(std::fs::Metadata::is_file).map(|metadata| metadata.len());
+        let is_typed = std::io::IsTerminal::is_terminal(&file);
+        Self {
+            file: file.into(),
+            progress: if is_typed { ProgressBar::hidden() } else { progress::bytes(size) },
+        }
     }
-    tokio::fs::rename(&partial, path).await.map_err(|error| cannot("write", path, &error))
 }
 
-async fn copy(
-    mut object: Download,
-    to: &mut (impl AsyncWrite + Unpin),
-    failed: impl Fn(std::io::Error) -> Failure,
-) -> Result<(), Failure> {
+impl AsyncRead for Upload {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.file).poll_read(context, buffer);
+        self.progress.inc((buffer.filled().len() - before) as u64);
+        read
+    }
+}
+
+async fn save(mut object: Download, mut destination: Destination) -> Result<(), Failure> {
+    let progress = if destination.is_terminal() {
+        ProgressBar::hidden()
+    } else {
+        progress::bytes(Some(object.info().size))
+    };
     while let Some(part) = object.try_next().await? {
-        to.write_all(&part).await.map_err(&failed)?;
+        destination.write(&part).await?;
+        progress.inc(part.len() as u64);
     }
-    to.flush().await.map_err(failed)
+    destination.finish().await
 }
 
 #[derive(Serialize)]

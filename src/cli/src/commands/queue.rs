@@ -2,18 +2,25 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::Serialize;
 use synod_client::Queue;
-use synod_client::queue::{Change, Counts, Message as QueueMessage, Options, Receive};
+use synod_client::queue::{Change, Counts, DeadLetter, Message as QueueMessage, Options, Push, Receive};
 
+use super::bulk::{Collection, Import};
 use super::collections::{self, Limits, Route};
+use super::configure::Configure;
+use super::messages::{self, Source, Take};
 use super::receipts;
-use super::records::{self, Cleared, Value};
+use super::records::{self, Cleared};
+use super::show::{Show, Shown};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
+use super::worker::Worker;
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::{Encoding, Printing, RecordValue, Row};
+use crate::stop::Stop;
 use crate::target::{Access, Target};
 
 /// Add messages to queues, receive and inspect them.
@@ -39,9 +46,9 @@ enum Verb {
     Push {
         /// Name of the queue.
         name: String,
-        /// The messages, strings.
-        #[arg(required = true)]
-        messages: Vec<String>,
+        /// The messages; - reads one from standard input.
+        #[arg(required = true, value_parser = input::data())]
+        messages: Vec<Bytes>,
         /// Add the messages at the front.
         #[arg(long)]
         front: bool,
@@ -73,6 +80,24 @@ enum Verb {
         /// Time until a message is delivered again unless it is acknowledged, 100ms to 24h [default: 30s].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         visibility: Option<Duration>,
+        #[command(flatten)]
+        show: Show,
+    },
+    /// Run a command for each message, until Ctrl-C.
+    ///
+    /// The command reads the message from standard input, and gets SYNOD_QUEUE and SYNOD_DELIVERIES. The message is acknowledged
+    /// if the command exits with 0. Otherwise it is delivered again after a delay, until it becomes a dead letter.
+    Run {
+        /// Name of the queue.
+        name: String,
+        /// Time until a message is delivered again after this process dies, 100ms to 24h. It does not limit the command.
+        #[arg(long, value_name = "DURATION", value_parser = input::duration, default_value = "30s")]
+        visibility: Duration,
+        /// Number of deliveries after which a message becomes a dead letter [default: as in the options, initially no limit].
+        #[arg(long, value_name = "NUMBER")]
+        max_deliveries: Option<u32>,
+        #[command(flatten)]
+        worker: Worker,
     },
     /// Remove a received message; exit code 4 if the receipt is no longer valid.
     Ack {
@@ -103,7 +128,7 @@ enum Verb {
     },
     /// Remove a message and then print it; exit code 3 if there is none.
     ///
-    /// If the command fails in between, the message is lost.
+    /// If the output fails, the message returns to the queue. If the process is killed in between, it can be lost.
     Pop {
         /// Name of the queue.
         name: String,
@@ -113,6 +138,8 @@ enum Verb {
         /// Maximum time to wait for a message [default: 0s].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
         wait: Option<Duration>,
+        #[command(flatten)]
+        show: Show,
     },
     /// List the messages without removing them.
     List {
@@ -125,15 +152,27 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
+    /// List the dead letters, with their IDs for redrive.
+    Failed {
+        /// Name of the queue.
+        name: String,
+        /// Maximum number of messages.
+        #[arg(long, value_name = "NUMBER")]
+        limit: Option<usize>,
+    },
+    /// Add messages at the end, from JSON lines or CSV with the column value.
+    Import(Import),
     /// Print the number of messages that are ready, delayed, received and dead.
     Status {
         /// Name of the queue.
         name: String,
     },
-    /// Return all dead letters to the queue.
+    /// Return dead letters to the queue; exit code 3 if an ID does not exist.
     Redrive {
         /// Name of the queue.
         name: String,
+        /// IDs that `failed` has printed [default: all dead letters].
+        ids: Vec<u64>,
         /// Remove the dead letters instead.
         #[arg(long)]
         discard: bool,
@@ -162,10 +201,7 @@ enum Verb {
         /// Name of the queue.
         name: String,
         #[command(flatten)]
-        limits: Limits,
-        /// Number of deliveries after which a message becomes a dead letter. 0: no limit.
-        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-        max_deliveries: u32,
+        options: Configure<Settings>,
     },
     /// Print every change until Ctrl-C.
     Watch {
@@ -176,11 +212,25 @@ enum Verb {
     },
 }
 
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    #[command(flatten)]
+    limits: Limits,
+    /// Number of deliveries after which a message becomes a dead letter. 0: no limit.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    max_deliveries: u32,
+}
+
 impl Verb {
     const fn name(&self) -> &String {
         match self {
             Self::Push { name, .. }
             | Self::Receive { name, .. }
+            | Self::Run { name, .. }
+            | Self::Failed { name, .. }
+            | Self::Import(Import { name, .. })
             | Self::Ack { name, .. }
             | Self::Nack { name, .. }
             | Self::Extend { name, .. }
@@ -243,9 +293,27 @@ impl Row for Status {
     }
 }
 
+/// A dead letter, for output.
 #[derive(Serialize)]
-struct Moved {
-    moved: u64,
+struct Dead {
+    /// A string like a receipt, because many programs round large numbers in JSON.
+    id: String,
+    #[serde(flatten)]
+    message: Message,
+}
+
+impl From<DeadLetter> for Dead {
+    fn from(DeadLetter { id, message, .. }: DeadLetter) -> Self {
+        Self { id: id.to_string(), message: message.into() }
+    }
+}
+
+impl Row for Dead {
+    const HEADERS: &'static [&'static str] = &["ID", "PRIORITY", "DELIVERIES", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        [vec![self.id.clone()], self.message.cells()].concat()
+    }
 }
 
 impl Arguments {
@@ -256,54 +324,60 @@ impl Arguments {
         {
             return Err(Failure::usage("this command does not support --if-version: use pop without --wait"));
         }
-        if expected.if_version.is_some()
-            && matches!(verb, Verb::Ack { .. } | Verb::Nack { .. } | Verb::Extend { .. })
-        {
-            return Err(Failure::usage("this command does not support --if-version: omit the option"));
-        }
+        expected.reject_if(match &verb {
+            Verb::Ack { .. }
+            | Verb::Nack { .. }
+            | Verb::Extend { .. }
+            | Verb::Run { .. }
+            | Verb::Import(_) => true,
+            Verb::Redrive { ids, .. } => ids.len() > 1,
+            _ => false,
+        })?;
         let run = async |group| {
-            let queue = expected.apply(access.queue(&group, verb.name().clone()), Queue::if_version);
-            run(queue, verb, printing).await
+            let queue = access.queue(&group, verb.name().clone());
+            run(queue, expected, verb, printing).await
         };
         target.with_group(&access.owner, None, run).await
     }
 }
 
-async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
+async fn run(
+    unconditional: Queue,
+    expected: Expected,
+    verb: Verb,
+    printing: Printing,
+) -> Result<Exit, Failure> {
+    let queue = expected.apply(unconditional.clone(), Queue::if_version);
     let mut printer = printing.printer();
     match verb {
         Verb::Push { messages, front, priority, delay, ttl, .. } => {
-            let mut push = queue.push(messages).priority(priority);
-            if front {
-                push = push.front();
-            }
-            if let Some(delay) = delay {
-                push = push.delay(delay);
-            }
-            if let Some(ttl) = ttl {
-                push = push.ttl(ttl);
-            }
-            push.await?;
+            let push = queue.push(messages).priority(priority);
+            let push = delay.into_iter().fold(if front { push.front() } else { push }, Push::delay);
+            ttl.into_iter().fold(push, Push::ttl).await?;
         }
-        Verb::Receive { max, wait, no_ack, visibility, .. } => {
-            let request = queue.receive().max(max).wait(wait.unwrap_or_default());
-            let request = visibility.into_iter().fold(request, Receive::visibility);
-            return receive(&queue, request, no_ack, printing).await;
+        Verb::Receive { max, wait, no_ack, visibility, show, .. } => {
+            let request = visibility.into_iter().fold(queue.receive(), Receive::visibility);
+            Take { max, wait, no_ack, show }.run(&Source::Queue(queue, request.into()), printing).await?;
+        }
+        Verb::Run { visibility, max_deliveries, worker, .. } => {
+            let request = queue.receive().visibility(visibility).max_deliveries(max_deliveries.unwrap_or(0));
+            worker.run(&Source::Queue(queue, request.into()), visibility).await?;
         }
         Verb::Ack { receipt, .. } => receipts::check(queue.delivery(receipt).acknowledge().await?)?,
         Verb::Nack { receipt, delay, .. } => receipts::check(queue.delivery(receipt).reject(delay).await?)?,
         Verb::Extend { receipt, visibility, .. } => queue.delivery(receipt).extend(visibility).await?,
-        Verb::Pop { name, back, wait } => {
-            let popped = match wait {
-                Some(wait) if back => queue.pop_back_wait(wait).await?,
-                Some(wait) => queue.pop_wait(wait).await?,
-                None if back => queue.pop_back(1).await?.pop(),
-                None => queue.pop(1).await?.pop(),
-            };
-            let missing = || Failure::not_found(format!("queue {name:?} has no message"));
-            let value = popped.as_ref().ok_or_else(missing)?;
-            printer.line_or(&Value::new(value), &Encoding::default().text(value))?;
+        Verb::Pop { back, wait: wait @ Some(_), show, .. } => {
+            let request = if back { queue.receive().back() } else { queue.receive() };
+            Take { max: 1, wait, no_ack: false, show }
+                .run(&Source::Queue(queue, request.into()), printing)
+                .await?;
         }
+        Verb::Pop { back, show, .. } => pop(&queue, &unconditional, back, show, printing).await?,
+        Verb::Failed { limit, .. } => {
+            records::list(printing, records::limited(queue.dead_letters_with_ids(), limit), Dead::from)
+                .await?;
+        }
+        Verb::Import(import) => import.run(Collection::Queue(queue), printing).await?,
         Verb::List { dead, limit, .. } => {
             let messages = if dead { queue.dead_letters() } else { queue.messages() };
             records::list(printing, records::limited(messages, limit), Message::from).await?;
@@ -313,40 +387,60 @@ async fn run(queue: Queue, verb: Verb, printing: Printing) -> Result<Exit, Failu
             let status = Status { ready, delayed, received, dead, waiting };
             printer.table(&status, std::slice::from_ref(&status))?;
         }
-        Verb::Redrive { discard, .. } => {
-            let moved = if discard { queue.discard_dead_letters().await? } else { queue.redrive().await? };
-            printer.result(&Moved { moved }, "")?;
-        }
+        Verb::Redrive { ids, discard, .. } => redrive(&queue, &ids, discard, printing).await?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: queue.clear().await? }, "")?,
         Verb::Version { .. } => versions::print(queue.version().await?, printing)?,
         Verb::Move { name, route, .. } => {
             let (from, to) = route.ends();
-            collections::print_moved(&name, queue.move_to(&route.destination, from, to).await?, printing)?;
+            route.print(&name, queue.move_to(&route.destination, from, to).await?, printing)?;
         }
-        Verb::Configure { limits: Limits { max_len, default_ttl }, max_deliveries, .. } => {
-            queue.configure(Options { max_len, default_ttl, max_deliveries }).await?
+        Verb::Configure { options, .. } => {
+            let store = async |Settings { limits: Limits { max_len, default_ttl }, max_deliveries }| {
+                queue.configure(Options { max_len, default_ttl, max_deliveries }).await
+            };
+            options.apply(async || queue.stored_options().await, store, printing).await?;
         }
         Verb::Watch { from, .. } => watching::changes(from.apply(queue.events()), printing, report).await?,
     }
     Ok(Exit::SUCCESS)
 }
 
-async fn receive(queue: &Queue, request: Receive, no_ack: bool, printing: Printing) -> Result<Exit, Failure> {
-    let messages = request.await?;
-    if messages.is_empty() {
-        return Err(Failure::not_found(format!("queue {:?} has no message", queue.name())));
+/// Removes a message and prints it. If that fails, adds it again with `unconditional`.
+async fn pop(
+    queue: &Queue,
+    unconditional: &Queue,
+    back: bool,
+    show: Show,
+    printing: Printing,
+) -> Result<(), Failure> {
+    let mut stop = Stop::with_output().await?;
+    // The request itself is not interrupted, because its response has the only copy of the message.
+    stop.or_closed(async { Ok::<_, Failure>(()) }).await?;
+    let mut popped = if back { queue.pop_back(1).await? } else { queue.pop(1).await? };
+    let value =
+        popped.pop().ok_or_else(|| Failure::not_found(format!("queue {:?} has no message", queue.name())))?;
+    let shown =
+        Shown { prefix: "", value: &value, record: &show.encoding.shown(&value), is_one_of_many: false };
+    let printed = stop.print(&show.render(printing, shown)?).await;
+    if printed.is_err() {
+        let push = unconditional.push([value]);
+        let returned = if back { push.await } else { push.front().await };
+        returned.map_err(|error| {
+            Failure::new(Exit::AMBIGUOUS, format!("cannot print the message, nor return it: {error}"))
+        })?;
     }
-    let mut printer = printing.printer();
-    for message in &messages {
-        let (value, text) = (Value::new(&message.value), Encoding::default().text(&message.value));
-        if no_ack {
-            receipts::print(printing, &message.receipt().to_string(), message.deliveries, &value, &text)?;
-        } else {
-            printer.line_or(&value, &text)?;
-            message.acknowledge().await?;
+    printed
+}
+
+async fn redrive(queue: &Queue, ids: &[u64], discard: bool, printing: Printing) -> Result<(), Failure> {
+    match (ids, discard) {
+        ([], false) => messages::print_redriven(queue.redrive().await?, printing),
+        ([], true) => messages::print_redriven(queue.discard_dead_letters().await?, printing),
+        (_, false) => messages::redrive_each(ids, async |id| queue.redrive_one(id).await, printing).await,
+        (_, true) => {
+            messages::redrive_each(ids, async |id| queue.discard_dead_letter(id).await, printing).await
         }
     }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

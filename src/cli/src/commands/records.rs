@@ -1,7 +1,5 @@
 //! Options and output records that several commands share.
 
-use std::io::{IsTerminal as _, stdout};
-
 use bytes::Bytes;
 use futures::stream::Take;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
@@ -10,33 +8,6 @@ use synod_client::Version;
 
 use crate::exit::{Exit, Failure};
 use crate::output::{Encoding, Printing, RecordValue, Row, Versioned};
-
-/// The options of commands that print one value.
-#[derive(Clone, Copy, clap::Args)]
-#[group(skip)]
-pub(super) struct Show {
-    #[command(flatten)]
-    encoding: Encoding,
-    /// Print only the bytes of the value, without a newline, in every output format.
-    #[arg(long, conflicts_with = "base64")]
-    raw: bool,
-}
-
-impl Show {
-    /// Prints a value. Text output is unchanged if standard output is not a terminal; on a terminal, control characters
-    /// are escaped.
-    pub(super) fn print(self, printing: Printing, found: &synod_client::Versioned) -> Result<(), Failure> {
-        let mut printer = printing.printer();
-        if self.raw {
-            return printer.raw(&found.value);
-        }
-        let is_for_script = printing.is_text() && !self.encoding.base64 && !stdout().is_terminal();
-        if is_for_script {
-            return printer.raw(&[&found.value[..], b"\n"].concat());
-        }
-        printer.line_or(&self.encoding.versioned(found), &self.encoding.text(&found.value))
-    }
-}
 
 /// The condition of a write.
 #[derive(Clone, Copy, clap::Args)]

@@ -7,6 +7,7 @@ use synod_client::semaphore::Options;
 use synod_client::{Fence, Group, Semaphore};
 
 use super::command_runner::Program;
+use super::configure::Configure;
 use super::lock::events;
 use super::lock::{Acquisition, Status, print_current};
 use super::watching::{self, Since};
@@ -82,9 +83,8 @@ enum Verb {
     Configure {
         /// Name of the semaphore.
         name: String,
-        /// Number of permits that can be in use at the same time. 0: each request has its own limit.
-        #[arg(long, value_name = "NUMBER")]
-        limit: u64,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     /// Print every event of a semaphore until Ctrl-C.
     Watch {
@@ -93,6 +93,15 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Number of permits that can be in use at the same time. 0: each request has its own limit.
+    #[arg(long, value_name = "NUMBER")]
+    limit: u64,
 }
 
 impl Verb {
@@ -153,7 +162,15 @@ async fn run(semaphore: Semaphore, verb: Verb, printing: Printing) -> Result<Exi
             return print_current(semaphore.is_current(Fence(fence)).await?, printing);
         }
         Verb::Release { fence, .. } => semaphore.force_release(Fence(fence)).await?,
-        Verb::Configure { limit, .. } => semaphore.configure(Options { limit }).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || semaphore.stored_options().await,
+                    async |Settings { limit }| semaphore.configure(Options { limit }).await,
+                    printing,
+                )
+                .await?
+        }
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(semaphore.events()), printing, events::report).await?;
         }

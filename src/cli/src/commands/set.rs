@@ -6,7 +6,9 @@ use serde::Serialize;
 use synod_client::Set;
 use synod_client::set::{Change as SetChange, Options};
 
+use super::bulk::{Collection, Export, Import};
 use super::collections::Part;
+use super::configure::Configure;
 use super::records::{self, Cleared, Contained, Count};
 use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
@@ -81,10 +83,13 @@ enum Verb {
     Configure {
         /// Name of the set.
         name: String,
-        /// Time to live of elements that have none of their own [default: no expiry].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        default_ttl: Option<Duration>,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
+    /// Add elements from JSON lines or CSV with the column element.
+    Import(Import),
+    /// Write all elements as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch {
         /// Name of the set.
@@ -101,6 +106,15 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Time to live of elements that have none of their own [default: no expiry].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    default_ttl: Option<Duration>,
 }
 
 /// The arguments that select an element.
@@ -139,6 +153,7 @@ impl Row for Listed {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Add { item, .. }
             | Self::Remove { item }
             | Self::Contains { item }
@@ -152,6 +167,7 @@ impl Verb {
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let Self { target, access, expected, printing, verb } = self;
+        expected.reject_if(matches!(verb, Verb::Import(_)))?;
         let run = async |group| {
             let set = expected.apply(access.set(&group, verb.name().clone()), Set::if_version);
             run(set, verb, printing).await
@@ -163,6 +179,8 @@ impl Arguments {
 async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::Set(set), printing).await?,
+        Verb::Export(export) => export.run(Collection::Set(set)).await?,
         Verb::Add { item, ttl } => {
             let mut add = set.add(item.element);
             if let Some(ttl) = ttl.ttl {
@@ -180,7 +198,15 @@ async fn run(set: Set, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             records::list(printing, set.elements_in(part.span().prefix(prefix)), Listed).await?;
         }
         Verb::Version { item } => versions::print(set.version(item.element).await?, printing)?,
-        Verb::Configure { default_ttl, .. } => set.configure(Options { default_ttl }).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || set.stored_options().await,
+                    async |Settings { default_ttl }| set.configure(Options { default_ttl }).await,
+                    printing,
+                )
+                .await?
+        }
         Verb::Len { .. } => Count::print(set.len().await?, printing)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: set.clear().await? }, "")?,
         Verb::Watch { initial: true, .. } => {

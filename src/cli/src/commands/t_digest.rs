@@ -4,6 +4,7 @@ use serde::Serialize;
 use synod_client::t_digest::{Info as DigestInfo, Options};
 use synod_client::{Group, TDigest};
 
+use super::configure::Configure;
 use super::sketches::{self, Removal};
 use super::versions::{self, Expected};
 use super::watching::{self, Since};
@@ -83,9 +84,8 @@ enum Verb {
     Configure {
         /// Name of the digest.
         name: String,
-        /// Accuracy of the digest: 20 to 500. Twice the value halves the errors and doubles the size.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().compression)]
-        compression: u32,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     #[command(flatten)]
     Removal(Removal),
@@ -101,6 +101,15 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Accuracy of the digest: 20 to 500. Twice the value halves the errors and doubles the size.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().compression)]
+    compression: u32,
 }
 
 impl Verb {
@@ -187,7 +196,15 @@ async fn run(
             printer.table(&info, std::slice::from_ref(&info))?;
         }
         Verb::Merge { other, .. } => digest.merge(&access.t_digest(group, other)).await?,
-        Verb::Configure { compression, .. } => digest.configure(Options { compression }).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || digest.stored_options().await,
+                    async |Settings { compression }| digest.configure(Options { compression }).await,
+                    printing,
+                )
+                .await?
+        }
         Verb::Removal(Removal::Expire { ttl, .. }) => digest.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => digest.reset().await?,
         Verb::Version { .. } => versions::print(digest.version().await?, printing)?,

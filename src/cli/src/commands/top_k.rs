@@ -4,6 +4,7 @@ use serde::Serialize;
 use synod_client::top_k::{Counted as CountedItem, Options};
 use synod_client::{Group, TopK};
 
+use super::configure::Configure;
 use super::records::Count;
 use super::sketches::{self, Removal};
 use super::versions::{self, Expected};
@@ -58,18 +59,8 @@ enum Verb {
     Configure {
         /// Name of the list.
         name: String,
-        /// Length of the list: 1 to 1,000.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().k)]
-        k: u32,
-        /// Cells in each row. More cells give better counts. Width x depth is at most 65,536 [default: 16 x k, at least 256].
-        #[arg(long, value_name = "NUMBER")]
-        width: Option<u32>,
-        /// Rows of cells: 1 to 16.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().depth)]
-        depth: u32,
-        /// Decay of counts: 50 to 95. With a higher value, new items replace old ones sooner.
-        #[arg(long, value_name = "NUMBER", default_value_t = Options::default().decay_percent)]
-        decay_percent: u32,
+        #[command(flatten)]
+        options: Configure<Settings>,
     },
     #[command(flatten)]
     Removal(Removal),
@@ -92,6 +83,24 @@ enum Verb {
         #[command(flatten)]
         from: Since,
     },
+}
+
+/// The options of `configure`.
+#[derive(clap::Args)]
+#[group(skip)]
+struct Settings {
+    /// Length of the list: 1 to 1,000.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().k)]
+    k: u32,
+    /// Cells in each row. More cells give better counts. Width x depth is at most 65,536 [default: 16 x k, at least 256].
+    #[arg(long, value_name = "NUMBER")]
+    width: Option<u32>,
+    /// Rows of cells: 1 to 16.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().depth)]
+    depth: u32,
+    /// Decay of counts: 50 to 95. With a higher value, new items replace old ones sooner.
+    #[arg(long, value_name = "NUMBER", default_value_t = Options::default().decay_percent)]
+    decay_percent: u32,
 }
 
 impl Verb {
@@ -161,8 +170,16 @@ async fn run(
             let items: Vec<_> = top.list().await?.into_iter().map(Counted::from).collect();
             printing.printer().table(&items, &items)?;
         }
-        Verb::Configure { k, width, depth, decay_percent, .. } => {
-            top.configure(Options { k, width, depth, decay_percent }).await?;
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || top.stored_options().await,
+                    async |Settings { k, width, depth, decay_percent }| {
+                        top.configure(Options { k, width, depth, decay_percent }).await
+                    },
+                    printing,
+                )
+                .await?;
         }
         Verb::Removal(Removal::Expire { ttl, .. }) => top.expire(ttl).await?,
         Verb::Removal(Removal::Reset { .. }) => top.reset().await?,

@@ -4,7 +4,8 @@ use serde::Serialize;
 use synod_client::value::Change as ValueChange;
 use synod_client::{Value, Versioned};
 
-use super::records::{Condition, Done, Gone, Show};
+use super::records::{Condition, Done, Gone};
+use super::show::Show;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
 use crate::input::{TimeToLive, ValueArgument};

@@ -16,6 +16,14 @@ pub(super) struct Expected {
 }
 
 impl Expected {
+    /// Fails if there is a condition for a command that cannot have one.
+    pub(super) fn reject_if(self, is_unsupported: bool) -> Result<(), Failure> {
+        if is_unsupported && self.if_version.is_some() {
+            return Err(Failure::usage("this command does not support --if-version: omit the option"));
+        }
+        Ok(())
+    }
+
     /// Adds the condition to a handle.
     pub(super) fn apply<H>(self, handle: H, if_version: fn(H, Version) -> H) -> H {
         self.if_version.map(Version).into_iter().fold(handle, if_version)

@@ -91,6 +91,31 @@ impl Processes {
         }
     }
 
+    /// As [`Processes::stop`], for a child of this process. Reaps it and its orphans: a zombie counts as running, and the first
+    /// process of a container might never reap it.
+    pub(super) async fn stop_child(self, child: &mut Child, grace: Duration) {
+        let reap = async {
+            // The caller gets the status or the error again.
+            let _ = child.wait().await;
+            loop {
+                let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
+                while !self.is_alone && matches!(waitid(WaitId::Pgid(Some(self.pid)), options), Ok(Some(_))) {
+                }
+                sleep(INTERVAL).await;
+            }
+        };
+        // If this fails, the first process gets the orphans, as usual.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+        tokio::select! {
+            biased;
+            () = reap => {}
+            () = self.stop(grace) => {}
+        }
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::set_child_subreaper(None);
+    }
+
     /// Sends SIGTERM, and SIGKILL to processes that are still running after the grace period. The parent of the
     /// processes must reap them meanwhile.
     pub(super) async fn stop(self, grace: Duration) {

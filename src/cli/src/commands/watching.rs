@@ -1,14 +1,13 @@
 //! Common parts of all `watch` commands: printing each change until Ctrl-C, and resuming from a cursor.
 
-use futures::{Stream, StreamExt as _};
+use futures::Stream;
 use serde::Serialize;
 use synod_client::{Cursor, ErrorCode, Event, Events, Watched};
-use tokio::signal::unix::SignalKind;
 
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output::Printing;
 use crate::progress;
-use synod_signals::SignalReceiver;
+use crate::stop::Stop;
 
 /// The option `--from` of watches.
 #[derive(Clone, Debug, clap::Args)]
@@ -67,39 +66,6 @@ struct Gap {
 struct Stage {
     event: &'static str,
     partition: u32,
-}
-
-/// The signals that end a watch.
-pub(crate) struct Stop {
-    interrupt: SignalReceiver,
-    terminate: SignalReceiver,
-}
-
-impl Stop {
-    pub(crate) fn new() -> Result<Self, Failure> {
-        let wait = |kind| {
-            SignalReceiver::new(kind)
-                .map_err(|error| Failure::new(Exit::FAULT, format!("cannot wait for signals: {error}")))
-        };
-        Ok(Self { interrupt: wait(SignalKind::interrupt())?, terminate: wait(SignalKind::terminate())? })
-    }
-
-    /// Completes on SIGINT or SIGTERM.
-    pub(crate) async fn requested(&mut self) {
-        tokio::select! {
-            () = self.interrupt.recv() => {}
-            () = self.terminate.recv() => {}
-        }
-    }
-
-    /// Returns the next item, or `None` at the end of the stream or on a signal.
-    pub(crate) async fn or_next<T>(&mut self, items: &mut (impl Stream<Item = T> + Unpin)) -> Option<T> {
-        tokio::select! {
-            biased;
-            () = self.requested() => None,
-            item = items.next() => item,
-        }
-    }
 }
 
 /// Prints each change, until Ctrl-C or SIGTERM.

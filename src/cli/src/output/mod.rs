@@ -7,7 +7,7 @@ mod table;
 mod text;
 
 pub(crate) use table::{Row, Rows};
-pub(crate) use text::{Encoding, RecordValue, Versioned, duration, quoted};
+pub(crate) use text::{Encoding, RecordValue, Versioned, duration, printable_lines, quoted};
 
 use std::io::{self, Write};
 
@@ -23,6 +23,8 @@ pub(crate) enum Format {
     Table,
     /// JSON; watches print one object per line.
     Json,
+    /// JSON lines; lists print one item per line.
+    Jsonl,
     /// YAML; watches print one document per event.
     Yaml,
 }
@@ -52,7 +54,11 @@ impl Printing {
 
     /// Returns a printer for standard output.
     pub(crate) fn printer(self) -> Printer<io::Stdout> {
-        Printer::new(self.format, io::stdout())
+        self.printer_to(io::stdout())
+    }
+
+    pub(crate) const fn printer_to<W: Write>(self, writer: W) -> Printer<W> {
+        Printer::new(self.format, writer)
     }
 }
 
@@ -99,10 +105,7 @@ impl<W: Write> Printer<W> {
     pub(crate) fn event(&mut self, record: &impl Serialize, text: &str) -> Result<(), Failure> {
         match self.format {
             Format::Table => self.line(text),
-            Format::Json => {
-                serde_json::to_writer(&mut self.writer, record).map_err(io::Error::from)?;
-                self.line("")
-            }
+            Format::Json | Format::Jsonl => self.line(&json_line(record)?),
             Format::Yaml => {
                 self.writer.write_all(b"---\n")?;
                 self.record(record)
@@ -119,9 +122,15 @@ impl<W: Write> Printer<W> {
         match self.format {
             Format::Yaml => yaml(&mut self.writer, record)?,
             Format::Table | Format::Json => {
-                serde_json::to_writer_pretty(&mut self.writer, record).map_err(io::Error::from)?;
-                self.writer.write_all(b"\n")?;
+                let json = serde_json::to_string_pretty(record).map_err(io::Error::from)?;
+                writeln!(self.writer, "{}", text::printable_json(json))?;
             }
+            Format::Jsonl => match serde_json::to_value(record).map_err(io::Error::from)? {
+                serde_json::Value::Array(items) => {
+                    items.iter().try_for_each(|item| writeln!(self.writer, "{}", json_line(item)?))?;
+                }
+                _ => writeln!(self.writer, "{}", json_line(record)?)?,
+            },
         }
         Ok(self.writer.flush()?)
     }
@@ -130,6 +139,11 @@ impl<W: Write> Printer<W> {
         writeln!(self.writer, "{text}")?;
         Ok(self.writer.flush()?)
     }
+}
+
+/// Returns a record as one line of JSON, without its end.
+pub(crate) fn json_line(record: &impl Serialize) -> io::Result<String> {
+    Ok(text::printable_json(serde_json::to_string(record)?))
 }
 
 fn yaml(writer: &mut impl Write, record: &impl Serialize) -> io::Result<()> {

@@ -1,11 +1,13 @@
 //! Lists: a table in text output, an array in JSON, a sequence in YAML. Only one page is kept in memory.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::marker::PhantomData;
 
 use serde::Serialize;
+use unicode_width::UnicodeWidthStr as _;
 
-use super::{Format, yaml};
+use super::text::printable;
+use super::{Format, json_line, yaml};
 use crate::exit::Failure;
 
 /// Number of rows for which the column widths are computed together.
@@ -19,7 +21,7 @@ pub(crate) trait Row: Serialize {
     /// The column headers.
     const HEADERS: &'static [&'static str];
 
-    /// Returns the cells, as text without control characters.
+    /// Returns the cells. The table escapes their control characters.
     fn cells(&self) -> Vec<String>;
 }
 
@@ -45,7 +47,7 @@ impl<'a, R: Row, W: Write> Rows<'a, R, W> {
     pub(crate) fn push(&mut self, row: &R) -> Result<(), Failure> {
         match self.format {
             Format::Table => {
-                self.page.push(row.cells());
+                self.page.push(row.cells().iter().map(|cell| printable(cell)).collect());
                 if self.page.len() >= PAGE_ROWS {
                     self.print_page()?;
                 }
@@ -53,8 +55,9 @@ impl<'a, R: Row, W: Write> Rows<'a, R, W> {
             Format::Json => {
                 let before: &[u8] = if self.has_rows { b",\n  " } else { b"[\n  " };
                 self.writer.write_all(before)?;
-                serde_json::to_writer(&mut *self.writer, row).map_err(io::Error::from)?;
+                self.writer.write_all(json_line(row)?.as_bytes())?;
             }
+            Format::Jsonl => writeln!(self.writer, "{}", json_line(row)?)?,
             Format::Yaml => yaml(self.writer, &[row])?,
         }
         self.has_rows = true;
@@ -67,7 +70,7 @@ impl<'a, R: Row, W: Write> Rows<'a, R, W> {
             (Format::Table, _) => self.print_page()?,
             (Format::Json, true) => self.writer.write_all(b"\n]\n")?,
             (Format::Json | Format::Yaml, false) => self.writer.write_all(b"[]\n")?,
-            (Format::Yaml, true) => {}
+            (Format::Yaml, true) | (Format::Jsonl, _) => {}
         }
         Ok(self.writer.flush()?)
     }
@@ -82,13 +85,13 @@ impl<'a, R: Row, W: Write> Rows<'a, R, W> {
     fn print_page(&mut self) -> Result<(), Failure> {
         for cells in &self.page {
             for (width, cell) in self.widths.iter_mut().zip(cells) {
-                *width = (*width).max(cell.chars().count().min(COLUMN_CHARS_MAX));
+                *width = (*width).max(cell.width().min(COLUMN_CHARS_MAX));
             }
         }
         for cells in self.page.drain(..) {
             let mut line = String::new();
             for (width, cell) in self.widths.iter().zip(&cells) {
-                line.push_str(&format!("{cell:width$}   "));
+                line.extend([cell.as_str(), &" ".repeat(width.saturating_sub(cell.width()) + 3)]);
             }
             writeln!(self.writer, "{}", line.trim_end())?;
         }
@@ -132,6 +135,21 @@ mod tests {
     fn columns_align_with_headers() {
         assert_eq!(printed(Format::Table, two()), "KEY     VALUE\nalice   1\nbo      22\n");
         assert_eq!(printed(Format::Table, []), "KEY   VALUE\n");
+    }
+
+    #[test]
+    fn cells_are_escaped_and_aligned_by_their_width_on_the_screen() {
+        let rows = [("日本語キー".to_owned(), 1), ("\x1b".to_owned(), 2)];
+        assert_eq!(printed(Format::Table, rows), "KEY          VALUE\n日本語キー   1\n\\u{1b}       2\n");
+    }
+
+    #[test]
+    fn json_lines_have_one_row_each() {
+        assert_eq!(
+            printed(Format::Jsonl, two()),
+            "{\"key\":\"alice\",\"value\":1}\n{\"key\":\"bo\",\"value\":22}\n"
+        );
+        assert_eq!(printed(Format::Jsonl, []), "");
     }
 
     #[test]

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use jiff::fmt::friendly::SpanPrinter;
 use serde::Serialize;
 
@@ -37,7 +36,7 @@ impl Encoding {
     }
 
     /// Returns a value for JSON and YAML.
-    pub(crate) fn shown(self, bytes: &Bytes) -> RecordValue {
+    pub(crate) fn shown(self, bytes: &[u8]) -> RecordValue {
         match std::str::from_utf8(bytes) {
             Ok(text) if !self.base64 => RecordValue { value: Some(text.to_owned()), value_base64: None },
             _ => RecordValue { value: None, value_base64: Some(STANDARD.encode(bytes)) },
@@ -67,8 +66,28 @@ pub(crate) struct Versioned {
     pub(crate) version: u64,
 }
 
+/// As [`printable`], but keeps line feeds and tabs.
+pub(crate) fn printable_lines(text: &str) -> String {
+    let parts = text.split_inclusive(['\n', '\t']).map(|part| {
+        let (content, end) = part.split_at(part.trim_end_matches(['\n', '\t']).len());
+        printable(content) + end
+    });
+    parts.collect()
+}
+
+/// Returns equivalent JSON in which all control characters are escaped. The serializer escapes only those below a space.
+pub(super) fn printable_json(json: String) -> String {
+    let is_unescaped = |c: char| c > ' ' && is_control(c);
+    if !json.contains(is_unescaped) {
+        return json;
+    }
+    json.chars()
+        .map(|c| if is_unescaped(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() })
+        .collect()
+}
+
 /// Returns the text with escaped control characters.
-fn printable(text: &str) -> String {
+pub(super) fn printable(text: &str) -> String {
     if !text.chars().any(is_control) {
         return text.to_owned();
     }
@@ -111,9 +130,10 @@ mod tests {
     #[test]
     fn control_characters_are_escaped() {
         let hostile = "\x1b[2Jgone\r\n\u{202e}txt";
-        for shown in [TEXT.text(hostile.as_bytes()), quoted(hostile)] {
+        for shown in [TEXT.text(hostile.as_bytes()), quoted(hostile), printable_json("\"\u{9b}\"".into())] {
             assert!(!shown.contains(is_control), "{shown:?}");
         }
+        assert_eq!(printable_lines("a\x1b\r\n\tb\n"), "a\\u{1b}\\r\n\tb\n");
         assert_eq!(TEXT.text(b"\xff\x00"), r#"b"\xff\x00""#);
     }
 
@@ -127,9 +147,8 @@ mod tests {
 
     #[test]
     fn record_has_value_or_base64_value() {
-        let json = |encoding: Encoding, bytes: &'static [u8]| {
-            serde_json::to_string(&encoding.shown(&Bytes::from_static(bytes))).unwrap()
-        };
+        let json =
+            |encoding: Encoding, bytes: &'static [u8]| serde_json::to_string(&encoding.shown(bytes)).unwrap();
         assert_eq!(json(TEXT, b"1"), r#"{"value":"1"}"#);
         assert_eq!(json(TEXT, b""), r#"{"value":""}"#);
         assert_eq!(json(TEXT, b"\xff"), r#"{"value_base64":"/w=="}"#);

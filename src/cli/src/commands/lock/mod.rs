@@ -121,6 +121,13 @@ struct AcquireOptions {
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     lock_delay: Option<Duration>,
 
+    /// Time after which the lock is lost unless this process renews it, 100ms to 24h [default: no lease].
+    ///
+    /// The process renews the lease while the command runs. If it hangs or dies, other clients wait at most this long, also
+    /// with a longer --session-timeout.
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    lease: Option<Duration>,
+
     /// Description of the holder in the status of the lock, at most 1 KiB [default: process ID and host name].
     #[arg(long, value_name = "TEXT")]
     metadata: Option<String>,
@@ -131,6 +138,9 @@ impl AcquireOptions {
         let mut acquire = acquire.metadata(self.metadata.clone().unwrap_or_else(process_name));
         if self.shared {
             acquire = acquire.mode(LockMode::Read);
+        }
+        if let Some(lease) = self.lease {
+            acquire = acquire.lease(lease);
         }
         if let Some(delay) = self.lock_delay {
             acquire = acquire.lock_delay(delay);
@@ -146,6 +156,7 @@ impl AcquireOptions {
         let acquire = acquire
             .metadata(self.metadata.clone().unwrap_or_else(process_name))
             .lock_delay(self.lock_delay.unwrap_or_default());
+        let acquire = self.lease.into_iter().fold(acquire, AcquireAll::lease);
         match self.wait {
             _ if self.no_wait => acquire.wait(Duration::ZERO),
             Some(wait) => acquire.wait(wait),
@@ -194,7 +205,14 @@ impl Arguments {
                     return Err(Failure::usage("--and cannot be used with --existing or --if-fence"));
                 }
                 let acquire = options.apply_to_all(group.lock_all(std::iter::once(&name).chain(&and)));
-                all::run(acquire, &name, &and, Exit(options.conflict_exit_code), program).await
+                all::run(
+                    acquire,
+                    &name,
+                    &and,
+                    Exit(options.conflict_exit_code),
+                    program.with_lease(options.lease),
+                )
+                .await
             }
             verb => {
                 let lock = access.lock(&group, verb.name().clone());
@@ -217,7 +235,7 @@ async fn run(lock: Lock, verb: Verb, printing: Printing) -> Result<Exit, Failure
                 status: &|| lock.status().boxed(),
                 conflict_exit_code: options.conflict_exit_code,
             };
-            return acquisition.run(program).await;
+            return acquisition.run(program.with_lease(options.lease)).await;
         }
         Verb::Status { .. } => {
             let status = lock.status().await?;

@@ -8,9 +8,12 @@ use serde::Serialize;
 use synod_client::Map;
 use synod_client::map::Entry;
 
+use super::bulk::{Collection, Export, Import};
 use super::caches::{self, Limits};
 use super::collections::Part;
-use super::records::{self, Cleared, Count, Number, Show};
+use super::configure::Configure;
+use super::records::{self, Cleared, Count, Number};
+use super::show::Show;
 use crate::exit::{Exit, Failure};
 use crate::output::{Encoding, Printing, RecordValue, Row};
 use crate::target::{Access, Target};
@@ -74,12 +77,12 @@ enum Verb {
     },
     /// Create a map with limits, or replace all its limits. The map is then a cache, which evicts entries.
     ///
-    /// An option that you leave out returns to its default.
+    /// Without --merge, an option that you leave out returns to its default. Prints what has changed.
     Configure {
         /// Name of the map.
         name: String,
         #[command(flatten)]
-        limits: Limits,
+        options: Configure<Limits>,
     },
     /// Print the statistics of a map with limits.
     Stats {
@@ -91,6 +94,10 @@ enum Verb {
         /// Name of the map.
         name: String,
     },
+    /// Create or replace entries from JSON lines or CSV with the columns key and value.
+    Import(Import),
+    /// Write all entries as JSON lines or CSV, for import.
+    Export(Export),
     /// Print every change until Ctrl-C.
     Watch(watch::Arguments),
 }
@@ -134,6 +141,7 @@ impl Row for Listed {
 impl Verb {
     const fn name(&self) -> &String {
         match self {
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Get { entry, .. } | Self::Increment { entry, .. } => &entry.name,
             Self::Write(write) => write.name(),
             Self::List { name, .. }
@@ -161,6 +169,8 @@ impl Arguments {
 async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> {
     let mut printer = printing.printer();
     match verb {
+        Verb::Import(import) => import.run(Collection::Map(map), printing).await?,
+        Verb::Export(export) => export.run(Collection::Map(map)).await?,
         Verb::Get { entry: EntryArguments { name, key }, show } => {
             let Some(found) = map.get(key.as_str()).await? else {
                 return Err(Failure::not_found(format!("key {key:?} not found in map {name:?}")));
@@ -177,7 +187,15 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
             records::list(printing, entries, |entry| Listed::new(entry, encoding)).await?;
         }
         Verb::Len { .. } => Count::print(map.len().await?, printing)?,
-        Verb::Configure { limits, .. } => map.configure(limits.into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || map.stored_options().await,
+                    async |limits| map.configure(limits.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Stats { .. } => caches::print(printing, map.stats().await?)?,
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Transaction(transaction) => transaction.run(&map, printing).await?,

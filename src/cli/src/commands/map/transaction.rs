@@ -4,9 +4,10 @@ use serde::Serialize;
 use synod_client::map::Transaction;
 use synod_client::{Map, Version};
 
+use crate::commands::show::{Show, Shown};
 use crate::exit::Failure;
 use crate::input;
-use crate::output::{Encoding, Printing, Versioned};
+use crate::output::{Printing, Versioned};
 
 const SYNTAX: &str = "\
 Operations:
@@ -19,6 +20,8 @@ Operations:
   if-version VERSION  Add a condition to the previous put, update or remove
   ttl DURATION        Add a time to live to the previous put, insert or update
 
+The value - reads standard input.
+
 Examples:
   synod map transaction accounts put alice 90 put bob 110 check frozen 0";
 
@@ -30,6 +33,8 @@ pub(super) struct Arguments {
     /// The operations with their arguments.
     #[arg(required = true, allow_negative_numbers = true)]
     operations: Vec<String>,
+    #[command(flatten)]
+    show: Show,
 }
 
 /// The result of an operation, for output.
@@ -47,21 +52,23 @@ impl Arguments {
     pub(super) async fn run(self, map: &Map, printing: Printing) -> Result<(), Failure> {
         let (transaction, operations) = parse(map.transaction(), &self.operations)
             .map_err(|problem| Failure::usage(problem).hint("see `synod map transaction --help`"))?;
-        let (encoding, mut records, mut lines) = (Encoding::default(), Vec::new(), Vec::new());
+        let (show, mut records, mut values) = (self.show, Vec::new(), Vec::new());
         for ((verb, key), result) in operations.into_iter().zip(transaction.commit().await?) {
             let previous = result.previous.as_ref();
             if verb == "get" {
-                lines.push(previous.map(|found| encoding.text(&found.value)).unwrap_or_default());
+                values.push(previous.map(|found| found.value.clone()).unwrap_or_default());
             }
-            let previous = previous.map(|found| encoding.versioned(found));
+            let previous = previous.map(|found| show.encoding.versioned(found));
             records.push(Executed { key, version: result.version.map(Version::get), previous });
         }
         let mut printer = printing.printer();
-        if lines.is_empty() {
-            printer.result(&records, "")
-        } else {
-            printer.line_or(&records, &lines.join("\n"))
+        if !show.prints_only_values(printing) {
+            return printer.result(&records, "");
         }
+        values.iter().try_for_each(|value| {
+            let shown = Shown { prefix: "", value, record: &(), is_one_of_many: values.len() > 1 };
+            printer.raw(&show.render(printing, shown)?)
+        })
     }
 }
 
@@ -75,9 +82,9 @@ fn parse(
         let mut next = || words.next().ok_or_else(|| format!("operation {verb:?} is incomplete"));
         let first = next()?;
         transaction = match verb {
-            "put" => transaction.put(first, next()?.to_owned()),
-            "insert" => transaction.insert(first, next()?.to_owned()),
-            "update" => transaction.update(first, next()?.to_owned()),
+            "put" => transaction.put(first, input::bytes_or_input(next()?.into())?),
+            "insert" => transaction.insert(first, input::bytes_or_input(next()?.into())?),
+            "update" => transaction.update(first, input::bytes_or_input(next()?.into())?),
             "remove" => transaction.remove(first),
             "get" => transaction.get(first),
             "check" => match version(next()?)? {

@@ -1,19 +1,22 @@
 //! `synod stream`.
 
+mod consumers;
+mod follow;
 mod options;
 mod receipts;
 
-use std::time::Duration;
-
 use serde::Serialize;
 use synod_client::Stream;
-use synod_client::stream::{Change, ConsumerInfo, Info, Message as StreamMessage, Purge, StartAt};
+use synod_client::stream::{Change, Info, Message as StreamMessage, Purge};
 
-use self::options::{ConsumerLimits, StreamOptions};
+use self::options::StreamOptions;
+pub(super) use self::receipts::receipt_of;
+use super::configure::Configure;
 use super::records::{self, Cleared};
+use super::show::Show;
 use super::watching::{self, Report, Since};
 use crate::exit::{Exit, Failure};
-use crate::input::{self, ValueArgument};
+use crate::input::ValueArgument;
 use crate::output::{Encoding, Printing, RecordValue, Row};
 use crate::target::{Access, Target};
 
@@ -59,6 +62,8 @@ enum Verb {
         /// Print the last message of this subject instead.
         #[arg(long, value_name = "SUBJECT", conflicts_with = "sequence")]
         last: Option<String>,
+        #[command(flatten)]
+        show: Show,
     },
     /// Remove a message; exit code 3 if it does not exist.
     Remove {
@@ -90,7 +95,7 @@ enum Verb {
         /// Name of the stream.
         name: String,
         #[command(flatten)]
-        options: Box<StreamOptions>,
+        options: Configure<StreamOptions>,
     },
     /// Remove messages, and print their number.
     Purge {
@@ -106,50 +111,9 @@ enum Verb {
         #[arg(long, value_name = "NUMBER", default_value_t = 0, hide_default_value = true)]
         keep: u64,
     },
-    /// Create a consumer: a named position in the stream.
-    CreateConsumer {
-        /// Name of the stream.
-        name: String,
-        /// Name of the consumer.
-        consumer: String,
-        #[command(flatten)]
-        selection: Selection,
-        /// Start with the next message that is published [default: with the first one of the stream].
-        #[arg(long)]
-        new: bool,
-        #[command(flatten)]
-        limits: Box<ConsumerLimits>,
-    },
-    /// List consumers.
-    Consumers {
-        /// Name of the stream.
-        name: String,
-    },
-    /// Delete a consumer.
-    DeleteConsumer {
-        /// Name of the stream.
-        name: String,
-        /// Name of the consumer.
-        consumer: String,
-    },
-    /// Print the next messages of a consumer; exit code 3 if there is none.
-    ///
-    /// A message is acknowledged after it was printed. If that fails, it is delivered again.
-    Fetch {
-        /// Name of the stream.
-        name: String,
-        /// Name of the consumer.
-        consumer: String,
-        /// Maximum number of messages.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
-        max: u64,
-        /// Maximum time to wait for a message [default: 0s].
-        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
-        wait: Option<Duration>,
-        /// Do not acknowledge. Print a receipt before each message, for ack, nack, extend and terminate.
-        #[arg(long)]
-        no_ack: bool,
-    },
+    Follow(follow::Arguments),
+    #[command(flatten)]
+    Consumer(consumers::Verb),
     #[command(flatten)]
     Receipt(receipts::Verb),
     /// Print every change until Ctrl-C.
@@ -180,11 +144,9 @@ impl Verb {
             | Self::Status { name }
             | Self::Configure { name, .. }
             | Self::Purge { name, .. }
-            | Self::CreateConsumer { name, .. }
-            | Self::Consumers { name }
-            | Self::DeleteConsumer { name, .. }
-            | Self::Fetch { name, .. }
             | Self::Watch { name, .. } => name,
+            Self::Follow(follow) => &follow.name,
+            Self::Consumer(verb) => verb.name(),
             Self::Receipt(verb) => &verb.fetched().name,
         }
     }
@@ -201,10 +163,20 @@ struct Message {
     text: String,
 }
 
+impl Message {
+    fn new(StreamMessage { sequence, subject, payload, .. }: &StreamMessage, encoding: Encoding) -> Self {
+        Self {
+            sequence: *sequence,
+            subject: subject.clone(),
+            value: encoding.shown(payload),
+            text: encoding.text(payload),
+        }
+    }
+}
+
 impl From<StreamMessage> for Message {
-    fn from(StreamMessage { sequence, subject, payload, .. }: StreamMessage) -> Self {
-        let encoding = Encoding::default();
-        Self { sequence, subject, value: encoding.shown(&payload), text: encoding.text(&payload) }
+    fn from(message: StreamMessage) -> Self {
+        Self::new(&message, Encoding::default())
     }
 }
 
@@ -234,34 +206,6 @@ impl Row for Status {
     fn cells(&self) -> Vec<String> {
         let Self { messages, bytes, first_sequence, last_sequence, subjects, consumers } = self;
         [messages, bytes, first_sequence, last_sequence, subjects, consumers].map(ToString::to_string).into()
-    }
-}
-
-/// A consumer, for output.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Consumer {
-    name: String,
-    filters: Vec<String>,
-    next_sequence: u64,
-    pending: u64,
-    waiting: u64,
-}
-
-impl From<ConsumerInfo> for Consumer {
-    fn from(info: ConsumerInfo) -> Self {
-        let ConsumerInfo { name, options, next_sequence, pending, waiting, .. } = info;
-        Self { name, filters: options.filters, next_sequence, pending, waiting }
-    }
-}
-
-impl Row for Consumer {
-    const HEADERS: &'static [&'static str] = &["NAME", "FILTERS", "NEXT", "PENDING", "WAITING"];
-
-    fn cells(&self) -> Vec<String> {
-        let name = Encoding::default().text(self.name.as_bytes());
-        let numbers = [self.next_sequence, self.pending, self.waiting].map(|number| number.to_string());
-        [vec![name, self.filters.join(",")], numbers.into()].concat()
     }
 }
 
@@ -297,7 +241,10 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             let (sequence, duplicate) = (published.sequence, published.is_duplicate);
             printer.result(&Published { sequence, duplicate }, &sequence.to_string())?;
         }
-        Verb::Get { sequence, last, .. } => get(&stream, sequence.unwrap_or(0), last, printing).await?,
+        Verb::Get { sequence, last, show, .. } => {
+            let message = get(&stream, sequence.unwrap_or(0), last).await?;
+            show.print_record(printing, &message.payload, &Message::new(&message, show.encoding))?;
+        }
         Verb::Remove { sequence, .. } => {
             if !stream.remove(sequence).await? {
                 return Err(missing(&stream, &format!("message {sequence}")));
@@ -313,29 +260,21 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             let status = Status { messages, bytes, first_sequence, last_sequence, subjects, consumers };
             printer.table(&status, std::slice::from_ref(&status))?;
         }
-        Verb::Configure { options, .. } => stream.configure((*options).into()).await?,
+        Verb::Configure { options, .. } => {
+            options
+                .apply(
+                    async || stream.stored_options().await,
+                    async |options| stream.configure(options.into()).await,
+                    printing,
+                )
+                .await?;
+        }
         Verb::Purge { filter, before, keep, .. } => {
             let removed = purge(stream.purge().keep(keep), filter, before).await?;
-            printer.result(&Cleared { removed }, "")?;
+            printer.result(&Cleared { removed }, &removed.to_string())?;
         }
-        Verb::CreateConsumer { consumer, selection, new, limits, .. } => {
-            let mut create = stream.consumer(consumer).options((*limits).into());
-            if !selection.filter.is_empty() {
-                create = create.filter(selection.filter);
-            }
-            create.start(if new { StartAt::New } else { StartAt::First }).await?;
-        }
-        Verb::Consumers { .. } => {
-            records::list(printing, stream.consumers(), Consumer::from).await?;
-        }
-        Verb::DeleteConsumer { consumer, .. } => {
-            if !stream.existing_consumer(&*consumer).delete().await? {
-                return Err(Failure::not_found(format!("consumer {consumer:?} does not exist")));
-            }
-        }
-        Verb::Fetch { consumer, max, wait, no_ack, .. } => {
-            return fetch(&stream, &consumer, max, wait, no_ack, printing).await;
-        }
+        Verb::Follow(follow) => follow.run(&stream, printing).await?,
+        Verb::Consumer(verb) => verb.run(stream, printing).await?,
         Verb::Receipt(verb) => verb.run(&stream, printing).await?,
         Verb::Watch { from, .. } => {
             watching::changes(from.apply(stream.events()), printing, report).await?;
@@ -344,49 +283,16 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
     Ok(Exit::SUCCESS)
 }
 
-async fn get(
-    stream: &Stream,
-    sequence: u64,
-    last: Option<String>,
-    printing: Printing,
-) -> Result<(), Failure> {
+async fn get(stream: &Stream, sequence: u64, last: Option<String>) -> Result<StreamMessage, Failure> {
     let (what, found) = match last {
         Some(subject) => (format!("subject {subject:?}"), stream.last(subject).await?),
         None => (format!("message {sequence}"), stream.get(sequence).await?),
     };
-    let message = Message::from(found.ok_or_else(|| missing(stream, &what))?);
-    printing.printer().line_or(&message, &message.text)
+    found.ok_or_else(|| missing(stream, &what))
 }
 
 fn missing(stream: &Stream, what: &str) -> Failure {
     Failure::not_found(format!("{what} not found in stream {:?}", stream.name()))
-}
-
-async fn fetch(
-    stream: &Stream,
-    consumer: &str,
-    max: u64,
-    wait: Option<Duration>,
-    no_ack: bool,
-    printing: Printing,
-) -> Result<Exit, Failure> {
-    let deliveries =
-        stream.existing_consumer(consumer).fetch().max(max).wait(wait.unwrap_or_default()).await?;
-    if deliveries.is_empty() {
-        return Err(Failure::not_found(format!("consumer {consumer:?} has no message")));
-    }
-    let mut printer = printing.printer();
-    for delivery in &deliveries {
-        let message = Message::from(delivery.message.clone());
-        if no_ack {
-            let receipt = receipts::receipt_of(delivery);
-            super::receipts::print(printing, &receipt, delivery.deliveries, &message, &message.text)?;
-        } else {
-            printer.line_or(&message, &message.text)?;
-            delivery.acknowledge().await?;
-        }
-    }
-    Ok(Exit::SUCCESS)
 }
 
 #[derive(Serialize)]

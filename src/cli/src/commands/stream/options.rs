@@ -1,12 +1,13 @@
 //! The options of `synod stream configure` and `create-consumer`.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use synod_client::stream::{ConsumerOptions, Options, Retention};
+use synod_client::stream::{ConsumerOptions, Options, Retention, StartAt};
 
-use crate::input;
+use crate::commands::configure::Flags;
+use crate::{input, output};
 
-/// The options of a stream. Those that are not given get their defaults.
+/// The options of a stream.
 #[derive(clap::Args)]
 #[group(skip)]
 pub(super) struct StreamOptions {
@@ -19,8 +20,8 @@ pub(super) struct StreamOptions {
     /// Maximum number of messages [default: no limit].
     #[arg(long, value_name = "NUMBER")]
     max_messages: Option<u64>,
-    /// Maximum size of all messages in bytes [default: no limit].
-    #[arg(long, value_name = "BYTES")]
+    /// Maximum size of all messages, for example 2Gi [default: no limit].
+    #[arg(long, value_name = "BYTES", value_parser = input::size::<u64>(0..=u64::MAX))]
     max_bytes: Option<u64>,
     /// Maximum number of messages of each subject [default: no limit].
     #[arg(long, value_name = "NUMBER")]
@@ -28,8 +29,8 @@ pub(super) struct StreamOptions {
     /// Time until a message is removed, at least 100ms [default: no limit].
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     max_age: Option<Duration>,
-    /// Maximum size of a message in bytes [default: the limit of the group].
-    #[arg(long, value_name = "BYTES")]
+    /// Maximum size of a message, for example 64Ki [default: the limit of the group].
+    #[arg(long, value_name = "BYTES", value_parser = input::size::<u64>(0..=u64::MAX))]
     max_message_bytes: Option<u64>,
     /// Maximum number of consumers, up to 1000 [default: 1000].
     #[arg(long, value_name = "NUMBER")]
@@ -70,11 +71,32 @@ impl From<StreamOptions> for Options {
     }
 }
 
-/// The limits of a consumer.
+/// The options of a consumer.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct ConsumerLimits {
-    /// Time until a message is delivered again. Repeat the option for later deliveries [default: 30s].
+pub(super) struct ConsumerSettings {
+    /// Only messages whose subject matches; can be repeated [default: all].
+    #[arg(long)]
+    filter: Vec<String>,
+    /// Start with the next message that is published [default: with the first one of the stream].
+    #[arg(long, group = "start")]
+    new: bool,
+    /// Start with this sequence number.
+    #[arg(long, value_name = "SEQUENCE", group = "start")]
+    from: Option<u64>,
+    /// Start with the messages since this time, for example 2026-03-01T12:00:00Z, or 2h for the last 2 hours.
+    #[arg(long, value_name = "TIME", value_parser = input::time, group = "start")]
+    since: Option<SystemTime>,
+    /// Start with the last message that matches.
+    #[arg(long, group = "start")]
+    last: bool,
+    /// Start with the last message of each subject.
+    #[arg(long, group = "start")]
+    last_per_subject: bool,
+    /// Time until a message is delivered again unless it is acknowledged, 100ms to 24h [default: 30s].
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    ack_wait: Option<Duration>,
+    /// As --ack-wait, but can be repeated for later deliveries.
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     backoff: Vec<Duration>,
     /// Maximum number of deliveries of a message [default: no limit].
@@ -88,8 +110,50 @@ pub(super) struct ConsumerLimits {
     expires_after: Option<Duration>,
 }
 
-impl From<ConsumerLimits> for ConsumerOptions {
-    fn from(ConsumerLimits { backoff, max_deliveries, max_pending, expires_after }: ConsumerLimits) -> Self {
-        Self { backoff, max_deliveries, max_pending, expires_after, ..Self::default() }
+impl From<ConsumerSettings> for ConsumerOptions {
+    fn from(settings: ConsumerSettings) -> Self {
+        let starts = [
+            settings.new.then_some(StartAt::New),
+            settings.from.map(StartAt::Sequence),
+            settings.since.map(StartAt::Time),
+            settings.last.then_some(StartAt::Last),
+            settings.last_per_subject.then_some(StartAt::LastPerSubject),
+        ];
+        Self {
+            filters: settings.filter.into_iter().filter(|filter| !filter.is_empty()).collect(),
+            start: starts.into_iter().flatten().next().unwrap_or_default(),
+            acknowledgment_wait: settings.ack_wait,
+            backoff: settings.backoff,
+            max_deliveries: settings.max_deliveries,
+            max_pending: settings.max_pending,
+            expires_after: settings.expires_after,
+            ..Self::default()
+        }
     }
+}
+
+/// Returns the flags of [`ConsumerSettings`] that set these options.
+pub(super) fn flags_of(options: &ConsumerOptions) -> Flags {
+    let durations = |durations: &[Duration]| durations.iter().copied().map(output::duration).collect();
+    let number = |number: Option<u32>| number.iter().map(u32::to_string).collect();
+    let values: [(&str, Vec<String>); 6] = [
+        ("filter", options.filters.clone()),
+        ("ack-wait", durations(options.acknowledgment_wait.as_slice())),
+        ("backoff", durations(&options.backoff)),
+        ("max-deliveries", number(options.max_deliveries)),
+        ("max-pending", number(options.max_pending)),
+        ("expires-after", durations(options.expires_after.as_slice())),
+    ];
+    let start = match options.start {
+        StartAt::First => None,
+        StartAt::New => Some(("new", Vec::new())),
+        StartAt::Last => Some(("last", Vec::new())),
+        StartAt::LastPerSubject => Some(("last-per-subject", Vec::new())),
+        StartAt::Sequence(sequence) => Some(("from", vec![sequence.to_string()])),
+        StartAt::Time(time) => {
+            Some(("since", vec![format!("{:.3}", jiff::Timestamp::try_from(time).unwrap_or_default())]))
+        }
+    };
+    let set = values.into_iter().filter(|(_, values)| !values.is_empty());
+    set.chain(start).map(|(name, values)| (name.to_owned(), values)).collect()
 }

@@ -64,7 +64,7 @@ fn receipt(text: &str) -> Result<Bytes, String> {
 }
 
 /// The receipt as one word: `-` if the consumer needs no acknowledgments.
-pub(super) fn receipt_of(delivery: &Delivery) -> String {
+pub(in crate::commands) fn receipt_of(delivery: &Delivery) -> String {
     if delivery.receipt().is_empty() { "-".to_owned() } else { URL_SAFE_NO_PAD.encode(delivery.receipt()) }
 }
 

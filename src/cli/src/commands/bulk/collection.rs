@@ -1,0 +1,151 @@
+//! How the entries of each type are written in batches, and read.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use synod_client::keyspace::{Keys, Step};
+use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set};
+
+use super::{Cells, Column, Record};
+
+/// Maximum size of the entries in one request, unless it has only one.
+const REQUEST_BYTES_MAX: usize = 512 << 10;
+
+/// Number of requests in flight: for each partition of a map, and for the types that write one key in a request.
+const LANES_OF_MAP: u64 = 8;
+const LANES: u64 = 512;
+
+/// Number of keys whose fields or values are read ahead.
+const KEYS_AHEAD: usize = 16;
+
+/// A primitive with entries.
+pub(in crate::commands) enum Collection {
+    Map(Map),
+    Set(Set),
+    Hash(Hash),
+    MultiMap(MultiMap),
+    List(List),
+    IndexedMap(IndexedMap),
+    Keyspace(Keyspace),
+    Queue(Queue),
+}
+
+/// The reader has checked that the cell is text.
+fn text(cell: &Bytes) -> String {
+    String::from_utf8_lossy(cell).into_owned()
+}
+
+fn cells(first: impl Into<Bytes>, second: impl Into<Bytes>) -> Cells {
+    [first.into(), second.into(), Bytes::new()]
+}
+
+impl Collection {
+    pub(super) fn columns(&self) -> Vec<Column> {
+        let columns: &[(&str, bool)] = match self {
+            Self::Map(_) | Self::IndexedMap(_) => &[("key", true), ("value", false)],
+            Self::Set(_) => &[("element", true)],
+            Self::Hash(_) => &[("key", true), ("field", true), ("value", false)],
+            Self::MultiMap(_) => &[("key", true), ("value", true)],
+            Self::List(_) | Self::Queue(_) => &[("value", false)],
+            Self::Keyspace(_) => &[("key", false), ("value", false)],
+        };
+        columns.iter().map(|&(name, is_text)| Column { name: name.to_owned(), is_text }).collect()
+    }
+
+    /// Whether a second write of an entry adds it again, or fails.
+    pub(super) const fn appends(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Queue(_) | Self::IndexedMap(_))
+    }
+
+    /// Returns the lane of an entry. Each lane is written in the order of the file, and lanes are written at the same time.
+    pub(super) fn lane(&self, [key, ..]: &Cells) -> u64 {
+        let hash = || BuildHasherDefault::<DefaultHasher>::default().hash_one(key);
+        match self {
+            Self::Map(map) => {
+                u64::from(map.partition_of(&text(key)).get()) * LANES_OF_MAP + hash() % LANES_OF_MAP
+            }
+            Self::Set(_) | Self::Hash(_) | Self::MultiMap(_) => hash() % LANES,
+            Self::List(_) | Self::Queue(_) | Self::IndexedMap(_) | Self::Keyspace(_) => 0,
+        }
+    }
+
+    /// Returns how many of the next entries of a lane fit into one request: 1 to `most`.
+    pub(super) fn request_len(&self, lane: &[Record], most: usize) -> usize {
+        let (mut seen, mut bytes) = (HashSet::new(), 0);
+        let fitting = lane.iter().take(most).take_while(|Record { cells: [key, second, third], .. }| {
+            bytes += key.len() + second.len() + third.len();
+            let has_first_key = || lane.first().is_some_and(|Record { cells: [first, ..], .. }| first == key);
+            bytes <= REQUEST_BYTES_MAX
+                && match self {
+                    Self::Map(_) | Self::Keyspace(_) => seen.insert(key.clone()),
+                    Self::Hash(_) | Self::MultiMap(_) => has_first_key() && seen.insert(second.clone()),
+                    Self::List(_) | Self::Queue(_) => true,
+                    Self::Set(_) | Self::IndexedMap(_) => false,
+                }
+        });
+        fitting.count().max(1)
+    }
+
+    /// Writes the entries of one request: all of them, or none.
+    pub(super) async fn write(&self, records: &[Record]) -> Result<()> {
+        let Some(Record { cells: [key, value, _], .. }) = records.first() else { return Ok(()) };
+        let all = records.iter().map(|record| &record.cells);
+        match self {
+            Self::Map(map) if records.len() == 1 => map.put(text(key), value.clone()).await.map(drop),
+            Self::Map(map) => {
+                let puts =
+                    all.fold(map.transaction(), |puts, [key, value, _]| puts.put(text(key), value.clone()));
+                puts.commit().await.map(drop)
+            }
+            Self::Set(set) => set.add(text(key)).await.map(drop),
+            Self::Hash(hash) => {
+                hash.set(text(key), all.map(|[_, field, value]| (text(field), value.clone()))).await.map(drop)
+            }
+            Self::MultiMap(map) => map.add(text(key), all.map(|[_, value, _]| text(value))).await.map(drop),
+            Self::List(list) => list.append(all.map(|[value, ..]| value.clone())).await.map(drop),
+            Self::Queue(queue) => queue.push(all.map(|[value, ..]| value.clone())).await,
+            Self::IndexedMap(map) => map.append(text(key), value.clone()).await.map(drop),
+            Self::Keyspace(keyspace) => {
+                let steps = all.map(|[key, value, _]| Step::put(key.clone(), value.clone()));
+                steps.fold(keyspace.transaction(), |puts, step| puts.then(step)).await.map(drop)
+            }
+        }
+    }
+
+    /// Streams all entries.
+    pub(super) fn entries(self) -> BoxStream<'static, Result<Cells>> {
+        match self {
+            Self::Map(map) => map.entries().map_ok(|entry| cells(entry.key, entry.value)).boxed(),
+            Self::Set(set) => set.elements().map_ok(|element| cells(element, "")).boxed(),
+            Self::Hash(hash) => of_keys(hash.keys(), move |key| {
+                hash.fields(key.clone())
+                    .map_ok(move |field| [key.clone().into(), field.name.into(), field.value])
+                    .boxed()
+            }),
+            Self::MultiMap(map) => of_keys(map.keys(), move |key| {
+                map.get(key.clone()).map_ok(move |value| cells(key.clone(), value)).boxed()
+            }),
+            Self::List(list) => list.values(0).map_ok(|value| cells(value, "")).boxed(),
+            Self::Queue(queue) => queue.messages().map_ok(|message| cells(message.value, "")).boxed(),
+            Self::IndexedMap(map) => map.entries(0).map_ok(|entry| cells(entry.key, entry.value)).boxed(),
+            Self::Keyspace(keyspace) => {
+                keyspace.range(Keys::all()).map_ok(|entry| cells(entry.key, entry.value)).boxed()
+            }
+        }
+    }
+}
+
+/// Streams the entries of each key in turn. The first pages of the next keys are read meanwhile.
+fn of_keys(
+    keys: BoxStream<'static, Result<String>>,
+    entries: impl Fn(String) -> BoxStream<'static, Result<Cells>> + Send + 'static,
+) -> BoxStream<'static, Result<Cells>> {
+    let started = keys.map_ok(entries).map_ok(|entries| async move {
+        let mut rest = entries.fuse();
+        Ok(stream::iter(rest.next().await).chain(rest))
+    });
+    started.try_buffered(KEYS_AHEAD).try_flatten().boxed()
+}

@@ -1,0 +1,110 @@
+//! The verb `export`.
+
+use std::io;
+use std::path::PathBuf;
+
+use futures::TryStreamExt as _;
+use indicatif::ProgressBar;
+
+use super::lines::BYTE_ORDER_MARK;
+use super::{Cells, Collection, Column, Format, csv_format, delimiter, json_format};
+use crate::exit::Failure;
+use crate::files::Destination;
+use crate::progress;
+use crate::stop::Stop;
+
+/// Size from which encoded entries are written.
+const BUFFER_BYTES: usize = 256 << 10;
+
+#[derive(clap::Args)]
+#[group(skip)]
+pub(in crate::commands) struct Export {
+    /// Name of the primitive.
+    pub(in crate::commands) name: String,
+    /// File to write, or - for standard output. A regular file changes only when the export is complete [default: -].
+    file: Option<PathBuf>,
+    /// Format of the file [default: csv if its name ends with .csv or .tsv, otherwise jsonl].
+    #[arg(long = "format", id = "file_format", value_name = "FORMAT")]
+    format: Option<Format>,
+    /// Delimiter of CSV, or "tab" [default: a tab for .tsv, otherwise a comma].
+    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
+    delimiter: Option<u8>,
+    /// Write CSV for programs, not for spreadsheets: no byte order mark, and no apostrophe before values like =1+1.
+    #[arg(long)]
+    verbatim: bool,
+}
+
+impl Export {
+    pub(in crate::commands) async fn run(self, collection: Collection) -> Result<(), Failure> {
+        let extension = self.file.as_ref().and_then(|file| file.extension());
+        let has_extension = |name| extension.is_some_and(|extension| extension.eq_ignore_ascii_case(name));
+        let has_csv_options = self.delimiter.is_some() || self.verbatim;
+        let is_like_csv = has_extension("csv") || has_extension("tsv") || has_csv_options;
+        let format = self.format.unwrap_or(if is_like_csv { Format::Csv } else { Format::Jsonl });
+        if format == Format::Jsonl && has_csv_options {
+            return Err(Failure::usage("--verbatim and --delimiter are only for CSV"));
+        }
+        let delimiter = self.delimiter.unwrap_or(if has_extension("tsv") { b'\t' } else { b',' });
+        let mut encoder = Encoder::new(collection.columns(), format, delimiter, !self.verbatim);
+        let mut destination = Destination::create(self.file.as_deref())?;
+        let mut stop = Stop::new()?;
+        // Without the mark, spreadsheets do not read the file as UTF-8.
+        if format == Format::Csv && !self.verbatim && destination.is_regular_file() {
+            destination.write(BYTE_ORDER_MARK).await?;
+        }
+        let progress = if destination.is_terminal() { ProgressBar::hidden() } else { progress::entries() };
+        let mut entries = collection.entries();
+        let export = async {
+            while let Some(cells) = entries.try_next().await? {
+                encoder.push(&cells)?;
+                progress.inc(1);
+                if encoder.bytes >= BUFFER_BYTES {
+                    destination.write(&encoder.take()?).await?;
+                }
+            }
+            destination.write(&encoder.take()?).await?;
+            destination.finish().await
+        };
+        stop.or(export).await
+    }
+}
+
+/// Encodes entries into a buffer.
+pub(super) struct Encoder {
+    columns: Vec<Column>,
+    /// The settings for CSV, and the rows that are not encoded yet. `None` for JSON lines.
+    csv: Option<(csv::WriterBuilder, Vec<Vec<Vec<u8>>>)>,
+    escapes_formulas: bool,
+    output: Vec<u8>,
+    /// Approximate size of the buffered entries.
+    bytes: usize,
+}
+
+impl Encoder {
+    pub(super) fn new(columns: Vec<Column>, format: Format, delimiter: u8, escapes_formulas: bool) -> Self {
+        let mut settings = csv::WriterBuilder::new();
+        settings.delimiter(delimiter);
+        let csv = (format == Format::Csv).then(|| (settings, vec![csv_format::header(&columns)]));
+        Self { columns, csv, escapes_formulas, output: Vec::new(), bytes: 0 }
+    }
+
+    pub(super) fn push(&mut self, cells: &Cells) -> io::Result<()> {
+        self.bytes += size_of::<Cells>() + cells.iter().map(bytes::Bytes::len).sum::<usize>();
+        match &mut self.csv {
+            Some((_, rows)) => rows.push(csv_format::row(&self.columns, cells, self.escapes_formulas)),
+            None => json_format::write(&self.columns, cells, &mut self.output)?,
+        }
+        Ok(())
+    }
+
+    /// Returns the entries since the last call.
+    pub(super) fn take(&mut self) -> io::Result<Vec<u8>> {
+        if let Some((settings, rows)) = &mut self.csv {
+            let mut writer = settings.from_writer(&mut self.output);
+            rows.drain(..).try_for_each(|row| writer.write_record(row))?;
+            writer.flush()?;
+        }
+        self.bytes = 0;
+        Ok(std::mem::take(&mut self.output))
+    }
+}

@@ -1,0 +1,179 @@
+//! The verb `import`.
+//!
+//! A thread reads batches. Each batch is complete before the next one starts, so after an error or a signal, there is one line
+//! before which everything was written.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::PathBuf;
+
+use futures::future::join_all;
+use serde::Serialize;
+use synod_client::ErrorCode;
+use tokio::sync::mpsc;
+
+use super::reader::{Layout, Reader};
+use super::{BadLine, Collection, Record};
+use crate::exit::{Exit, Failure};
+use crate::output::Printing;
+use crate::stop::Stop;
+use crate::{files, progress};
+
+/// A batch ends with this number of entries, or at this size.
+const BATCH_ENTRIES: usize = 4_096;
+const BATCH_BYTES: usize = 4 << 20;
+
+/// Number of entries in a request that groups accept by default.
+const REQUEST_ENTRIES: usize = 128;
+
+#[derive(clap::Args)]
+#[group(skip)]
+pub(in crate::commands) struct Import {
+    /// Name of the primitive.
+    pub(in crate::commands) name: String,
+    /// File to read, or - for standard input [default: -].
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    layout: Layout,
+    /// Skip the entries before this line, to resume an import.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, hide_default_value = true)]
+    from_line: u64,
+}
+
+#[derive(Serialize)]
+struct Imported {
+    imported: u64,
+}
+
+/// Why an import has ended early.
+struct Interruption {
+    /// All entries before this line were written.
+    line: u64,
+    failure: Failure,
+}
+
+type Batch = Result<Vec<Record>, BadLine>;
+
+impl Import {
+    pub(in crate::commands) async fn run(
+        self,
+        collection: Collection,
+        printing: Printing,
+    ) -> Result<(), Failure> {
+        let Self { file, layout, from_line, .. } = self;
+        let (columns, file) = (layout.rename(collection.columns())?, files::open(file.as_deref())?);
+        let (sender, mut batches) = mpsc::channel(1);
+        let reading = std::thread::spawn(move || {
+            let read = Reader::new(file, layout, columns, from_line)
+                .and_then(|reader| read_batches(reader, &sender));
+            // An error means that the import has ended.
+            let _ = read.map_err(|bad| sender.blocking_send(Err(bad)));
+        });
+        let (mut stop, progress) = (Stop::new()?, progress::entries());
+        let (mut imported, mut next_line) = (0, from_line);
+        let interruption = loop {
+            let batch = tokio::select! {
+                biased;
+                exit = stop.requested() => break Some(Interruption { line: next_line, failure: Failure::new(exit, "stopped") }),
+                batch = batches.recv() => batch,
+            };
+            let records = match batch {
+                None => break None,
+                Some(Err(BadLine { line, problem })) => {
+                    break Some(Interruption { line, failure: Failure::usage(problem) });
+                }
+                Some(Ok(records)) => records,
+            };
+            next_line = records.last().map_or(next_line, |last| last.line + 1);
+            let (written, interruption) = write_batch(&collection, records).await;
+            imported += written;
+            progress.set_position(imported);
+            if interruption.is_some() {
+                break interruption;
+            }
+        };
+        drop(progress);
+        if interruption.is_none() && reading.join().is_err() {
+            return Err(Failure::new(Exit::FAULT, format!("cannot read the file after {imported} entries")));
+        }
+        let printed =
+            printing.printer().result(&Imported { imported }, &format!("imported {imported} entries"));
+        interruption
+            .map_or(printed, |interruption| Err(interruption.explain(imported, from_line, &collection)))
+    }
+}
+
+impl Interruption {
+    fn explain(self, imported: u64, from_line: u64, collection: &Collection) -> Failure {
+        let Self { line, failure: Failure { exit, message, hint } } = self;
+        let message = format!("line {line}: {message}");
+        let hint = if exit == Exit::AMBIGUOUS && collection.appends() {
+            format!(
+                "all entries before line {line} were written, and up to {REQUEST_ENTRIES} more might be: check the last ones, then \
+                 resume with --from-line"
+            )
+        } else if imported > 0 {
+            format!(
+                "all entries before line {line} were written: resume with --from-line {}",
+                line.max(from_line)
+            )
+        } else {
+            return Failure { exit, message, hint };
+        };
+        Failure::new(exit, message).hint(hint)
+    }
+}
+
+/// Sends the entries of a file, up to its first bad line.
+fn read_batches(mut reader: Reader<File>, sender: &mpsc::Sender<Batch>) -> Result<(), BadLine> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    loop {
+        let has_more = reader.next().map(|record| {
+            bytes += record.iter().flat_map(|record| &record.cells).map(bytes::Bytes::len).sum::<usize>();
+            record.map(|record| batch.push(record)).is_some()
+        });
+        let is_full = batch.len() >= BATCH_ENTRIES || bytes >= BATCH_BYTES;
+        if has_more == Ok(true) && !is_full && !reader.lines.is_drained() {
+            continue;
+        }
+        if sender.blocking_send(Ok(std::mem::take(&mut batch))).is_err() || !has_more? {
+            return Ok(());
+        }
+        bytes = 0;
+    }
+}
+
+/// Returns the number of written entries, and the first one that has failed.
+async fn write_batch(collection: &Collection, records: Vec<Record>) -> (u64, Option<Interruption>) {
+    let mut lanes = BTreeMap::<u64, Vec<Record>>::new();
+    for record in records {
+        lanes.entry(collection.lane(&record.cells)).or_default().push(record);
+    }
+    let results = join_all(lanes.values().map(|lane| write_lane(collection, lane))).await;
+    let written = results.iter().map(|(written, _)| *written as u64).sum();
+    (written, results.into_iter().filter_map(|(_, failed)| failed).min_by_key(|failed| failed.line))
+}
+
+/// Writes entries in their order, up to the first one that fails.
+async fn write_lane(collection: &Collection, lane: &[Record]) -> (usize, Option<Interruption>) {
+    let (mut left, mut most) = (lane, REQUEST_ENTRIES);
+    while let Some(first) = left.first() {
+        let (request, later) = left.split_at(collection.request_len(left, most));
+        match collection.write(request).await {
+            Ok(()) => left = later,
+            // Smaller requests find the entry that is rejected, and fit into lower limits of the group.
+            Err(error) if request.len() > 1 && is_about_entries(&error) => most = request.len() / 2,
+            Err(error) => {
+                return (
+                    lane.len() - left.len(),
+                    Some(Interruption { line: first.line, failure: error.into() }),
+                );
+            }
+        }
+    }
+    (lane.len(), None)
+}
+
+fn is_about_entries(error: &synod_client::Error) -> bool {
+    !error.may_have_happened() && matches!(error.code(), ErrorCode::Invalid | ErrorCode::ResourceExhausted)
+}

@@ -1,0 +1,224 @@
+//! What all `configure` commands share: they can keep the options that are not named, and print what they have changed.
+//!
+//! Stored options are converted to the flags that would set them. So every type merges and reports in the user's words.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use serde::Serialize;
+use serde_json::Value;
+use synod_client::controller::Options;
+
+use crate::exit::Failure;
+use crate::output::{self, Printing};
+use crate::{progress, syntax};
+
+/// The values of flags, by their names without dashes. A switch has no values.
+pub(super) type Flags = BTreeMap<String, Vec<String>>;
+
+/// Defaults of flags that have none for the parser.
+const DEFAULTS: [(&str, &str); 2] = [("policy", "least-recently-used"), ("history", "1")];
+
+/// The flags of `T`, with `--merge` and `--unset`.
+pub(super) struct Configure<T> {
+    given: Flags,
+    merge: bool,
+    unset: Vec<String>,
+    options: PhantomData<T>,
+}
+
+impl<T: Args> Args for Configure<T> {
+    fn augment_args(command: Command) -> Command {
+        let merge = Arg::new("merge").long("merge").action(ArgAction::SetTrue);
+        let unset = Arg::new("unset").long("unset").value_name("OPTION").action(ArgAction::Append);
+        T::augment_args(command)
+            .arg(merge.help("Change only the named options, and keep the others"))
+            .arg(unset.groups(T::group_id()).help(
+            "Return an option to its default, and keep the others. Name it without dashes; can be repeated",
+        ))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<T: Args> FromArgMatches for Configure<T> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = |arg: &Arg| {
+            let id = arg.get_id().as_str();
+            let values =
+                matches.get_raw(id).into_iter().flatten().filter(|_| arg.get_action().takes_values());
+            let values = values.map(|value| value.to_string_lossy().into_owned()).collect();
+            (matches.value_source(id)? == ValueSource::CommandLine)
+                .then_some((arg.get_long()?.to_owned(), values))
+        };
+        let unset: Vec<String> = matches.get_many("unset").into_iter().flatten().cloned().collect();
+        let merge = matches.get_flag("merge") || !unset.is_empty();
+        Ok(Self {
+            given: parser::<T>().get_arguments().filter_map(given).collect(),
+            merge,
+            unset,
+            options: PhantomData,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// The parser of only the flags of `T`.
+fn parser<T: Args>() -> Command {
+    let command = T::augment_args(Command::new("configure").no_binary_name(true)).mut_args(syntax::lenient);
+    T::group_id()
+        .into_iter()
+        .fold(command, |command, id| command.mut_group(id, |group| group.required(false)))
+}
+
+/// The change of one option. `None` is its default.
+#[derive(Serialize)]
+struct Change<'a> {
+    option: &'a str,
+    value: Option<String>,
+    previous: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Changes<'a> {
+    changes: &'a [Change<'a>],
+}
+
+impl<T: Args> Configure<T> {
+    /// Keeps the options that are not named, also without `--merge`.
+    pub(super) fn merging(self) -> Self {
+        Self { merge: true, ..self }
+    }
+
+    /// Stores the options of a primitive, and prints the changes.
+    pub(super) async fn apply(
+        self,
+        stored: impl AsyncFn() -> synod_client::Result<Option<Options>>,
+        store: impl AsyncFnOnce(T) -> synod_client::Result<()>,
+        printing: Printing,
+    ) -> Result<(), Failure> {
+        let before = flags_of::<T>(stored().await?);
+        store(self.options(&before)?).await?;
+        self.report(&before, &flags_of::<T>(stored().await?), printing)
+    }
+
+    /// Returns the options to store. `before` are the stored ones.
+    pub(super) fn options(&self, before: &Flags) -> Result<T, Failure> {
+        let parser = parser::<T>();
+        let names = parser.get_arguments().filter_map(Arg::get_long);
+        let names: Vec<_> =
+            names.filter(|name| !name.starts_with("no-") && !self.given.contains_key(*name)).collect();
+        if let Some(invalid) = self.unset.iter().find(|name| !names.contains(&name.as_str())) {
+            return Err(Failure::usage(format!("cannot unset {invalid:?}: use one of {}", names.join(", "))));
+        }
+        let named = self.named();
+        let kept = before.iter().filter(|(name, _)| self.merge && !named.contains(*name));
+        let words = kept.chain(&self.given).flat_map(|(name, values)| {
+            let switch = values.is_empty().then(|| format!("--{name}"));
+            values.iter().map(move |value| format!("--{name}={value}")).chain(switch)
+        });
+        parser.try_get_matches_from(words).and_then(|matches| T::from_arg_matches(&matches)).map_err(
+            |error| {
+                let error = error.to_string();
+                let reason = error.lines().next().unwrap_or_default().trim_start_matches("error: ");
+                Failure::usage(format!("cannot keep the stored options: {reason}"))
+                    .hint("name all options, without --merge")
+            },
+        )
+    }
+
+    /// The options that the user has set or unset, also through one that excludes them.
+    fn named(&self) -> BTreeSet<String> {
+        let parser = parser::<T>();
+        let given = parser
+            .get_arguments()
+            .filter(|arg| arg.get_long().is_some_and(|name| self.given.contains_key(name)));
+        let excluded = given.flat_map(|arg| parser.get_arg_conflicts_with(arg)).filter_map(Arg::get_long);
+        excluded.map(str::to_owned).chain(self.given.keys().chain(&self.unset).cloned()).collect()
+    }
+
+    /// Prints the differences, and warns about those that the user has not named.
+    pub(super) fn report(&self, before: &Flags, after: &Flags, printing: Printing) -> Result<(), Failure> {
+        let text =
+            |values: &Vec<String>| if values.is_empty() { "true".to_owned() } else { values.join(",") };
+        let names: BTreeSet<_> = before.keys().chain(after.keys()).collect();
+        let change = |option| Change {
+            option,
+            value: after.get(option).map(text),
+            previous: before.get(option).map(text),
+        };
+        let changes = names.into_iter().map(String::as_str).map(change);
+        let changes: Vec<_> = changes.filter(|change| change.value != change.previous).collect();
+        let line = |Change { option, value, previous }: &Change<'_>| {
+            let [value, previous] = [value, previous].map(|value| value.as_deref().unwrap_or("unset"));
+            output::printable_lines(&format!("{option}: {value} (was {previous})"))
+        };
+        let lines: Vec<_> = changes.iter().map(line).collect();
+        let printed = printing.printer().result(&Changes { changes: &changes }, &lines.join("\n"));
+        let named = self.named();
+        for Change { option, previous, .. } in changes.iter().filter(|change| !named.contains(change.option))
+        {
+            if let Some(previous) = previous {
+                progress::notice(&format!(
+                    "warning: removed --{option} {previous}; --merge keeps the options that are not named"
+                ));
+            }
+        }
+        printed
+    }
+}
+
+/// Returns the flags of `T` that set these options, without those that have their default.
+fn flags_of<T: Args>(options: Option<Options>) -> Flags {
+    let mut flags = Flags::new();
+    collect("", &serde_json::to_value(options).unwrap_or_default(), &mut flags);
+    let parser = parser::<T>();
+    let declared = parser
+        .get_arguments()
+        .filter_map(|arg| Some((arg.get_long()?, arg.get_default_values().first()?.to_str()?)));
+    let defaults: Vec<_> = declared.chain(DEFAULTS).collect();
+    flags.retain(|name, values| !defaults.iter().any(|(of, default)| name == of && *values == [*default]));
+    flags
+}
+
+/// Adds the flags for a field of the options in JSON.
+fn collect(field: &str, value: &Value, flags: &mut Flags) {
+    let values = match value {
+        Value::Object(fields) => {
+            return fields.iter().for_each(|(field, value)| collect(field, value, flags));
+        }
+        Value::Bool(true) => Vec::new(),
+        Value::Number(number) => match number.as_u64() {
+            None | Some(0) => return,
+            Some(ms) if field.ends_with("Ms") => vec![output::duration(Duration::from_millis(ms))],
+            Some(number) => vec![number.to_string()],
+        },
+        Value::String(variant) => vec![kebab_case(variant)],
+        Value::Array(items) if !items.is_empty() => {
+            items.iter().filter_map(Value::as_str).map(str::to_owned).collect()
+        }
+        Value::Array(_) | Value::Bool(false) | Value::Null => return,
+    };
+    // The flag for a list is repeated, and has the singular as its name.
+    let name = if value.is_array() { field.trim_end_matches('s') } else { field.trim_end_matches("Ms") };
+    flags.insert(kebab_case(name), values);
+}
+
+fn kebab_case(name: &str) -> String {
+    let letters = name.char_indices().flat_map(|(at, letter)| {
+        (at > 0 && letter.is_ascii_uppercase())
+            .then_some('-')
+            .into_iter()
+            .chain([letter.to_ascii_lowercase()])
+    });
+    letters.collect()
+}

@@ -1,0 +1,239 @@
+//! What queues and consumers of streams share: receiving messages, and printing them before they are acknowledged.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use serde::Serialize;
+use synod_client::stream::{Consumer, ConsumerInfo};
+use synod_client::{Queue, Result, Stream, queue, stream};
+
+use super::show::{Show, Shown};
+use crate::exit::Failure;
+use crate::output::{Encoding, Printing, RecordValue};
+use crate::stop::Stop;
+
+/// The default visibility timeout of a queue, and acknowledgment wait of a consumer.
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Where messages come from.
+pub(super) enum Source {
+    /// The request has all options except for the number of messages and the wait.
+    Queue(Queue, Box<queue::Receive>),
+    Stream(Stream, Consumer),
+}
+
+/// A message that is not acknowledged yet.
+pub(super) enum Received {
+    Queue(queue::Delivery),
+    Stream(stream::Delivery),
+}
+
+impl Source {
+    pub(super) async fn receive(&self, max: u64, wait: Duration) -> Result<Vec<Received>> {
+        Ok(match self {
+            Self::Queue(_, request) => {
+                request.clone().max(max).wait(wait).await?.into_iter().map(Received::Queue).collect()
+            }
+            Self::Stream(_, consumer) => {
+                consumer.fetch().max(max).wait(wait).await?.into_iter().map(Received::Stream).collect()
+            }
+        })
+    }
+
+    /// Whether no message is left that is ready, delayed or in progress, also in another process.
+    pub(super) async fn is_empty(&self) -> Result<bool> {
+        Ok(match self {
+            Self::Queue(queue, _) => {
+                let counts = queue.counts().await?;
+                counts.ready + counts.delayed + counts.received == 0
+            }
+            // In this order, because a message moves from the backlog to the pending ones.
+            Self::Stream(stream, consumer) => {
+                consumer.backlog().await? == 0
+                    && find_consumer(stream, consumer.name()).await?.is_none_or(|info| info.pending == 0)
+            }
+        })
+    }
+
+    /// The environment variables with the names, for a command.
+    pub(super) fn environment(&self) -> Vec<(&'static str, &str)> {
+        match self {
+            Self::Queue(queue, _) => vec![("SYNOD_QUEUE", queue.name())],
+            Self::Stream(stream, consumer) => {
+                vec![("SYNOD_STREAM", stream.name()), ("SYNOD_CONSUMER", consumer.name())]
+            }
+        }
+    }
+
+    fn has_no_message(&self) -> Failure {
+        Failure::not_found(match self {
+            Self::Queue(queue, _) => format!("queue {:?} has no message", queue.name()),
+            Self::Stream(_, consumer) => format!("consumer {:?} has no message", consumer.name()),
+        })
+    }
+}
+
+pub(super) async fn find_consumer(stream: &Stream, name: &str) -> Result<Option<ConsumerInfo>> {
+    stream.consumers().try_filter(|info| std::future::ready(info.name == name)).try_next().await
+}
+
+/// A message, for output.
+#[derive(Serialize)]
+struct Record<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    receipt: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliveries: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<&'a str>,
+    #[serde(flatten)]
+    value: RecordValue,
+}
+
+impl Received {
+    pub(super) const fn payload(&self) -> &Bytes {
+        match self {
+            Self::Queue(delivery) => &delivery.value,
+            Self::Stream(delivery) => &delivery.message.payload,
+        }
+    }
+
+    pub(super) const fn deliveries(&self) -> u32 {
+        match self {
+            Self::Queue(delivery) => delivery.deliveries,
+            Self::Stream(delivery) => delivery.deliveries,
+        }
+    }
+
+    pub(super) const fn of_stream(&self) -> Option<&stream::Message> {
+        match self {
+            Self::Queue(_) => None,
+            Self::Stream(delivery) => Some(&delivery.message),
+        }
+    }
+
+    fn receipt(&self) -> String {
+        match self {
+            Self::Queue(delivery) => delivery.receipt().to_string(),
+            Self::Stream(delivery) => super::stream::receipt_of(delivery),
+        }
+    }
+
+    fn record<'a>(&'a self, receipt: Option<&'a str>, encoding: Encoding) -> Record<'a> {
+        Record {
+            receipt,
+            deliveries: receipt.map(|_| self.deliveries()),
+            sequence: self.of_stream().map(|message| message.sequence),
+            subject: self.of_stream().map(|message| message.subject.as_str()),
+            value: encoding.shown(self.payload()),
+        }
+    }
+
+    pub(super) async fn acknowledge(&self) -> Result<bool> {
+        match self {
+            Self::Queue(delivery) => delivery.acknowledge().await,
+            Self::Stream(delivery) => delivery.acknowledge().await,
+        }
+    }
+
+    pub(super) async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
+        match self {
+            Self::Queue(delivery) => delivery.reject(delay).await,
+            Self::Stream(delivery) => delivery.reject(delay).await,
+        }
+    }
+
+    /// Keeps the message from other clients. A consumer has a timeout of its own.
+    pub(super) async fn extend(&mut self, timeout: Duration) -> Result<()> {
+        match self {
+            Self::Queue(delivery) => delivery.extend(timeout).await,
+            Self::Stream(delivery) => delivery.extend().await,
+        }
+    }
+}
+
+/// A request for messages to print.
+pub(super) struct Take {
+    pub(super) max: u64,
+    pub(super) wait: Option<Duration>,
+    /// Print receipts instead of acknowledging.
+    pub(super) no_ack: bool,
+    pub(super) show: Show,
+}
+
+impl Take {
+    /// Prints messages, and acknowledges each after it was written. After a signal or a closed pipe, ends the wait and returns
+    /// the other messages.
+    pub(super) async fn run(self, source: &Source, printing: Printing) -> Result<(), Failure> {
+        let mut stop = Stop::with_output().await?;
+        let messages = stop.or_closed(source.receive(self.max, self.wait.unwrap_or_default())).await?;
+        if messages.is_empty() {
+            return Err(source.has_no_message());
+        }
+        let mut messages = messages.iter();
+        while let Some(message) = messages.next() {
+            if let Err(failure) = stop.print(&self.render(message, printing)?).await {
+                // After an error, a message returns when its timeout ends.
+                futures::future::join_all(messages.chain([message]).map(|message| message.reject(None)))
+                    .await;
+                return Err(failure);
+            }
+            if !self.no_ack {
+                message.acknowledge().await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn render(&self, message: &Received, printing: Printing) -> Result<Vec<u8>, Failure> {
+        let receipt = self.no_ack.then(|| message.receipt());
+        let prefix = receipt.as_ref().map(|receipt| format!("{receipt} ")).unwrap_or_default();
+        let record = message.record(receipt.as_deref(), self.show.encoding);
+        let shown = Shown {
+            prefix: &prefix,
+            value: message.payload(),
+            record: &record,
+            is_one_of_many: self.max > 1,
+        };
+        self.show.render(printing, shown)
+    }
+}
+
+/// The result of `redrive`, for output.
+#[derive(Serialize)]
+struct Moved {
+    moved: u64,
+}
+
+/// Redrives failed messages one by one, and prints their number. Fails after that if some of them do not exist.
+pub(super) async fn redrive_each(
+    ids: &[u64],
+    redrive: impl AsyncFn(u64) -> Result<bool>,
+    printing: Printing,
+) -> Result<(), Failure> {
+    let (mut moved, mut missing) = (0, Vec::new());
+    for id in ids {
+        match redrive(*id).await.map_err(Failure::from) {
+            Ok(true) => moved += 1,
+            Ok(false) => missing.push(id.to_string()),
+            Err(failure) => {
+                return Err(Failure {
+                    message: format!("message {id}, after {moved} others: {}", failure.message),
+                    ..failure
+                });
+            }
+        }
+    }
+    print_redriven(moved, printing)?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::not_found(format!("not among the failed messages: {}", missing.join(", "))))
+}
+
+pub(super) fn print_redriven(moved: u64, printing: Printing) -> Result<(), Failure> {
+    printing.printer().result(&Moved { moved }, "")
+}

@@ -1,0 +1,243 @@
+//! The verbs of `synod stream` for consumers.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::Serialize;
+use synod_client::stream::{Acknowledgment, Consumer, ConsumerInfo, ConsumerOptions, FailedMessage};
+use synod_client::{ErrorCode, Stream};
+
+use super::Message;
+use super::options::{ConsumerSettings, flags_of};
+use crate::commands::configure::Configure;
+use crate::commands::messages::{self, DEFAULT_TIMEOUT, Source, Take, find_consumer};
+use crate::commands::records;
+use crate::commands::show::Show;
+use crate::commands::worker::Worker;
+use crate::exit::Failure;
+use crate::input;
+use crate::output::{Printing, Row};
+
+/// Number of consumers whose backlogs are counted at the same time.
+const COUNTED_AT_ONCE: usize = 8;
+
+#[derive(clap::Subcommand)]
+pub(super) enum Verb {
+    /// Create a consumer, a named position in the stream, or replace its options.
+    ///
+    /// Its filters and its start cannot change.
+    CreateConsumer {
+        #[command(flatten)]
+        of: Names,
+        #[command(flatten)]
+        options: Configure<ConsumerSettings>,
+    },
+    /// List consumers. The backlog is the number of messages that a consumer has not delivered yet.
+    Consumers {
+        /// Name of the stream.
+        name: String,
+    },
+    /// Delete a consumer.
+    DeleteConsumer {
+        #[command(flatten)]
+        of: Names,
+    },
+    /// Print the next messages of a consumer; exit code 3 if there is none.
+    ///
+    /// A message is acknowledged after it was printed. If that fails, it is delivered again.
+    Fetch {
+        #[command(flatten)]
+        of: Names,
+        /// Maximum number of messages.
+        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
+        max: u64,
+        /// Maximum time to wait for a message [default: 0s].
+        #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+        wait: Option<Duration>,
+        /// Do not acknowledge. Print a receipt before each message, for ack, nack, extend and terminate.
+        #[arg(long)]
+        no_ack: bool,
+        #[command(flatten)]
+        show: Show,
+    },
+    /// Run a command for each message of a consumer, until Ctrl-C.
+    ///
+    /// The command reads the message from standard input, and gets SYNOD_STREAM, SYNOD_CONSUMER, SYNOD_SUBJECT, SYNOD_SEQUENCE and
+    /// SYNOD_DELIVERIES. The message is acknowledged if the command exits with 0. Otherwise it is delivered again after a delay,
+    /// up to the --max-deliveries of the consumer.
+    Run {
+        #[command(flatten)]
+        of: Names,
+        #[command(flatten)]
+        worker: Worker,
+    },
+    /// List the messages that a consumer has delivered too often, or that were terminated.
+    Failed {
+        #[command(flatten)]
+        of: Names,
+        /// Maximum number of messages.
+        #[arg(long, value_name = "NUMBER")]
+        limit: Option<usize>,
+    },
+    /// Deliver failed messages again; exit code 3 if one is not among them.
+    Redrive {
+        #[command(flatten)]
+        of: Names,
+        /// Sequence numbers that `failed` has printed [default: all failed messages].
+        sequences: Vec<u64>,
+        /// Treat the messages as acknowledged instead.
+        #[arg(long)]
+        discard: bool,
+    },
+}
+
+/// The arguments that select a consumer.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct Names {
+    /// Name of the stream.
+    name: String,
+    /// Name of the consumer.
+    consumer: String,
+}
+
+impl Names {
+    fn consumer(&self, stream: &Stream) -> Consumer {
+        stream.existing_consumer(self.consumer.as_str())
+    }
+
+    fn missing(&self) -> Failure {
+        Failure::not_found(format!("consumer {:?} does not exist", self.consumer))
+    }
+}
+
+/// A consumer, for output.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Listed {
+    name: String,
+    filters: Vec<String>,
+    next_sequence: u64,
+    pending: u64,
+    waiting: u64,
+    /// Not set if the replica is too old to count it, or the consumer was just deleted.
+    backlog: Option<u64>,
+}
+
+impl Listed {
+    async fn new(stream: &Stream, info: ConsumerInfo) -> synod_client::Result<Self> {
+        let ConsumerInfo { name, options, next_sequence, pending, waiting, .. } = info;
+        let backlog = match stream.existing_consumer(name.as_str()).backlog().await {
+            Err(error) if matches!(error.code(), ErrorCode::NotSupported | ErrorCode::NotFound) => None,
+            backlog => Some(backlog?),
+        };
+        Ok(Self { name, filters: options.filters, next_sequence, pending, waiting, backlog })
+    }
+}
+
+impl Row for Listed {
+    const HEADERS: &'static [&'static str] = &["NAME", "FILTERS", "NEXT", "PENDING", "WAITING", "BACKLOG"];
+
+    fn cells(&self) -> Vec<String> {
+        let numbers = [self.next_sequence, self.pending, self.waiting].map(|number| number.to_string());
+        let backlog = self.backlog.map_or_else(|| "-".to_owned(), |backlog| backlog.to_string());
+        [vec![self.name.clone(), self.filters.join(",")], numbers.into(), vec![backlog]].concat()
+    }
+}
+
+/// A failed message, for output.
+#[derive(Serialize)]
+struct Failed {
+    #[serde(flatten)]
+    message: Message,
+    deliveries: u32,
+}
+
+impl From<FailedMessage> for Failed {
+    fn from(FailedMessage { message, deliveries, .. }: FailedMessage) -> Self {
+        Self { message: message.into(), deliveries }
+    }
+}
+
+impl Row for Failed {
+    const HEADERS: &'static [&'static str] = &["SEQUENCE", "SUBJECT", "DELIVERIES", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        let Message { sequence, subject, text, .. } = &self.message;
+        vec![sequence.to_string(), subject.clone(), self.deliveries.to_string(), text.clone()]
+    }
+}
+
+impl Verb {
+    pub(super) const fn name(&self) -> &String {
+        match self {
+            Self::Consumers { name } => name,
+            Self::CreateConsumer { of, .. }
+            | Self::DeleteConsumer { of }
+            | Self::Fetch { of, .. }
+            | Self::Run { of, .. }
+            | Self::Failed { of, .. }
+            | Self::Redrive { of, .. } => &of.name,
+        }
+    }
+
+    pub(super) async fn run(self, stream: Stream, printing: Printing) -> Result<(), Failure> {
+        match self {
+            Self::CreateConsumer { of, options } => {
+                let before = find_consumer(&stream, &of.consumer).await?.map(|info| flags_of(&info.options));
+                let new = ConsumerOptions::from(options.options(&before.clone().unwrap_or_default())?);
+                stream.consumer(of.consumer).options(new.clone()).await?;
+                before.map_or(Ok(()), |before| options.report(&before, &flags_of(&new), printing))
+            }
+            Self::Consumers { .. } => {
+                let rows = stream
+                    .consumers()
+                    .map_ok(|info| Listed::new(&stream, info))
+                    .try_buffered(COUNTED_AT_ONCE);
+                records::list(printing, rows.boxed_local(), |row| row).await
+            }
+            Self::DeleteConsumer { of } => {
+                of.consumer(&stream).delete().await?.then_some(()).ok_or_else(|| of.missing())
+            }
+            Self::Fetch { of, max, wait, no_ack, show } => {
+                let consumer = of.consumer(&stream);
+                Take { max, wait, no_ack, show }.run(&Source::Stream(stream, consumer), printing).await
+            }
+            Self::Run { of, worker } => {
+                let info = find_consumer(&stream, &of.consumer).await?;
+                let info =
+                    info.ok_or_else(|| of.missing().hint("create it with `synod stream create-consumer`"))?;
+                let ConsumerOptions { acknowledgment, acknowledgment_wait, backoff, .. } = info.options;
+                if acknowledgment != Acknowledgment::Explicit {
+                    let message = format!(
+                        "consumer {:?} does not acknowledge each message, so it cannot retry one",
+                        of.consumer
+                    );
+                    return Err(Failure::usage(message).hint("create another consumer"));
+                }
+                let timeout = backoff.into_iter().min().or(acknowledgment_wait).unwrap_or(DEFAULT_TIMEOUT);
+                let consumer = of.consumer(&stream);
+                worker.run(&Source::Stream(stream, consumer), timeout).await
+            }
+            Self::Failed { of, limit } => {
+                records::list(printing, records::limited(of.consumer(&stream).failed(), limit), Failed::from)
+                    .await
+            }
+            Self::Redrive { of, mut sequences, discard } => {
+                let consumer = of.consumer(&stream);
+                if sequences.is_empty() {
+                    sequences =
+                        consumer.failed().map_ok(|failed| failed.message.sequence).try_collect().await?;
+                }
+                let redrive = async |sequence| {
+                    if discard {
+                        consumer.discard_failed(sequence).await
+                    } else {
+                        consumer.redrive(sequence).await
+                    }
+                };
+                messages::redrive_each(&sequences, redrive, printing).await
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The rules of the command line that all commands share. They are applied to the whole tree of commands, so that a new verb
+//! follows them, too.
+
+mod examples;
+#[cfg(test)]
+mod tests;
+
+use std::any::TypeId;
+use std::ffi::OsString;
+
+use clap::{Arg, ArgMatches, Command};
+use synod_client::PrimitiveKind;
+
+use crate::{input, progress};
+
+/// Verbs that mean the same, unless a type has both.
+const SYNONYMS: [[&str; 2]; 3] = [["put", "set"], ["remove", "delete"], ["list", "values"]];
+
+/// The names of positional arguments that are data, so that `-` reads standard input. Names and keys are not.
+const DATA: [&str; 6] = ["value", "values", "messages", "item", "items", "element"];
+
+/// Adds synonyms, examples and lenient parsing to all commands of a program.
+pub fn with_shared_rules(program: Command) -> Command {
+    program.mut_subcommands(|noun| examples::add(adapt(noun)))
+}
+
+fn adapt(command: Command) -> Command {
+    let is_missing = |name: &&str| command.find_subcommand(name).is_none();
+    let missing: Vec<_> = SYNONYMS.into_iter().flatten().filter(is_missing).collect();
+    command.mut_args(lenient).mut_subcommands(|verb| {
+        let synonyms = SYNONYMS.into_iter().find(|pair| pair.contains(&verb.get_name()));
+        adapt(verb).visible_aliases(synonyms.into_iter().flatten().filter(|name| missing.contains(name)))
+    })
+}
+
+/// Accepts what people type: negative numbers, names in any letter case, and `-` for standard input.
+pub(crate) fn lenient(arg: Arg) -> Arg {
+    if !arg.get_action().takes_values() {
+        return arg;
+    }
+    let parsed = arg.get_value_parser().type_id();
+    let is_data = arg.is_positional() && DATA.contains(&arg.get_id().as_str());
+    let arg = arg.allow_negative_numbers(true).ignore_case(true);
+    if parsed == TypeId::of::<PrimitiveKind>() {
+        arg.value_parser(input::kind)
+    } else if is_data && parsed == TypeId::of::<String>() {
+        arg.value_parser(input::text)
+    } else {
+        arg
+    }
+}
+
+/// Parses the arguments of a process. On an error or `--help`, prints it and ends the process.
+pub fn parse(program: Command, arguments: Vec<OsString>) -> ArgMatches {
+    let has_control = arguments.iter().any(|word| word.as_encoded_bytes().iter().any(u8::is_ascii_control));
+    let arguments = with_noun_first(&program, arguments);
+    program.try_get_matches_from(arguments).unwrap_or_else(|error| {
+        // The message can contain an argument.
+        if has_control && error.use_stderr() {
+            progress::notice(error.to_string().trim_end());
+            std::process::exit(error.exit_code());
+        }
+        error.exit()
+    })
+}
+
+/// Moves the noun before the flags that only the nouns declare, as in `synod -n shop status`, and corrects its letter case.
+fn with_noun_first(program: &Command, mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let mut at = 1;
+    while let Some(word) = arguments.get(at).and_then(|word| word.to_str()) {
+        if !word.starts_with('-') {
+            let noun = input::kind(word).map_or(word, |kind| kind.as_str()).to_owned();
+            if program.find_subcommand(&noun).is_some() {
+                arguments.remove(at);
+                arguments.insert(1, noun.into());
+            }
+            break;
+        }
+        let Some(words) = words_of_global_flag(program, word) else { break };
+        at += words;
+    }
+    arguments
+}
+
+/// Returns how many words a global flag takes with its value, or `None` if no command has it.
+fn words_of_global_flag(program: &Command, word: &str) -> Option<usize> {
+    let commands = std::iter::once(program).chain(program.get_subcommands());
+    commands.flat_map(Command::get_arguments).filter(|arg| arg.is_global_set()).find_map(|arg| {
+        let long =
+            word.strip_prefix("--").zip(arg.get_long()).and_then(|(word, long)| word.strip_prefix(long));
+        let short = || word.strip_prefix('-')?.strip_prefix(arg.get_short()?);
+        let attached = long.filter(|rest| rest.is_empty() || rest.starts_with('=')).or_else(short)?;
+        Some(if attached.is_empty() && arg.get_action().takes_values() { 2 } else { 1 })
+    })
+}

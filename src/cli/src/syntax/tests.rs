@@ -1,0 +1,112 @@
+//! Checks the shared rules on every verb.
+
+use clap::{FromArgMatches as _, Subcommand as _};
+
+use super::*;
+
+fn program() -> Command {
+    with_shared_rules(crate::commands::Command::augment_subcommands(Command::new("synod")))
+}
+
+/// Calls `check` with the noun, the verb and the words of its first example, for all verbs of all types.
+fn for_each_verb(mut check: impl FnMut(&Command, &Command, Vec<&str>)) {
+    let program = program();
+    for kind in PrimitiveKind::ALL {
+        let noun = program.find_subcommand(kind.as_str()).unwrap();
+        for verb in noun.get_subcommands() {
+            let mut examples =
+                examples::of(kind.as_str()).map(|(example, _)| Vec::from_iter(example.split(' ')));
+            let example = examples.find(|words| words[1] == verb.get_name());
+            check(noun, verb, example.unwrap_or_else(|| panic!("{kind} {verb} has no example")));
+        }
+    }
+}
+
+fn matches(program: &mut Command, words: &[&str]) -> Result<ArgMatches, String> {
+    let arguments = with_noun_first(program, ["synod"].iter().chain(words).map(OsString::from).collect());
+    let matches = program.try_get_matches_from_mut(arguments);
+    let complete =
+        matches.and_then(|matches| crate::commands::Command::from_arg_matches(&matches).map(|_| matches));
+    complete.map_err(|error| format!("{words:?}: {error}"))
+}
+
+#[test]
+fn every_type_and_verb_has_a_valid_example() {
+    let mut program = program();
+    for_each_verb(|noun, verb, _| {
+        for command in [noun, verb] {
+            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(help.contains(&format!("\n  synod {noun} ")), "{noun} {verb}");
+        }
+    });
+    for line in include_str!("examples.txt").lines().filter(|line| !line.is_empty()) {
+        matches(&mut program, &Vec::from_iter(line.trim_start_matches('*').split_whitespace())).unwrap();
+    }
+}
+
+#[test]
+fn every_verb_accepts_global_flags_first_and_its_type_in_any_case() {
+    let mut program = program();
+    for_each_verb(|noun, _, example| {
+        let kind = noun.get_name().replace('-', "").to_uppercase();
+        let flags = ["-n", "map", "--existing", "--timeout=3s", "-oJSON", &kind];
+        let matches = matches(&mut program, &[&flags[..], &example[1..]].concat()).unwrap();
+        let of_noun = matches.subcommand_matches(noun.get_name()).unwrap();
+        assert_eq!(of_noun.get_one::<String>("namespace").unwrap(), "map");
+        assert!(of_noun.get_flag("existing"));
+    });
+    matches(&mut program, &["primitive", "get", "IndexedMap", "releases"]).unwrap();
+}
+
+#[test]
+fn every_verb_accepts_its_synonym() {
+    for_each_verb(|noun, verb, _| {
+        let synonyms = SYNONYMS.into_iter().filter(|pair| pair.contains(&verb.get_name()));
+        synonyms.flatten().for_each(|name| assert!(noun.find_subcommand(name).is_some(), "{noun} {name}"));
+    });
+    let hash = program().find_subcommand("hash").unwrap().clone();
+    assert_eq!(hash.find_subcommand("delete").unwrap().get_name(), "delete", "it differs from remove");
+}
+
+#[test]
+fn every_argument_accepts_negative_numbers_and_every_size_a_unit() {
+    let (mut program, mut sizes) = (program(), 0);
+    for_each_verb(|noun, verb, example| {
+        for arg in verb.get_arguments().filter(|arg| arg.get_action().takes_values()) {
+            assert!(arg.is_allow_negative_numbers_set(), "{noun} {verb} {}", arg.get_id());
+            if let Some(long) = arg.get_long().filter(|long| long.ends_with("bytes")) {
+                matches(&mut program, &[&example[..3], &[&format!("--{long}=2Mi")]].concat()).unwrap();
+                sizes += 1;
+            }
+        }
+    });
+    assert!(sizes >= 4);
+}
+
+#[test]
+fn every_configure_can_merge_and_unset() {
+    for_each_verb(|noun, verb, _| {
+        let has = |long| verb.get_arguments().any(|arg| arg.get_long() == Some(long));
+        assert_eq!(
+            has("merge") && has("unset"),
+            ["configure", "create-consumer"].contains(&verb.get_name()),
+            "{noun} {verb}"
+        );
+    });
+}
+
+/// A new name of an argument must be classified: is `-` standard input there?
+#[test]
+fn every_text_argument_is_data_or_a_name() {
+    let names =
+        ["name", "key", "keys", "field", "fields", "entry", "object", "subject", "consumer", "candidate"];
+    let others = ["other", "others", "destination", "operations"];
+    for_each_verb(|noun, verb, _| {
+        for arg in
+            verb.get_positionals().filter(|arg| arg.get_value_parser().type_id() == TypeId::of::<String>())
+        {
+            let id = arg.get_id().as_str();
+            assert!(DATA.contains(&id) || names.contains(&id) || others.contains(&id), "{noun} {verb} {id}");
+        }
+    });
+}

@@ -1,0 +1,62 @@
+//! `import` and `export`.
+
+use crate::synod::{Output, Synod, words};
+
+#[tokio::test]
+async fn every_collection_gives_back_the_same_bytes_through_both_formats() {
+    let synod = Synod::start(2, 1).await;
+    let values = [r#""value":"""#, r#""value":"=1+1\r\n\"é\"""#, r#""valueBase64":"/wA=""#];
+    let keyed = |prefix: &str| {
+        values.iter().zip(1..).map(|(value, number)| format!("{{{prefix}\"k{number}\",{value}}}\n")).collect()
+    };
+    let files: [(&str, String); 7] = [
+        ("map", keyed(r#""key":"#)),
+        ("indexed-map", keyed(r#""key":"#)),
+        ("keyspace", keyed(r#""key":"#) + "{\"keyBase64\":\"/w==\",\"value\":\"1\"}\n"),
+        ("hash", keyed(r#""key":"a","field":"#) + &keyed(r#""key":"b","field":"#)),
+        ("list", values.map(|value| format!("{{{value}}}\n")).concat().repeat(100)),
+        ("set", "{\"element\":\"-1\"}\n{\"element\":\"a,b\"}\n".into()),
+        ("multimap", "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"a\",\"value\":\"2\"}\n".into()),
+    ];
+    for (kind, file) in files {
+        let imported = synod.run_with_input(&[kind, "import", kind], file.as_bytes()).await;
+        assert_eq!(
+            imported.out,
+            format!("imported {} entries\n", file.lines().count()),
+            "{kind}: {imported:?}"
+        );
+        let (copy, csv) = (format!("{kind}-copy"), synod.dir.path().join("copy.csv"));
+        synod.ok(&[kind, "export", kind, csv.to_str().unwrap()]).await;
+        synod.ok(&[kind, "import", &copy, csv.to_str().unwrap()]).await;
+        assert_eq!(synod.ok(&[kind, "export", &copy]).await, file, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn import_names_the_bad_line_and_resumes_there() {
+    let synod = Synod::start(2, 1).await;
+    let import =
+        async |command: &str, file: &str| synod.run_with_input(&words(command), file.as_bytes()).await;
+    let check = |output: Output, line: u64| {
+        assert_eq!(output.code, 2, "{output:?}");
+        assert!(output.err.starts_with(&format!("error: line {line}: ")), "{output:?}");
+        assert!(output.err.ends_with(&format!("--from-line {line}\n")), "{output:?}");
+    };
+    check(import("list import steps", "value\na\nb,c\nd\n").await, 3);
+    assert_eq!(
+        import("list import steps --from-line 3", "value\na\nb\nd\n").await.out,
+        "imported 2 entries\n"
+    );
+    assert_eq!(synod.line("list export steps --format csv").await, "value,encoding\na,\nb,\nd,\n");
+
+    // Only the group rejects an empty key. Keys are repeated, and the last value wins.
+    let rows: String = (0..1_000).map(|number| format!("k{};{number}\r\n", number % 400)).collect();
+    for kind in ["map", "keyspace"] {
+        check(
+            import(&format!("{kind} import {kind}"), &format!("key;value\r\n{rows};empty\r\n")).await,
+            1_002,
+        );
+        assert_eq!(synod.line(&format!("{kind} export {kind}")).await.lines().count(), 400);
+        assert_eq!(synod.line(&format!("{kind} get {kind} k199")).await, "999\n");
+    }
+}

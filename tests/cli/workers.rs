@@ -1,0 +1,142 @@
+//! `queue run` and `stream run`, failed messages, and commands that are stopped while they wait.
+
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use synod_client::Client;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::time::timeout;
+
+use crate::synod::{Synod, TIMEOUT, end_with, words};
+
+/// Runs a worker with a script, and returns the sorted lines of its output.
+async fn work(synod: &Synod, worker: &str, script: &str) -> Vec<String> {
+    let output =
+        synod.run(&[&words(worker)[..], &["--until-empty", "--", "sh", "-c", script]].concat()).await;
+    assert_eq!(output.code, 0, "{output:?}");
+    let mut lines: Vec<_> = output.out.lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+#[tokio::test]
+async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
+    let synod = Synod::start(1, 1).await;
+    let script = r#"message=$(cat); echo "$message $SYNOD_DELIVERIES"; test "$message" = good"#;
+    let attempts = ["bad 1", "bad 2", "good 1", "worse 1", "worse 2"];
+    synod.line("queue push jobs good bad worse").await;
+    assert_eq!(
+        work(&synod, "queue run jobs -j 2 --max-deliveries 2 --retry-delay 10ms", script).await,
+        attempts
+    );
+    let failed = synod.json(&words("queue failed jobs")).await;
+    let id = failed.as_array().unwrap().iter().find(|dead| dead["value"] == "worse").unwrap()["id"]
+        .as_str()
+        .unwrap();
+    synod.line(&format!("queue redrive jobs {id}")).await;
+    assert_eq!(synod.run(&["queue", "redrive", "jobs", id]).await.code, 3);
+    assert_eq!(work(&synod, "queue run jobs", "cat").await, ["worse"]);
+
+    for message in ["old early", "a good", "b bad", "c other", "b worse"] {
+        synod.line(&format!("stream publish log {message}")).await;
+    }
+    synod
+        .line("stream create-consumer log c --filter old --filter a --filter b --from 2 --max-deliveries 2")
+        .await;
+    assert_eq!(synod.json(&words("stream consumers log")).await[0]["backlog"], 3);
+    assert_eq!(work(&synod, "stream run log c --prefetch 5 --retry-delay 10ms", script).await, attempts);
+    synod.line("stream redrive log c 5").await;
+    let script = r#"echo "$SYNOD_STREAM $SYNOD_CONSUMER $SYNOD_SUBJECT $SYNOD_SEQUENCE""#;
+    assert_eq!(work(&synod, "stream run log c", script).await, ["log c b 5"]);
+    let left = json!([{ "sequence": 3, "subject": "b", "value": "bad", "deliveries": 2 }]);
+    assert_eq!(synod.json(&words("stream failed log c")).await, left);
+
+    synod.line("queue push jobs unstarted").await;
+    assert_eq!(synod.run(&words("queue run jobs -- /no/such/program")).await.code, 127);
+    assert_eq!(synod.line("queue pop jobs").await, "unstarted\n");
+}
+
+#[tokio::test]
+async fn worker_extends_its_message_and_stops_cleanly() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("queue push jobs slow").await;
+    assert_eq!(
+        work(&synod, "queue run jobs -j 2 --visibility 3s", "echo $SYNOD_DELIVERIES; sleep 3.5").await,
+        ["1"]
+    );
+
+    // The first command signals its worker and then finishes. The second one never finishes.
+    for (grace, script, ready) in [("60s", "kill $PPID; sleep 0.5", 1), ("0s", "kill $PPID; sleep 600", 2)] {
+        synod.line("queue push stopped a b").await;
+        let worker =
+            synod.run(&["queue", "run", "stopped", "--grace", grace, "--", "sh", "-c", script]).await;
+        assert_eq!(worker.code, 0, "{worker:?}");
+        let status = synod.json(&words("queue status stopped")).await;
+        assert_eq!((&status["ready"], &status["received"]), (&json!(ready), &json!(0)));
+        synod.line("queue clear stopped").await;
+    }
+}
+
+#[tokio::test]
+async fn stopped_command_takes_no_message() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("stream create-consumer log c").await;
+    let waiting = |status: &Value| status.get(0).unwrap_or(status)["waiting"].clone();
+    for (command, status) in [
+        ("queue receive jobs", "queue status jobs"),
+        ("queue pop jobs", "queue status jobs"),
+        ("stream fetch log c", "stream consumers log"),
+    ] {
+        for signal in [Some(Signal::TERM), None] {
+            let mut child = synod.command(&words(&format!("{command} --wait 10m"))).spawn().unwrap();
+            synod.wait_until(status, |status| waiting(status) == 1).await;
+            let ended = match signal {
+                Some(signal) => end_with(child, signal).await.status,
+                None => {
+                    drop(child.stdout.take());
+                    timeout(TIMEOUT, child.wait()).await.unwrap().unwrap()
+                }
+            };
+            assert!(!ended.success());
+            assert_eq!(waiting(&synod.json(&words(status)).await), 0, "{command} {signal:?}");
+        }
+    }
+
+    // The pipe is full while the second message is written.
+    synod.line("queue push jobs first").await;
+    synod.run_with_input(&words("queue push jobs - third"), &[b'x'; 500_000]).await;
+    let mut child = synod.command(&words("queue receive jobs --max 3")).spawn().unwrap();
+    let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert_eq!(output.next_line().await.unwrap().unwrap(), "first");
+    assert_eq!(end_with(child, Signal::TERM).await.status.code(), Some(143));
+    let full = synod.shell("synod queue pop jobs --back > /dev/full").output().await.unwrap();
+    assert_eq!(full.status.code(), Some(1), "{full:?}");
+    let status = synod.json(&words("queue status jobs")).await;
+    assert_eq!((&status["ready"], &status["received"]), (&json!(2), &json!(0)));
+}
+
+#[tokio::test]
+async fn leader_withdraws_the_waits_of_a_connection_that_has_ended() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("stream create-consumer log c").await;
+    let (hour, (crash, crashed)) = (Duration::from_secs(3_600), tokio::sync::oneshot::channel::<()>());
+    let builder = Client::builder().controller(synod.dev.controller_address()).session_timeout(hour);
+    // The end of the runtime closes the connections, as the end of a process does. The session stays.
+    let process = std::thread::spawn(move || {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let group = builder.build().await.unwrap().default_group().await.unwrap();
+            tokio::spawn(group.queue("jobs").receive().wait(hour).into_future());
+            tokio::spawn(group.stream("log").existing_consumer("c").fetch().wait(hour).into_future());
+            crashed.await.unwrap();
+        });
+    });
+    let wait_for = async |waiting: u64| {
+        synod.wait_until("queue status jobs", |status| status["waiting"] == waiting).await;
+        synod.wait_until("stream consumers log", |consumers| consumers[0]["waiting"] == waiting).await;
+    };
+    wait_for(1).await;
+    crash.send(()).unwrap();
+    process.join().unwrap();
+    wait_for(0).await;
+}
