@@ -113,6 +113,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Reject",
             "Extend",
             "Redrive",
+            "RedriveOne",
             "Clear",
             "Withdraw",
         ],
@@ -126,7 +127,11 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
         WRITE,
         &["Transact", "Compact", "GrantLease", "RenewLeases", "RevokeLease"],
     ),
-    ("synod.stream.v1.Stream", READ, &["Get", "List", "Info", "ListConsumers", "Watch"]),
+    (
+        "synod.stream.v1.Stream",
+        READ,
+        &["Get", "List", "Info", "ListConsumers", "ListFailed", "Backlog", "Watch"],
+    ),
     (
         "synod.stream.v1.Stream",
         WRITE,
@@ -136,6 +141,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Purge",
             "CreateConsumer",
             "DeleteConsumer",
+            "Redrive",
             "Fetch",
             "Withdraw",
             "Acknowledge",

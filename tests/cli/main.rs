@@ -3,12 +3,16 @@
 mod atomix;
 mod atomix_failures;
 mod bench;
+mod bulk;
 mod inspection;
 mod invalid_input;
+mod jobs;
 mod kinds;
 mod manifests;
 mod messaging;
 mod primitives;
+mod rules;
 mod run;
 mod synod;
 mod watches;
+mod workers;

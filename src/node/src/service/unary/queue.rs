@@ -27,6 +27,7 @@ primitive_requests!(
     ListRequest,
     LenRequest,
     RedriveRequest,
+    RedriveOneRequest,
     ClearRequest,
     WatchRequest
 );
@@ -41,6 +42,7 @@ service! {
         reject: RejectRequest -> RejectResponse = QueueReject,
         extend: ExtendRequest -> ExtendResponse = QueueExtend,
         redrive: RedriveRequest -> RedriveResponse = QueueRedrive,
+        redrive_one: RedriveOneRequest -> RedriveResponse = QueueRedriveOne,
         clear: ClearRequest -> ClearResponse = QueueClear,
         withdraw: WithdrawRequest -> WithdrawResponse = QueueWithdraw,
     }
@@ -71,7 +73,7 @@ impl Waits for ReceiveRequest {
     }
 
     fn withdraw(request_id: String) -> Operation {
-        Operation::QueueWithdraw(WithdrawRequest { primitive: None, request_id })
+        Operation::QueueWithdraw(WithdrawRequest { request_id, ..Default::default() })
     }
 
     fn position(answer: &ReceiveResponse) -> Option<u64> {
