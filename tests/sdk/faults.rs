@@ -82,7 +82,7 @@ impl Run {
 
     async fn work(&self, driver: &Driver, what: &str, round: impl AsyncFn(&Self, &Driver) -> bool) {
         let name = format!("{} {what}", driver.name);
-        self.rounds.send_modify(|rounds| drop(rounds.insert(name.clone(), 0)));
+        self.rounds.send_modify(|rounds| rounds.extend([(name.clone(), 0)]));
         while !self.is_over.get() {
             if round(self, driver).await {
                 self.rounds.send_modify(|rounds| *rounds.get_mut(&name).unwrap() += 1);
@@ -279,9 +279,10 @@ async fn histories_are_linearizable_under_faults() {
     let registers = check(&RegisterModel, &run.registers.borrow(), Budget::default()).unwrap();
     assert!(counters.is_linearizable() && registers.is_linearizable(), "{counters}\n{registers}");
     assert_eq!(violations(&run.holdings.borrow()), []);
+    let transactions = run.transactions.take();
     for (driver, (_, started, lines)) in drivers.iter().zip(watches) {
         started.unwrap();
-        check_ledger(driver, run.transactions.borrow().clone(), lines).await;
+        check_ledger(driver, transactions.clone(), lines).await;
     }
     check_queues(&drivers, run.pushes.take()).await;
 }

@@ -1,9 +1,8 @@
 //! Parsing of arguments and standard input: values, durations and sizes.
 
-use std::ffi::OsString;
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::ffi::OsStringExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 

@@ -22,6 +22,9 @@ use tonic::{Code, Streaming};
 
 use crate::net::dialer::{Dialer, Reader, reason};
 
+/// The name of the client in the hello of a node.
+pub(super) const FORWARDER: &str = "another node";
+
 /// A stream is closed after this time without requests, because leaders change.
 const IDLE: Duration = Duration::from_secs(60);
 
@@ -197,7 +200,7 @@ fn broken(why: &str) -> Error {
 /// Opens a session stream, with requests that change nothing.
 async fn open(channel: Channel, destination: &Destination, requests: Vec<Request>) -> Result<Opened, Error> {
     let Destination { address, group, partition, grant } = destination;
-    let hello = Hello { group: group.to_string(), partition: *partition, client: "another node".to_owned() };
+    let hello = Hello { group: group.to_string(), partition: *partition, client: FORWARDER.to_owned() };
     let (frames, outbound) = mpsc::unbounded_channel();
     // This cannot fail: `outbound` is still open.
     let _ = frames.send(ClientFrame { hello: Some(hello), requests, ..ClientFrame::default() });

@@ -26,6 +26,7 @@ use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox
 use crate::memory::streams::Requests;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
+use crate::service::forward::FORWARDER;
 use crate::service::group_client::{GroupClient, Retry};
 use crate::service::status;
 use crate::service::waits::Waits;
@@ -68,7 +69,7 @@ impl SessionService {
         check_client_name(&client).map_err(status)?;
         tracing::debug!(group, partition, client, "client connected");
         let (sender, receiver) = outbox();
-        let connection = Connection::new(self.host.clone(), replica, sender, source);
+        let connection = Connection::new(self.host.clone(), replica, sender, source, client == FORWARDER);
         let replies = ReplyStream::new(receiver, connection.clone());
         caller.introduce(connection.client, &connection.replica);
         if can_be_legacy {
@@ -143,6 +144,8 @@ struct Connection {
     /// Weak, so that the stream ends when the replica, which owns the outbox, has stopped.
     outbox: WeakOutbox,
     flow: Arc<FlowControl>,
+    /// Whether another node forwards calls. Their waits last longer than its stream, and it withdraws them itself.
+    is_node: bool,
 }
 
 /// Counts requests in flight, and delays the reader while there are too many.
@@ -159,10 +162,16 @@ struct FlowControl {
 }
 
 impl Connection {
-    fn new(host: Arc<Host>, replica: Arc<Running>, outbox: Outbox, source: Option<Source>) -> Self {
+    fn new(
+        host: Arc<Host>,
+        replica: Arc<Running>,
+        outbox: Outbox,
+        source: Option<Source>,
+        is_node: bool,
+    ) -> Self {
         let (client, weak) = (host.next_client(), outbox.downgrade());
         replica.send(Mail::Connect(client, outbox, source));
-        Self { host, replica, client, outbox: weak, flow: Arc::default() }
+        Self { host, replica, client, outbox: weak, flow: Arc::default(), is_node }
     }
 
     /// Passes requests to the replica until the stream ends.
@@ -234,7 +243,9 @@ impl Connection {
             return true;
         }
         self.flow.unanswered.fetch_add(requests.len(), Ordering::AcqRel);
-        self.flow.waits.requested(&requests);
+        if !self.is_node {
+            self.flow.waits.requested(&requests);
+        }
         let tags: Vec<_> = requests.iter().map(|request| request.tag).collect();
         let admitted =
             self.host.drain.admit_stream().and_then(|()| self.replica.send_requests(self.client, requests));
