@@ -1,0 +1,147 @@
+"""What a client knows about its group: the nodes, their CA and the grant."""
+
+import asyncio
+import contextlib
+import http.client
+import json
+import math
+import os
+import random
+import ssl
+from collections import deque
+
+from synod._core import settings, transport
+from synod._core.runtime import Shared, Tasks, now
+from synod._core.schema import R, Request
+from synod._core.settings import ControllerSettings, Settings
+from synod._core.transport import Failure, Metadata
+from synod._errors import Code, SynodError
+from synod._wire import rpc
+
+_CALL_SECONDS = 5
+# Minimum time between two requests to the API server, and between two searches for nodes.
+_REFRESH_SECONDS = 2
+_CONFIG_MAP = "synod-controller-ca"
+
+
+def _published_ca(namespace: str) -> str:
+    """Reads the CA certificate of the controller from the API server. Blocks."""
+    host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT", "443")
+    what = f'ConfigMap "{_CONFIG_MAP}" in namespace "{namespace}"'
+    token = settings.read_file(settings.SERVICE_ACCOUNT / "token", "token file", Code.UNAUTHENTICATED)
+    headers = {"Authorization": settings.bearer(token, "the token of the pod"), "Accept": "application/json"}
+    try:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(settings.SERVICE_ACCOUNT / "ca.crt")
+        connection = http.client.HTTPSConnection(host, int(port), timeout=_CALL_SECONDS, context=context)
+        with contextlib.closing(connection):
+            connection.request("GET", f"/api/v1/namespaces/{namespace}/configmaps/{_CONFIG_MAP}", headers=headers)
+            with connection.getresponse() as response:
+                status, body = response.status, response.read(4 << 20)
+        pem = json.loads(body)["data"]["ca.crt"] if status == 200 else ""
+    except (OSError, http.client.HTTPException, ValueError, LookupError, TypeError) as error:
+        message = f'cannot read "ca.crt" of {what} from the API server at {host}:{port}: {error!r}'
+        raise SynodError(Code.UNAVAILABLE, message) from None
+    if status != 200:
+        hints = {
+            401: "the API server rejected the token of the pod",
+            403: f"permission denied: bind the Role {_CONFIG_MAP} to the ServiceAccount",
+            404: "it does not exist: if the operator runs in another namespace, set SYNOD_CONTROLLER",
+        }
+        raise SynodError(Code.UNAVAILABLE, f"cannot read {what}: {hints.get(status, f'HTTP status {status}')}")
+    if not isinstance(pem, str) or "-----BEGIN" not in pem:
+        raise SynodError(Code.UNAVAILABLE, f'invalid {what}: "ca.crt" has no certificate')
+    return settings.certificates(pem, what, Code.UNAVAILABLE)
+
+
+class _Controller:
+    def __init__(self, options: ControllerSettings) -> None:
+        self._options = options
+        self._ca: str | SynodError | None = options.ca
+        self._published = options.address.scheme == "https" and options.ca is None
+        self._ca_read, self._ca_doubted = -math.inf, True
+        self.name = f"the controller at {options.address.target}"
+
+    async def call(self, request: Request[R]) -> R:
+        if self._published and self._ca_doubted and now() >= self._ca_read + _REFRESH_SECONDS:
+            try:
+                self._ca = await asyncio.to_thread(_published_ca, self._options.address.operator_namespace() or "")
+                self._ca_doubted = False
+            except SynodError as error:
+                self._ca = self._ca if isinstance(self._ca, str) else error
+            self._ca_read = now()
+        if isinstance(self._ca, SynodError):
+            raise SynodError(self._ca.code, self._ca.message)
+        metadata = self._options.metadata()
+        async with transport.open_channel(self._options.address.target, self._ca) as channel:
+            try:
+                return await transport.unary(channel, self.name, request, metadata, _CALL_SECONDS)
+            except Failure as failure:
+                self._ca_doubted |= failure.code is Code.UNAVAILABLE
+                raise Failure(failure.code, failure.message) from None
+
+
+class Directory:
+    """Finds the nodes, and keeps the grant valid."""
+
+    def __init__(self, options: Settings, tasks: Tasks) -> None:
+        self._options, self._tasks = options, tasks
+        self._controller = _Controller(options.controller) if options.controller else None
+        self._addresses = list(options.addresses)
+        self._untried = deque(self._addresses)
+        self._load = Shared(tasks, self._ask)
+        self._asked = -math.inf
+        self._renewal: asyncio.Task[None] | None = None
+        self.known = self._controller is None
+        self.ca = options.ca
+        self.grant: Metadata = ()
+        self.group = f"{options.namespace}/{options.group}" if options.namespace and options.group else options.group
+
+    async def refresh(self, seconds: float) -> bool:
+        """Asks the controller for the nodes and a new grant. Returns false if there is no controller."""
+        if (controller := self._controller) is None:
+            return False
+        await self._load.result(seconds, lambda: Failure.silence(controller.name, sent=False))
+        return True
+
+    def next_address(self) -> str:
+        """Returns the nodes in turn. After all of them, it asks the controller again without waiting for it."""
+        if not self._untried:
+            self._untried.extend(self._addresses)
+            if self._controller is not None and now() >= self._asked + _REFRESH_SECONDS:
+                self._load.start()
+        return self._untried.popleft()
+
+    async def _ask(self) -> None:
+        assert self._controller is not None
+        self._asked, options = now(), self._options
+        namespace, name = self.group.split("/") if self.known else (options.namespace, options.group)
+        group = await self._controller.call(rpc.Controller.GetGroup(namespace=namespace, name=name))
+        members = [(member.id != part.leader, member.endpoint) for part in group.partitions for member in part.members]
+        members.sort(key=lambda member: (member[0], random.random()))
+        addresses = list(options.addresses or dict.fromkeys(endpoint for _, endpoint in members if endpoint))
+        if not addresses:
+            raise SynodError(Code.UNAVAILABLE, f'group "{group.name}" has no nodes yet: {group.message}')
+        if options.ca == "" and not group.ca_pem:
+            raise SynodError(Code.INVALID, f'group "{group.name}" does not use TLS: remove https:// from the addresses')
+        if set(addresses) != set(self._addresses):
+            self._addresses, self._untried = addresses, deque(addresses)
+        self.ca = options.ca or group.ca_pem or None
+        if group.requires_grant:
+            ask = rpc.Controller.GetGrant(
+                namespace=group.namespace, name=group.name, applications=[options.application]
+            )
+            granted = await self._controller.call(ask)
+            self.grant = (("synod-grant-bin", granted.grant),) if granted.grant else ()
+            if self._renewal is not None:
+                self._renewal.cancel()
+            if granted.grant:
+                self._renewal = self._tasks.spawn(self._renew(granted.lifetime_ms / 1000))
+        self.group, self.known = f"{group.namespace}/{group.name}", True
+
+    async def _renew(self, lifetime: float) -> None:
+        """Asks after half of the lifetime, and again until a new grant cancels this task."""
+        await asyncio.sleep(max(lifetime / 2, 0.1))
+        while True:
+            await asyncio.wait([self._load.start()])
+            await asyncio.sleep(min(max(lifetime / 20, 0.1), 10))

@@ -1,0 +1,217 @@
+"""The connection to one node, and the stream that carries its unary calls in batches."""
+
+import asyncio
+import contextlib
+import uuid
+from collections import deque
+from typing import Any
+
+import grpc
+
+from synod._core import transport
+from synod._core.directory import Directory
+from synod._core.runtime import Shared, Tasks
+from synod._core.schema import R, Request
+from synod._core.transport import Failure, Metadata
+from synod._errors import Code
+from synod._wire import group_pb2, rpc
+
+_BATCH_BYTES = 1 << 20
+_DESCRIBE_SECONDS = 10
+
+# The UUID of a session, the sequence number, the acknowledged number, and the timeout of the session in milliseconds.
+Ticket = tuple[bytes, int, int, int]
+NO_TICKET: Ticket = (b"", 0, 0, 0)
+
+
+class Stream:
+    """One attempt of a streaming call."""
+
+    def __init__(self, node: "Node", path: str, request: bytes | None = None) -> None:
+        """Starts the call. Without `request`, the caller streams its requests."""
+        self._server = node.name
+        channel: Any = node.channel
+        if request is None:
+            self._call = channel.stream_stream(path)(metadata=node.directory.grant)
+        else:
+            self._call = channel.unary_stream(path)(request, metadata=node.directory.grant)
+
+    async def write(self, message: Any) -> None:
+        """Sends a request. If the call has failed, `read` reports why."""
+        with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
+            await self._call.write(message.SerializeToString())
+
+    async def read(self) -> bytes | None:
+        """Returns the next response, or None at the end."""
+        try:
+            response = await self._call.read()
+        except grpc.aio.AioRpcError as status:
+            raise Failure.of_status(status, self._server) from None
+        return response if isinstance(response, bytes) else None
+
+    def cancel(self) -> None:
+        """Ends the call."""
+        self._call.cancel()
+
+
+class _Batch:
+    def __init__(self, node: "Node") -> None:
+        self.grant: Metadata = node.directory.grant
+        self.accepting = True
+        self._server = node.name
+        self._stream = Stream(node, rpc.Group.Batch.path)
+        self._results: dict[int, asyncio.Future[bytes]] = {}
+        self._unsent: deque[tuple[int, str, bytes, float, Ticket]] = deque()
+        self._canceled: list[int] = []
+        self._last_tag = self._last_sent = 0
+        self._work = asyncio.Event()
+        self._tasks = node.tasks.spawn(self._send()), node.tasks.spawn(self._receive())
+
+    async def call(self, path: str, request: bytes, seconds: float, ticket: Ticket) -> bytes:
+        loop = asyncio.get_running_loop()
+        tag = self._last_tag = self._last_tag + 1
+        result: asyncio.Future[bytes] = loop.create_future()
+        self._results[tag] = result
+        self._unsent.append((tag, path, request, seconds, ticket))
+        self._work.set()
+        timer = loop.call_later(seconds, self._expire, tag)
+        try:
+            return await result
+        finally:
+            timer.cancel()
+            if self._results.pop(tag, None) is not None and tag <= self._last_sent:
+                self._canceled.append(tag)
+                self._work.set()
+            if not self.accepting:
+                self.drain()
+
+    def drain(self) -> None:
+        """Ends the stream after its calls."""
+        self.accepting = False
+        if not self._results:
+            self._stream.cancel()
+            for task in self._tasks:
+                task.cancel()
+
+    def _expire(self, tag: int) -> None:
+        if (result := self._results.get(tag)) is not None and not result.done():
+            result.set_exception(Failure.silence(self._server, sent=tag <= self._last_sent))
+
+    async def _send(self) -> None:
+        while await self._work.wait():
+            batch, size = group_pb2.BatchRequest(canceled=self._canceled), 0
+            self._canceled.clear()
+            while self._unsent and (not size or size + len(self._unsent[0][2]) <= _BATCH_BYTES):
+                tag, path, request, seconds, (session, sequence, acknowledged, timeout) = self._unsent.popleft()
+                if (result := self._results.get(tag)) is not None and not result.done():
+                    batch.calls.add(
+                        tag=tag,
+                        method=path,
+                        request=request,
+                        # The node gives up first, so that its error names the cause.
+                        timeout_ms=int(seconds * 800) + 1,
+                        session=session,
+                        sequence=sequence,
+                        acknowledged=acknowledged,
+                        session_timeout_ms=timeout,
+                    )
+                    self._last_sent, size = tag, size + len(request) + 100
+            if not self._unsent:
+                self._work.clear()
+            if batch.calls or batch.canceled:
+                await self._stream.write(batch)
+
+    async def _receive(self) -> None:
+        code, message = Code.UNAVAILABLE, f"{self._server} ended the stream"
+        try:
+            while (response := await self._stream.read()) is not None:
+                for done in group_pb2.BatchResponse.FromString(response).results:
+                    if (result := self._results.pop(done.tag, None)) is None or result.done():
+                        continue
+                    if done.HasField("error"):
+                        result.set_exception(Failure.of(done.error))
+                    else:
+                        result.set_result(done.response)
+        except Failure as failure:
+            code, message = failure.code, failure.message
+        finally:
+            # The error of the stream says nothing about the calls that were in flight.
+            for tag, result in self._results.items():
+                if not result.done():
+                    result.set_exception(Failure(code, message, tag <= self._last_sent))
+            self._results.clear()
+            self.drain()
+
+
+class Node:
+    """A connection. Calls use it in a `with` block, so that it stays open for them after it was retired."""
+
+    def __init__(self, directory: Directory, tasks: Tasks, open_nodes: set["Node"]) -> None:
+        address = directory.next_address()
+        self.name = f"the node at {address}"
+        self.directory, self.tasks = directory, tasks
+        self.channel = transport.open_channel(address, directory.ca)
+        self.description: group_pb2.DescribeResponse | None = None
+        self.retired = False
+        self._describe = Shared(tasks, self._ask_description)
+        self._batch: _Batch | None = None
+        self._users = 0
+        self._open_nodes = open_nodes
+        open_nodes.add(self)
+
+    def __enter__(self) -> None:
+        self._users += 1
+
+    def __exit__(self, *_: object) -> None:
+        self._users -= 1
+        if self.retired and not self._users:
+            self.tasks.spawn(self.close())
+
+    def retire(self) -> None:
+        """Lets new calls use another connection."""
+        with self:
+            self.retired = True
+
+    async def close(self) -> None:
+        """Closes the connection."""
+        if self._batch is not None:
+            self._batch.drain()
+        await self._describe.cancel()
+        await self.channel.close()
+        self._open_nodes.discard(self)
+
+    async def verify(self, seconds: float) -> None:
+        """Checks that the node serves the group. So a write that finds no node has certainly not happened."""
+        await self._describe.result(seconds, lambda: Failure.silence(self.name, sent=False))
+
+    async def _ask_description(self) -> None:
+        try:
+            self.description = await self.unary(rpc.Group.Describe(group=self.directory.group), _DESCRIBE_SECONDS)
+        except Failure as failure:
+            raise Failure(failure.code, failure.message) from None
+        self.directory.group = self.description.group
+
+    async def unary(self, request: Request[R], seconds: float | None, metadata: Metadata = ()) -> R:
+        """Makes one attempt, as a call of its own."""
+        return await transport.unary(self.channel, self.name, request, self.directory.grant + metadata, seconds)
+
+    async def batched(self, request: Request[R], seconds: float, ticket: Ticket = NO_TICKET) -> R:
+        """Makes one attempt on the stream of batches."""
+        encoded = request.message.SerializeToString()
+        if len(encoded) > _BATCH_BYTES:
+            # A request that is too large for the node would end the stream for all calls.
+            return await self.unary(request, seconds, _metadata(ticket))
+        batch = self._batch
+        if batch is None or not batch.accepting or batch.grant is not self.directory.grant:
+            if batch is not None:
+                batch.drain()
+            batch = self._batch = _Batch(self)
+        return request.response.FromString(await batch.call(request.path, encoded, seconds, ticket))
+
+
+def _metadata(ticket: Ticket) -> Metadata:
+    session, *numbers = ticket
+    names = "synod-sequence", "synod-acknowledged", "synod-session-timeout-ms"
+    if not session:
+        return ()
+    return (("synod-session", str(uuid.UUID(bytes=session))), *zip(names, map(str, numbers), strict=True))

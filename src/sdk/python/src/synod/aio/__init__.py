@@ -1,0 +1,49 @@
+"""The asyncio API. Errors, options and results are in `synod`."""
+
+from synod.aio._base import Feed, Fenced, Listing, Primitive, Watch
+from synod.aio._bridge import Content
+from synod.aio._client import Client, connect
+from synod.aio._coordination import Election, Held, HeldLocks, Lock, Owned, Semaphore
+from synod.aio._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
+from synod.aio._keyspace import Keyspace, Lease
+from synod.aio._messages import Consumer, Delivery, Message, Queue, Stream
+from synod.aio._objects import Objects
+from synod.aio._sketches import Bloom, CountMin, HyperLogLog, TDigest, TopK
+
+__all__ = [
+    "Bloom",
+    "Client",
+    "Consumer",
+    "Content",
+    "CountMin",
+    "Counter",
+    "Delivery",
+    "Election",
+    "Feed",
+    "Fenced",
+    "Hash",
+    "Held",
+    "HeldLocks",
+    "HyperLogLog",
+    "IndexedMap",
+    "Keyspace",
+    "Lease",
+    "List",
+    "Listing",
+    "Lock",
+    "Map",
+    "Message",
+    "MultiMap",
+    "Objects",
+    "Owned",
+    "Primitive",
+    "Queue",
+    "Semaphore",
+    "Set",
+    "Stream",
+    "TDigest",
+    "TopK",
+    "Value",
+    "Watch",
+    "connect",
+]

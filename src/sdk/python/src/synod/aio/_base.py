@@ -1,0 +1,288 @@
+"""What all primitives share: their calls, options and watches."""
+
+import copy
+from collections.abc import AsyncIterator, Callable
+from typing import Any, ClassVar, Generic, Protocol, TypeVar
+
+from synod._core import streams
+from synod._core.convert import Duration, dump, load, millis, seconds
+from synod._core.job import NoPrimitiveError, finished, when_collected
+from synod._core.link import Link
+from synod._core.schema import R, Request, build
+from synod._errors import Code, SynodError
+from synod._options import CacheOptions
+from synod._records import Event
+from synod._wire import command_pb2, reference_pb2, rpc
+from synod.aio._bridge import run
+
+T = TypeVar("T")
+E = TypeVar("E", bound=Event)
+Options = TypeVar("Options")
+F = TypeVar("F", bound="Feed[Any]")
+H = TypeVar("H", bound="Primitive")
+
+
+class Connection:
+    """Shared by a client and all its handles. When the program has dropped them, the client closes."""
+
+    def __init__(self, link: Link) -> None:
+        self.link = link
+        when_collected(self, link.close_if_unused)
+
+    def reference(self, name: str) -> reference_pb2.PrimitiveReference:
+        """Returns the reference to a primitive."""
+        group, application = self.link.directory.group, self.link.settings.application
+        return build(reference_pb2.PrimitiveReference, group=group, application=application, name=name)
+
+
+class Feed(Generic[T]):
+    """An iterator over what a server streams. It continues on another node after a failure.
+
+    Close it, use it as a context manager, or drop it. A canceled wait for the next item loses nothing.
+    """
+
+    def __init__(self, connection: Connection, chunks: streams.Chunks[T]) -> None:
+        self._connection = connection
+        self._source = streams.Source(connection.link, chunks)
+        self._closed = False
+        when_collected(self, self._source.close)
+
+    async def _start(self: F) -> F:
+        source = self._source
+        await run(self._connection.link, source.start(), undo=lambda _: source.close())
+        return self
+
+    async def _fill(self, limit: float | None) -> bool:
+        if not self._closed and not self._source.items:
+            await run(self._connection.link, self._source.fill(limit))
+        return not self._closed and bool(self._source.items)
+
+    def _take(self) -> T:
+        return self._source.items.popleft()
+
+    async def next(self, timeout: Duration | None = None) -> T | None:
+        """Returns the next item, or None at the end or after the timeout."""
+        return self._take() if await self._fill(None if timeout is None else seconds("timeout", timeout)) else None
+
+    async def close(self) -> None:
+        """Ends the stream. An iteration that waits on another task or thread ends, too."""
+        self._closed = True
+        await run(None, finished(self._source.close))
+
+    def __aiter__(self: F) -> F:
+        return self
+
+    async def __anext__(self) -> T:
+        if not await self._fill(None):
+            raise StopAsyncIteration
+        return self._take()
+
+    async def __aenter__(self: F) -> F:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+class Listing(Feed[T]):
+    """The entries of a primitive, in the order of their keys."""
+
+    @property
+    def cursor(self) -> str:
+        """For a map or set, after the iteration has begun: a watch with `after=cursor` misses no later change."""
+        if self._source.cursor is None:
+            raise SynodError(Code.INVALID, "the listing has no cursor: iterate over a listing of a map or set first")
+        return self._source.cursor
+
+
+class Watch(Feed[E]):
+    """The changes of a primitive. Those of one key are in order.
+
+    A watch resumes after failures for as long as it is open. If it would miss changes, it raises COMPACTED.
+    """
+
+    _last: str | None = None
+
+    @property
+    def cursor(self) -> str:
+        """The position after the last event that the program has taken."""
+        return self._last or self._source.cursor or ""
+
+    def _take(self) -> E:
+        event = super()._take()
+        self._last = event.cursor
+        return event
+
+
+class Fenced(Protocol):
+    """A held lock, a leadership, or a `Fence`."""
+
+    @property
+    def name(self) -> str:
+        """The name of the lock."""
+
+    @property
+    def fence(self) -> int:
+        """The fencing token."""
+
+
+class Primitive:
+    """A handle. Creating one sends nothing: the first write creates the primitive."""
+
+    _KIND: ClassVar[str]
+
+    def __init__(self, connection: Connection, name: str) -> None:
+        self._connection, self._link = connection, connection.link
+        self._reference = connection.reference(name)
+        self._fence: reference_pb2.Fence | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of the primitive."""
+        return self._reference.name
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self.name!r})"
+
+    def fenced(self: H, holder: Fenced) -> H:
+        """Returns a handle whose writes raise NOT_HELD after a later holder has written to the same partition."""
+        handle = copy.copy(self)
+        handle._fence = build(reference_pb2.Fence, lock=holder.name, fence=holder.fence)
+        return handle
+
+    def existing(self: H) -> H:
+        """Returns a handle whose operations raise NOT_FOUND if the primitive does not exist."""
+        handle = copy.copy(self)
+        handle._reference = copy.copy(self._reference)
+        handle._reference.existing = True
+        return handle
+
+    async def create(self) -> bool:
+        """Creates the primitive, unless it exists. Returns whether it is new."""
+        return (await self._write(rpc.Group.Configure(kind=self._kind))).created
+
+    async def delete(self) -> bool:
+        """Deletes the primitive with its data and options. Returns whether it existed."""
+        return (await self._write(rpc.Group.Delete(kind=self._kind))).deleted
+
+    @property
+    def _kind(self) -> str:
+        return f"KIND_{self._KIND.upper()}"
+
+    def _to(self, request: Request[R]) -> Request[R]:
+        request.message.primitive.MergeFrom(self._reference)
+        return request
+
+    def _guarded(self, request: Request[R], if_version: int | None = None) -> Request[R]:
+        reference = self._to(request).message.primitive
+        if self._fence is not None:
+            reference.if_fence.CopyFrom(self._fence)
+        if if_version is not None:
+            reference.MergeFrom(build(reference_pb2.PrimitiveReference, if_version=if_version))
+        return request
+
+    async def _read(self, request: Request[R]) -> R:
+        return await run(self._link, self._link.call(self._to(request)))
+
+    async def _write(self, request: Request[R], if_version: int | None = None) -> R:
+        return await run(self._link, self._link.writer.write(self._guarded(request, if_version)), write=True)
+
+    async def _unless_missing(self, call: Callable[[Request[R]], Any], request: Request[R]) -> R | None:
+        """Calls `_read` or `_write`, and returns None if the key does not exist."""
+        try:
+            response: R = await call(request)
+        except SynodError as error:
+            if error.code is not Code.NOT_FOUND or error.may_have_happened or isinstance(error, NoPrimitiveError):
+                raise
+            return None
+        return response
+
+    async def _conditional(self, request: Request[R]) -> R:
+        """Executes a write with `if_version`. Data that exists or is missing against the condition is a CONFLICT."""
+        try:
+            return await self._write(request)
+        except SynodError as error:
+            if error.code not in (Code.ALREADY_EXISTS, Code.NOT_FOUND) or isinstance(error, NoPrimitiveError):
+                raise
+            raise SynodError(Code.CONFLICT, error.message, error.may_have_happened) from None
+
+    async def _remove(self, request: Request[R], if_version: int | None) -> R | None:
+        return await (self._unless_missing(self._write, request) if if_version is None else self._conditional(request))
+
+    async def _pages(self, request: Request[R], advance: Callable[[Any, R], object]) -> AsyncIterator[R]:
+        """Yields pages. `advance` moves the request past a page, and returns whether there are more."""
+        while True:
+            page = await self._read(request)
+            yield page
+            if not advance(request.message, page):
+                return
+
+    async def _watch(
+        self, convert: Callable[[Any, str], E], after: str | None, key: str | None = None, prefix: str | None = None
+    ) -> Watch[E]:
+        cursor = None if after is None else {"positions": streams.parse_cursor(after)}
+        request = self._to(rpc.Group.Watch(kind=self._kind, after=cursor, key=key, prefix=prefix))
+        return await Watch(self._connection, streams.watch(self._link, request, convert))._start()
+
+
+class Configurable(Primitive, Generic[Options]):
+    """A primitive with options."""
+
+    _OPTIONS: type[Options]
+
+    async def configure(self, options: Options) -> bool:
+        """Replaces all options, and creates the primitive unless it exists. Returns whether it is new."""
+        if not isinstance(options, self._OPTIONS):
+            raise SynodError(Code.INVALID, f"invalid options for {self!r}: use {self._OPTIONS.__name__}")
+        descriptor: Any = command_pb2.Options.DESCRIPTOR.fields_by_name[self._KIND].message_type
+        if self._OPTIONS is CacheOptions:
+            cache = options != CacheOptions()
+            fields = {"eviction": dump(options, descriptor.fields[0].message_type)} if cache else {}
+        else:
+            fields = dump(options, descriptor)
+        return (await self._write(rpc.Group.Configure(kind=self._kind, options={self._KIND: fields}))).created
+
+    async def options(self) -> Options:
+        """Returns the options. Raises NOT_FOUND if the primitive does not exist."""
+        stored = getattr((await self._read(rpc.Group.GetOptions(kind=self._kind))).options, self._KIND)
+        return load(self._OPTIONS, getattr(stored, "eviction", stored))
+
+
+class Expiring(Configurable[Options]):
+    """A primitive whose data can expire as a whole."""
+
+    _SERVICE: ClassVar[Any]
+
+    async def expire(self, ttl: Duration | None) -> None:
+        """Removes all data after this time: with 0 at once, and with None never. The options stay."""
+        await self._write(self._SERVICE.Expire(ttl_ms=millis("ttl", ttl)))
+
+
+def event_of(record: type[E], details: Callable[[Any], dict[str, Any]] | None = None) -> Callable[[Any, str], E]:
+    """Returns the conversion of events whose `oneof` is their kind. `details` returns further fields."""
+
+    def convert(event: Any, cursor: str) -> E:
+        if not event.DESCRIPTOR.oneofs:
+            return load(record, event, cursor=cursor)
+        kind = event.WhichOneof("event")
+        body = event if kind is None else getattr(event, kind)
+        return load(record, body, event, kind=kind or "unknown", cursor=cursor, **(details(body) if details else {}))
+
+    return convert
+
+
+def nested(record: type[T], message: Any, name: str) -> T | None:
+    """Returns a field of a message as a dataclass, or None if the message does not have it."""
+    present = name in message.DESCRIPTOR.fields_by_name and message.HasField(name)
+    return load(record, getattr(message, name)) if present else None
+
+
+def after_last(field: str, items: str, key: Callable[[Any], object] = lambda item: item) -> Callable[[Any, Any], bool]:
+    """Returns the `advance` of `_pages` for pages with `more`: it sets a field to the key of their last item."""
+
+    def advance(request: Any, page: Any) -> bool:
+        if page.more:
+            setattr(request, field, key(getattr(page, items)[-1]))
+        return bool(page.more)
+
+    return advance

@@ -1,0 +1,271 @@
+"""Locks, semaphores and elections."""
+
+import time
+from collections.abc import Callable
+from typing import Any, ClassVar, TypeVar
+
+from synod._core import ownership
+from synod._core.convert import Duration, load, millis, positive, seconds
+from synod._core.ownership import Ownership
+from synod._core.runtime import mailbox
+from synod._core.schema import Request
+from synod._errors import Code, SynodError
+from synod._options import SemaphoreOptions
+from synod._records import ElectionEvent, Fence, LockEvent, LockInfo, LockRequest, Term
+from synod._wire import lock_pb2, rpc
+from synod.aio._base import Configurable, Connection, Primitive, Watch, event_of
+from synod.aio._bridge import on_caller, opening, run
+
+Self = TypeVar("Self", bound="Owned")
+
+_MODE_READ = 2
+
+
+class Owned:
+    """Something that the client renews on a thread of its own, until it is released or lost.
+
+    As a context manager, it is released at the end of the block, and then raises NOT_HELD if it was lost before.
+    """
+
+    def __init__(self, connection: Connection, owned: Ownership, what: str) -> None:
+        self._connection, self._owned, self._what = connection, owned, what
+
+    def __repr__(self) -> str:
+        return f"<{self._what}: {'held' if self.held else 'lost' if self.lost else 'released'}>"
+
+    @property
+    def held(self) -> bool:
+        """Whether it is safe to act now, by the client's own clock. Once false, it stays false."""
+        return self._owned.remaining() > 0
+
+    @property
+    def lost(self) -> bool:
+        """Whether it has ended without a release."""
+        return self._owned.lost()
+
+    @property
+    def expires_at(self) -> float:
+        """Until when it is safe without another renewal, on the clock of `time.monotonic`."""
+        return time.monotonic() + self._owned.remaining()
+
+    def check(self) -> None:
+        """Raises NOT_HELD unless it is held."""
+        if not self.held:
+            raise SynodError(Code.NOT_HELD, f"{self._what} was {'lost' if self.lost else 'released'}")
+
+    def on_lost(self, callback: Callable[[], object]) -> None:
+        """Calls a function after the loss: with asyncio on the current event loop, otherwise on a new thread."""
+        owned, notify = self._owned, on_caller(callback)
+        mailbox().post(lambda: owned.on_lost(notify))
+
+    async def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Waits for the loss. Returns false after a release or the timeout."""
+        return await run(None, self._owned.wait(None if timeout is None else seconds("timeout", timeout)))
+
+    async def release(self) -> None:
+        """Releases it, unless it has ended. If no server responds, it ends with its lease."""
+        await run(None, self._owned.release())
+
+    async def __aenter__(self: Self) -> Self:
+        return self
+
+    async def __aexit__(self, failure: object, *_: object) -> None:
+        try:
+            await self.release()
+        except SynodError:
+            if failure is None:
+                raise
+        if failure is None and self.lost:
+            self.check()
+
+
+class Held(Owned):
+    """A lock, permits or a leadership.
+
+    Attributes:
+        name: The name of the primitive.
+        fence: The fencing token, for a leadership its term. Pass it to the protected resource.
+    """
+
+    def __init__(self, connection: Connection, owned: Ownership, kind: str, name: str, fence: int) -> None:
+        super().__init__(connection, owned, f'{kind} "{name}" with fencing token {fence}')
+        self.name, self.fence = name, fence
+
+
+class HeldLocks(Owned):
+    """Several locks. If one is lost, all are.
+
+    Attributes:
+        fences: The fencing token for each name.
+    """
+
+    def __init__(self, connection: Connection, owned: Ownership, fences: dict[str, int]) -> None:
+        super().__init__(connection, owned, f"the set of locks {', '.join(fences)}")
+        self.fences = fences
+
+    def __getitem__(self, name: str) -> Fence:
+        """Returns one of the locks, for `fenced`."""
+        return Fence(name, self.fences[name])
+
+
+async def take(
+    connection: Connection, service: Any, request: Request[Any], names: list[str], wait: Duration | None
+) -> tuple[Ownership, list[int]]:
+    """Acquires locks or permits."""
+    limit = None if wait is None else seconds("wait", wait)
+    acquisition = ownership.acquire(connection.link, service, request, names, limit)
+    return await run(connection.link, acquisition, write=True, undo=lambda acquired: acquired[0].end())
+
+
+class Lockable(Primitive):
+    """What locks and semaphores share. Requests are granted in the order of their arrival."""
+
+    _SERVICE: ClassVar[Any]
+
+    async def _acquire(self, request: Request[lock_pb2.AcquireResponse], wait: Duration | None) -> Held:
+        owned, (fence,) = await take(self._connection, self._SERVICE, self._to(request), [self.name], wait)
+        return Held(self._connection, owned, self._KIND, self.name, fence)
+
+    async def info(self) -> LockInfo:
+        """Returns the holders and the queue."""
+        state = await self._read(self._SERVICE.Get())
+        holders, queue = (
+            tuple(load(LockRequest, request, shared=request.mode == _MODE_READ) for request in requests)
+            for requests in (state.holders, state.queue)
+        )
+        return load(LockInfo, state, holders=holders, queue=queue)
+
+    async def check_fence(self, fence: int) -> bool:
+        """Returns whether a current holder has this fencing token."""
+        return bool((await self._read(self._SERVICE.CheckFence(fence=fence))).current)
+
+    async def force_release(self, fence: int) -> None:
+        """Ends the grant with this fencing token. Its holder notices that only at its next renewal."""
+        await self._write(self._SERVICE.ForceRelease(fence=fence))
+
+    @opening
+    async def watch(self, *, after: str | None = None) -> Watch[LockEvent]:
+        """Starts a watch, now or after a cursor."""
+        return await self._watch(event_of(LockEvent), after)
+
+
+class Lock(Lockable):
+    """A read-write lock with fencing tokens. It is not reentrant."""
+
+    _KIND, _SERVICE = "lock", rpc.Lock
+
+    @opening
+    async def acquire(
+        self,
+        *,
+        wait: Duration | None = None,
+        lease: Duration = 15,
+        shared: bool = False,
+        metadata: str = "",
+        lock_delay: Duration = 0,
+        request_id: str | None = None,
+    ) -> Held:
+        """Waits for the lock. It stays held until it is released or lost, or the client closes.
+
+        Args:
+            wait: Raise EXPIRED after this time. Defaults to no limit.
+            lease: Time until the lock is free after this process has died or lost its connection.
+            shared: Acquire it for reading, together with other readers.
+            metadata: Description of the holder, for `info`.
+            lock_delay: How long the lock stays unavailable after it was lost instead of released.
+            request_id: With the ID of its earlier acquisition, a restarted program recovers a lock that it still
+                holds. Use each ID for one acquisition. Defaults to a random one.
+        """
+        request = rpc.Lock.Acquire(
+            request_id=request_id,
+            mode="MODE_READ" if shared else "MODE_WRITE",
+            lease_ms=millis("lease", lease),
+            metadata=metadata,
+            lock_delay_ms=millis("lock_delay", lock_delay),
+        )
+        return await self._acquire(request, wait)
+
+    async def try_acquire(self, *, lease: Duration = 15, shared: bool = False, metadata: str = "") -> Held | None:
+        """Acquires the lock if it is free."""
+        try:
+            return await self.acquire(wait=0, lease=lease, shared=shared, metadata=metadata)
+        except SynodError as error:
+            if error.code is not Code.EXPIRED:
+                raise
+            return None
+
+
+class Semaphore(Lockable, Configurable[SemaphoreOptions]):
+    """A number of permits that clients share."""
+
+    _KIND, _OPTIONS, _SERVICE = "semaphore", SemaphoreOptions, rpc.Semaphore
+
+    @opening
+    async def acquire(
+        self,
+        permits: int = 1,
+        *,
+        limit: int | None = None,
+        wait: Duration | None = None,
+        lease: Duration = 15,
+        metadata: str = "",
+        request_id: str | None = None,
+    ) -> Held:
+        """Waits for permits, as `Lock.acquire` does. `limit` is required unless the options have one."""
+        request = rpc.Semaphore.Acquire(
+            request_id=request_id,
+            permits=positive("permits", permits),
+            limit=limit,
+            lease_ms=millis("lease", lease),
+            metadata=metadata,
+        )
+        return await self._acquire(request, wait)
+
+
+class Election(Primitive):
+    """A leader election. Candidates lead in the order in which they entered."""
+
+    _KIND = "election"
+
+    @opening
+    async def campaign(self, candidate: str, *, wait: Duration | None = None, timeout: Duration = 15) -> Held:
+        """Enters a candidate, and waits until it leads. It leaves the election when the leadership ends.
+
+        Raises ALREADY_EXISTS if the name is in the election, and NOT_HELD if the candidate is evicted while it waits.
+
+        Args:
+            candidate: The name of the candidate.
+            wait: Withdraw and raise EXPIRED after this time. Defaults to no limit.
+            timeout: Time until the next candidate leads after this process has died: 1 second to 24 hours.
+        """
+        if not 1 <= seconds("timeout", timeout) <= 86_400:
+            raise SynodError(Code.INVALID, f"invalid timeout {timeout!r}: use 1 second to 24 hours")
+        limit = None if wait is None else seconds("wait", wait)
+        candidacy = ownership.campaign(self._link, self._reference, candidate, millis("timeout", timeout), limit)
+        owned, term = await run(self._link, candidacy, write=True, undo=lambda won: won[0].end())
+        return Held(self._connection, owned, "leadership of", self.name, term)
+
+    async def term(self) -> Term:
+        """Returns the term, the leader and the other candidates."""
+        return load(Term, (await self._read(rpc.Election.Get())).term)
+
+    async def anoint(self, candidate: str) -> Term:
+        """Makes a candidate the leader."""
+        return load(Term, (await self._write(rpc.Election.Anoint(candidate=candidate))).term)
+
+    async def promote(self, candidate: str) -> Term:
+        """Moves a candidate one place up."""
+        return load(Term, (await self._write(rpc.Election.Promote(candidate=candidate))).term)
+
+    async def demote(self, candidate: str) -> Term:
+        """Moves a candidate one place down."""
+        return load(Term, (await self._write(rpc.Election.Demote(candidate=candidate))).term)
+
+    async def evict(self, candidate: str) -> Term:
+        """Removes a candidate of any client."""
+        return load(Term, (await self._write(rpc.Election.Evict(candidate=candidate))).term)
+
+    @opening
+    async def watch(self, *, after: str | None = None) -> Watch[ElectionEvent]:
+        """Starts a watch, now or after a cursor."""
+        return await self._watch(lambda event, cursor: ElectionEvent(term=load(Term, event.term), cursor=cursor), after)

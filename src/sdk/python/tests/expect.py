@@ -1,0 +1,47 @@
+"""Assertions about errors, events and conditions."""
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar
+
+import pytest
+
+import synod
+
+T = TypeVar("T")
+
+# Only a test that fails waits this long.
+PATIENCE = 60
+
+
+@contextlib.contextmanager
+def fails(code: str, text: str = "", *, may_have_happened: bool = False) -> Iterator[None]:
+    with pytest.raises(synod.SynodError) as raised:
+        yield
+    assert (raised.value.code, raised.value.may_have_happened) == (code, may_have_happened), raised.value
+    assert text in raised.value.message
+
+
+def take(feed: synod.Feed[T]) -> T:
+    item = feed.next(PATIENCE)
+    assert item is not None
+    return item
+
+
+def eventually(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def connect_briefly(**arguments: Any) -> None:
+    """Connects with a timeout that is just long enough for one attempt to fail."""
+    for timeout in (0.3, 3, PATIENCE):
+        try:
+            return synod.connect(timeout=timeout, **arguments).close()
+        except synod.SynodError as error:
+            if error.code is not synod.Code.TIMEOUT:
+                raise
+    pytest.fail("no attempt has ended")

@@ -1,0 +1,136 @@
+"""Lost replies, broken connections and paused nodes."""
+
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+from expect import PATIENCE, connect_briefly, eventually, fails, take
+from proxy import Proxy
+
+import synod
+from synod import Client
+from synod._core.runtime import mailbox
+from synod._wire import rpc
+from synod.testing import Group
+
+
+def through(addresses: str | list[str], direct: Client, timeout: float = PATIENCE) -> Client:
+    return synod.connect(addresses, application=direct.application, timeout=timeout)
+
+
+def shorten(client: Client, timeout: float) -> None:
+    """Sets a timeout that a busy machine could exceed while the client connects."""
+    object.__setattr__(client._link.settings, "timeout", timeout)
+
+
+def test_write_whose_reply_is_lost_counts_once(proxy: Proxy, synod_client: Client) -> None:
+    hits, users = synod_client.counter("hits"), synod_client.map("users")
+    with through(proxy.address, synod_client) as client, ThreadPoolExecutor() as pool:
+        proxy.replies = False
+        increment = pool.submit(client.counter("hits").increment)
+        transaction = pool.submit(client.map("users").transact, *(synod.MapOp.insert(key, "") for key in "abcdef"))
+        eventually(lambda: hits.get() == 1 and users.len() == 6)
+        proxy.reset()
+        assert (increment.result(), len(transaction.result()), hits.get()) == (1, 6, 1)
+
+
+def test_only_a_write_might_have_happened(proxy: Proxy, synod_client: Client) -> None:
+    with through(proxy.address, synod_client) as client:
+        shorten(client, 1)
+        proxy.pause()
+        with fails("TIMEOUT", proxy.address, may_have_happened=True):
+            client.counter("hits").increment()
+        shorten(client, 0.2)
+        with fails("TIMEOUT"):
+            client.counter("hits").get()
+        # The new connection has never worked, so the client has not sent this write.
+        with fails("TIMEOUT"):
+            client.counter("hits").increment()
+
+
+def end_session(client: Client, direct: Client) -> None:
+    direct.counter("hits")._read(rpc.Group.CloseSession(session=client._link.writer.session.id))
+
+
+def test_ended_session_is_replaced_unless_the_outcome_is_unknown(proxy: Proxy, synod_client: Client) -> None:
+    with through(proxy.address, synod_client) as client, ThreadPoolExecutor() as pool:
+        hits = client.counter("hits")
+        hits.increment()
+        end_session(client, synod_client)
+        assert hits.increment() == 2
+        proxy.replies = False
+        increment = pool.submit(hits.increment)
+        eventually(lambda: synod_client.counter("hits").get() == 3)
+        end_session(client, synod_client)
+        proxy.reset()
+        with fails("SESSION_NOT_FOUND", may_have_happened=True):
+            increment.result()
+        assert hits.increment() == 4
+
+
+def test_calls_and_streams_leave_a_paused_node(proxy: Proxy, synod_group: Group, synod_client: Client) -> None:
+    with through([proxy.address, *synod_group.addresses], synod_client) as client:
+        users, keys = client.map("users").watch(), client.keyspace("keys").watch()
+        synod_client.map("users").put("before", "")
+        assert take(users).key == "before"
+        proxy.pause()
+        for key in "abcdef":
+            synod_client.map("users").put(key, "")
+            synod_client.keyspace("keys").put(key, "")
+        assert client.counter("hits").increment() == 1
+        assert sorted(take(users).key for _ in range(6)) == list("abcdef")
+        assert b"".join(take(keys).changes[0].key for _ in range(6)) == b"abcdef"
+        assert users.next(0.05) is None
+
+
+def test_waits_and_listings_continue_after_a_broken_connection(proxy: Proxy, synod_client: Client) -> None:
+    first, lock = synod_client.lock("deploy").acquire(lease=60), synod_client.lock("deploy")
+    for key in range(12):
+        synod_client.map("large").put(f"{key:02}", bytes(600_000))
+    with through(proxy.address, synod_client) as client, ThreadPoolExecutor() as pool:
+        waiter, messages = (
+            pool.submit(client.lock("deploy").acquire, lease=60),
+            client.queue("jobs").consume(visibility=1),
+        )
+        entries = client.map("large").entries(limit=11)
+        assert take(entries).key == "00"
+        eventually(lambda: lock.info().queue)
+        proxy.reset()
+        first.release()
+        synod_client.queue("jobs").push("a")
+        assert [int(entry.key) for entry in entries] == list(range(1, 11))
+        assert take(messages).value == b"a"
+        assert lock.check_fence(waiter.result().fence)
+
+
+def test_client_that_is_cut_off_loses_its_lock_before_another_gets_it(proxy: Proxy, synod_client: Client) -> None:
+    with through(proxy.address, synod_client) as client:
+        held, leads = client.lock("deploy").acquire(lease=2), client.election("scheduler").campaign("a", timeout=2)
+        proxy.pause()
+        with synod_client.lock("deploy").acquire(lease=60):
+            assert not held.held
+        with synod_client.election("scheduler").campaign("b", timeout=60):
+            assert not leads.held
+        proxy.reset()
+        assert (held.wait_lost(PATIENCE), leads.wait_lost(PATIENCE)) == (True, True)
+
+
+def test_loss_is_noticed_by_the_clock_while_no_timer_runs(synod_client: Client) -> None:
+    held = synod_client.lock("deploy").acquire(lease=1)
+    with ThreadPoolExecutor() as pool:
+        checked = pool.submit(eventually, lambda: not held.held)
+        mailbox().post(checked.exception)
+        checked.result()
+    assert held.wait_lost(PATIENCE)
+
+
+def test_wrong_address_is_named(synod_group: Group) -> None:
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{unused.getsockname()[1]}"
+        with fails("UNAVAILABLE", address):
+            connect_briefly(addresses=address)
+        synod.connect([address, *synod_group.addresses], timeout=PATIENCE).close()
+    with fails("NOT_SUPPORTED", "check the port"):
+        synod.connect(synod_group.controller, timeout=PATIENCE)
+    with fails("NOT_FOUND", "other"):
+        synod.connect(controller=synod_group.controller, group="other", timeout=PATIENCE)
