@@ -67,7 +67,7 @@ class Node:
         for name, content in {"ca.crt": self.ca.pem, "tls.crt": own.pem, "tls.key": own.key_pem}.items():
             (directory / name).write_bytes(content)
         command = [os.environ.get("SYNOD", "synod"), "node", "--name=node-0", "--exit-with-parent", "--log=error"]
-        command += [f"--tls-dir={directory}", f"--data-dir={directory}/data"]
+        command += [f"--tls-dir={directory}", f"--data-dir={directory}/data", f"--wal-segment-bytes={4 << 20}"]
         listen = {}
         for port in ("client", "peer", "admin", "metrics"):
             # The socket reserves the port, and lets the node bind it.

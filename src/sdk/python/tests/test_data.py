@@ -340,7 +340,7 @@ def test_existing_handle_does_not_create_the_primitive(synod_client: Client) -> 
         users.put("a", "")
     with fails("NOT_FOUND"):
         users.get("a")
-    synod_client.map("users").create()
+    synod_client.map("users").configure(synod.CacheOptions(max_entries=30))
     assert users.get("a") is None
 
 
@@ -352,7 +352,7 @@ def test_bad_input_names_its_cause_and_leaves_the_client_usable(synod_client: Cl
         ("key", lambda: users.put("\ud800", "")),
         ("key", lambda: users.put("", "")),
         ("value", lambda: users.put("a", 7)),
-        ("value", lambda: users.put("a", bytes(3 << 19))),
+        ("value", lambda: users.put("a", bytes(5 << 18))),
         ("large", lambda: users.put("a", bytes(20 << 20))),
         ("ttl", lambda: users.put("a", "", ttl=-1)),
         ("ttl", lambda: users.put("a", "", ttl=float("nan"))),
