@@ -64,6 +64,16 @@ def test_canceled_wait_for_an_event_loses_none(run: Run) -> None:
     run(scenario)
 
 
+def test_tasks_share_a_consumer(run: Run) -> None:
+    async def scenario(client: aio.Client) -> None:
+        async with client.queue("jobs").consume() as messages:
+            taken = asyncio.gather(*(anext(messages) for _ in range(3)))
+            await client.queue("jobs").push(*"abc")
+            assert sorted(message.value for message in await taken) == [b"a", b"b", b"c"]
+
+    run(scenario)
+
+
 def test_canceled_calls_and_dropped_streams_leak_nothing(run: Run, synod_client: Client) -> None:
     lock, jobs, election = synod_client.lock("deploy"), synod_client.queue("jobs"), synod_client.election("scheduler")
     lock.acquire(lease=600)

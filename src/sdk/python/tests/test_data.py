@@ -232,7 +232,7 @@ def test_keyspace_lease_removes_its_keys(synod_client: Client) -> None:
         assert (keys.lease_info(lease.id).keys, list(keys.leases())) == ((b"a",), [lease.id])
     assert (keys.get("a"), keys.renew_lease(lease.id), keys.revoke_lease(lease.id)) == (None, False, False)
     assert keys.renew_lease(keys.grant_lease(60))
-    lease = keys.lease(1)
+    lease = keys.lease(3)
     keys.revoke_lease(lease.id)
     assert lease.wait_lost(60)
 

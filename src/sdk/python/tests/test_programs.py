@@ -15,7 +15,12 @@ SDK = Path(__file__).parent.parent
 
 
 def environment(group: Group) -> dict[str, str]:
-    return {**os.environ, "SYNOD_CONTROLLER": group.controller, "PYTHONPATH": str(SDK / "src"), "GRPC_VERBOSITY": "ERROR"}
+    return {
+        **os.environ,
+        "SYNOD_CONTROLLER": group.controller,
+        "PYTHONPATH": str(SDK / "src"),
+        "GRPC_VERBOSITY": "ERROR",
+    }
 
 
 def output(group: Group, *arguments: str) -> list[str]:

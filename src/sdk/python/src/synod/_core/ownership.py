@@ -223,7 +223,7 @@ async def _stand(
     outcome: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
     async def next_term() -> election_pb2.Term:
-        await terms.fill(None)
+        await terms.fill()
         return terms.items.popleft()
 
     async def observe(term: election_pb2.Term) -> None:

@@ -63,18 +63,19 @@ class Source(Generic[T]):
         if self.error is not None:
             raise self.error
 
-    async def fill(self, seconds: float | None) -> bool:
-        """Waits for an item or the end, and returns false if the time is over first. Canceling it loses nothing."""
-        deadline = math.inf if seconds is None else now() + seconds
-        while not self.items and not self.ended:
-            left = None if seconds is None else max(deadline - now(), 0)
+    async def fill(self, deadline: float = math.inf) -> bool:
+        """Waits for an item. Returns false at the end or the deadline. Canceling it loses nothing."""
+        while not self.items:
+            if self.error is not None:
+                raise self.error
+            if self.ended:
+                return False
+            left = None if deadline == math.inf else max(deadline - now(), 0)
             done, _ = await asyncio.wait([self._read.start()], timeout=left)
             if not done:
                 return False
             if not (task := done.pop()).cancelled():
                 task.result()
-        if not self.items and self.error is not None:
-            raise self.error
         return True
 
     def close(self) -> asyncio.Task[None]:

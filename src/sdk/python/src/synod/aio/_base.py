@@ -1,6 +1,7 @@
 """What all primitives share: their calls, options and watches."""
 
 import copy
+import math
 from collections.abc import AsyncIterator, Callable
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
@@ -8,6 +9,7 @@ from synod._core import streams
 from synod._core.convert import Duration, dump, load, millis, seconds
 from synod._core.job import NoPrimitiveError, finished, when_collected
 from synod._core.link import Link
+from synod._core.runtime import now
 from synod._core.schema import R, Request, build
 from synod._errors import Code, SynodError
 from synod._options import CacheOptions
@@ -38,7 +40,8 @@ class Connection:
 class Feed(Generic[T]):
     """An iterator over what a server streams. It continues on another node after a failure.
 
-    Close it, use it as a context manager, or drop it. A canceled wait for the next item loses nothing.
+    Close it, use it as a context manager, or drop it. A canceled wait for the next item loses nothing. If several
+    tasks or threads iterate over it, each item goes to one of them.
     """
 
     def __init__(self, connection: Connection, chunks: streams.Chunks[T]) -> None:
@@ -52,17 +55,20 @@ class Feed(Generic[T]):
         await run(self._connection.link, source.start(), undo=lambda _: source.close())
         return self
 
-    async def _fill(self, limit: float | None) -> bool:
-        if not self._closed and not self._source.items:
-            await run(self._connection.link, self._source.fill(limit))
-        return not self._closed and bool(self._source.items)
-
     def _take(self) -> T:
         return self._source.items.popleft()
 
     async def next(self, timeout: Duration | None = None) -> T | None:
         """Returns the next item, or None at the end or after the timeout."""
-        return self._take() if await self._fill(None if timeout is None else seconds("timeout", timeout)) else None
+        deadline = math.inf if timeout is None else now() + seconds("timeout", timeout)
+        while not self._closed:
+            try:
+                return self._take()
+            except IndexError:
+                pass
+            if not await run(self._connection.link, self._source.fill(deadline)):
+                break
+        return None
 
     async def close(self) -> None:
         """Ends the stream. An iteration that waits on another task or thread ends, too."""
@@ -73,9 +79,9 @@ class Feed(Generic[T]):
         return self
 
     async def __anext__(self) -> T:
-        if not await self._fill(None):
+        if (item := await self.next()) is None:
             raise StopAsyncIteration
-        return self._take()
+        return item
 
     async def __aenter__(self: F) -> F:
         return self
