@@ -340,8 +340,11 @@ def test_existing_handle_does_not_create_the_primitive(synod_client: Client) -> 
         users.put("a", "")
     with fails("NOT_FOUND"):
         users.get("a")
-    synod_client.map("users").configure(synod.CacheOptions(max_entries=30))
-    assert users.get("a") is None
+    synod_client.map("users").create()
+    assert [users.get(key) for key in "abcdef"] == [None] * 6
+    for key in "abcdef":
+        users.put(key, "")
+    assert users.len() == 6
 
 
 def test_bad_input_names_its_cause_and_leaves_the_client_usable(synod_client: Client) -> None:

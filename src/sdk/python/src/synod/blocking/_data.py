@@ -431,7 +431,7 @@ class List(Expiring[CollectionOptions]):
         return (self._write(rpc.List.Clear(), if_version)).removed
 
     def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> bytes | None:
-        """Moves the first value to the end of another list, atomically. Returns it, if there was one."""
+        """Moves the first value to the end of another list. Returns it, if there was one."""
         moved = self._write(rpc.List.Move(destination=destination, from_back=from_back, to_front=to_front))
         return moved.value if moved.HasField("value") else None
 

@@ -189,7 +189,7 @@ class Queue(Configurable[QueueOptions]):
         return (self._write(rpc.Queue.Clear(), if_version)).removed
 
     def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> bytes | None:
-        """Moves the first message to the end of another queue, atomically. Returns it, if there was one."""
+        """Moves the first message to the end of another queue. Returns it, if there was one."""
         moved = self._write(rpc.Queue.Move(destination=destination, from_back=from_back, to_front=to_front))
         return moved.value if moved.HasField("value") else None
 
