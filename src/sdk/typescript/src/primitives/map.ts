@@ -1,0 +1,173 @@
+// The type map.
+
+import { type Codec, Values } from "../codecs.js";
+import { unless } from "../errors.js";
+import { Group } from "../gen/synod/group/v1/group_pb.js";
+import { Map as Service, type TransactRequest_Operation } from "../gen/synod/map/v1/map_pb.js";
+import { Kind } from "../gen/synod/types/v1/types_pb.js";
+import type { CallOptions } from "../protocol/core.js";
+import { counts, type Init, type Integer, invalid } from "../protocol/messages.js";
+import type { Watch } from "../protocol/watch.js";
+import { type CacheOptions, type CacheStats, Keyed, type Snapshot } from "./keyed.js";
+import {
+  type Context,
+  expected,
+  type KeyWatchOptions,
+  type ListOptions,
+  type TtlOption,
+  type VersionOptions,
+  type WriteOptions,
+} from "./primitive.js";
+import { type Versioned, versioned, Written } from "./versioned.js";
+
+const rpc = Service.method;
+
+/** A key with its value and version. */
+export interface Entry<T> extends Versioned<T> {
+  /** The key. */
+  key: string;
+}
+
+/** A change of an entry. A removal has the entry that was removed. */
+export type MapEvent<T> = Entry<T> &
+  (
+    | { type: "inserted" }
+    | { type: "updated"; previous: Versioned<T> }
+    | { type: "removed"; expired: boolean; evicted: boolean }
+  );
+
+/** One step of a transaction. `check` requires a version, or with 0 that the key does not exist. */
+export type MapOperation<T> = { key: string } & (
+  | { op: "put" | "update"; value: T; ttlMs?: number; ifVersion?: Integer }
+  | { op: "insert"; value: T; ttlMs?: number }
+  | { op: "remove"; ifVersion?: Integer }
+  | { op: "check"; version: Integer }
+  | { op: "read" }
+);
+
+/** Keys with values. With an eviction policy, it is a cache. */
+export class SynodMap<T> extends Keyed<CacheOptions> {
+  protected readonly kind = Kind.MAP;
+  protected readonly optionsCase = "map";
+  readonly #values: Values<T>;
+
+  constructor(context: Context, name: string, codec: Codec<T>) {
+    super(context, name);
+    this.#values = new Values(codec, name);
+  }
+
+  /** Returns the value of a key, if it exists. */
+  async get(key: string, options: CallOptions = {}): Promise<Versioned<T> | undefined> {
+    const found = await unless("NOT_FOUND", this.read(rpc.get, { key }, options));
+    return found && versioned(found, this.#values.decode);
+  }
+
+  /** Returns whether a key exists. */
+  async has(key: string, options: CallOptions = {}): Promise<boolean> {
+    return (await unless("NOT_FOUND", this.read(rpc.get, { key }, options))) !== undefined;
+  }
+
+  /** Sets an entry. With `skipIfEqual`, an equal value without a TTL keeps its version. */
+  async put(
+    key: string,
+    value: T,
+    options: VersionOptions & TtlOption & { skipIfEqual?: boolean } = {},
+  ): Promise<Written<T>> {
+    const { ttlMs, skipIfEqual } = options;
+    const request = { key, value: this.#values.encode(value), ttlMs, skipIfEqual, expectedVersion: expected(options) };
+    return new Written(await this.write(rpc.put, request, options), this.#values);
+  }
+
+  /** Creates an entry. Fails with `ALREADY_EXISTS` if the key exists. */
+  async insert(key: string, value: T, options: WriteOptions & TtlOption = {}): Promise<Written<T>> {
+    const request = { key, value: this.#values.encode(value), ttlMs: options.ttlMs };
+    return new Written(await this.write(rpc.insert, request, options), this.#values);
+  }
+
+  /** Replaces an entry. Fails with `NOT_FOUND` if the key does not exist. */
+  async update(key: string, value: T, options: VersionOptions & TtlOption = {}): Promise<Written<T>> {
+    const request = {
+      key,
+      value: this.#values.encode(value),
+      ttlMs: options.ttlMs,
+      expectedVersion: expected(options),
+    };
+    return new Written(await this.write(rpc.update, request, options), this.#values);
+  }
+
+  /** Adds to a value that is a 64-bit integer in decimal text, and returns the sum. A missing entry counts as 0. */
+  async increment(key: string, delta: Integer = 1, options: WriteOptions = {}): Promise<bigint> {
+    return (await this.write(rpc.increment, { key, delta }, options)).value;
+  }
+
+  /** Removes an entry and returns it, if it existed. */
+  async remove(key: string, options: VersionOptions = {}): Promise<Versioned<T> | undefined> {
+    const found = await unless(
+      "NOT_FOUND",
+      this.write(rpc.remove, { key, expectedVersion: expected(options) }, options),
+    );
+    return found && versioned(found.removed, this.#values.decodeWritten);
+  }
+
+  /** Executes all operations or none, each on another key. Returns their results; `previous` has what `read` found. */
+  async transact(steps: readonly MapOperation<T>[], options: WriteOptions = {}): Promise<Written<T>[]> {
+    const operations = steps.map((step) => ({ operation: this.#operation(step) }));
+    const { results } = await this.write(rpc.transact, { operations }, options);
+    return results.map((result) => new Written(result, this.#values));
+  }
+
+  /** Yields the entries in the order of their keys. */
+  async *entries(options: ListOptions = {}): AsyncGenerator<Entry<T>, void> {
+    for await (const { entries } of this.chunks(options)) for (const entry of entries) yield this.#entry(entry);
+  }
+
+  /** Returns all entries, with the cursor for a watch of the later changes. */
+  snapshot(options: ListOptions = {}): Promise<Snapshot<Entry<T>>> {
+    return this.collect(options, (entry) => this.#entry(entry));
+  }
+
+  /** Returns the statistics of a cache. */
+  async stats(options: CallOptions = {}): Promise<CacheStats> {
+    return counts(await this.read(Group.method.stats, { kind: this.kind }, options));
+  }
+
+  /** Starts a watch. The events of one key are in order. */
+  watch(options: KeyWatchOptions = {}): Promise<Watch<MapEvent<T>>> {
+    const { decode } = this.#values;
+    return this.changes("map", options, ({ key, event }): MapEvent<T> | undefined => {
+      if (!event.case) return undefined;
+      const entry = { key, ...versioned(event.value.value, decode) };
+      if (event.case === "inserted") return { type: "inserted", ...entry };
+      if (event.case === "updated")
+        return { type: "updated", ...entry, previous: versioned(event.value.previous, decode) };
+      return { type: "removed", ...entry, expired: event.value.expired, evicted: event.value.evicted };
+    });
+  }
+
+  #entry(entry: Entry<Uint8Array>): Entry<T> {
+    return { key: entry.key, ...versioned(entry, this.#values.decode) };
+  }
+
+  #operation(step: MapOperation<T>): Init<TransactRequest_Operation>["operation"] {
+    const { key } = step;
+    const { encode } = this.#values;
+    switch (step.op) {
+      case "put":
+      case "update":
+        return {
+          case: step.op,
+          value: { key, value: encode(step.value), ttlMs: step.ttlMs, expectedVersion: expected(step) },
+        };
+      case "insert":
+        return { case: "insert", value: { key, value: encode(step.value), ttlMs: step.ttlMs } };
+      case "remove":
+        return { case: "remove", value: { key, expectedVersion: expected(step) } };
+      case "check":
+        return { case: "check", value: { key, expectedVersion: step.version } };
+      case "read":
+        return { case: "read", value: { key } };
+      default:
+        throw invalid("an operation", step, "the op put, insert, update, remove, check or read");
+    }
+  }
+}

@@ -1,0 +1,191 @@
+// What all types share.
+
+import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
+import { SynodError } from "../errors.js";
+import { Group } from "../gen/synod/group/v1/group_pb.js";
+import { type Event, OptionsSchema, type Options } from "../gen/synod/primitive/v1/command_pb.js";
+import type { Kind } from "../gen/synod/types/v1/types_pb.js";
+import type { Method } from "../protocol/connection.js";
+import { type CallOptions, checkOptions, type Core, type Request } from "../protocol/core.js";
+import type { Holds } from "../protocol/holds.js";
+import { type Integer, invalid, present, readable } from "../protocol/messages.js";
+import type { Reference } from "../protocol/renewal.js";
+import { Watch, type WatchOptions } from "../protocol/watch.js";
+
+/** A lock and its fencing token. A held lock is one. */
+export interface Fence {
+  /** The name of the lock. */
+  readonly lock: string;
+  /** The fencing token. */
+  readonly fence: Integer;
+}
+
+/** Options of every write. */
+export interface WriteOptions extends CallOptions {
+  /** Fail with `NOT_HELD` if a write with a greater fencing token of this lock has succeeded on the same partition. */
+  ifFence?: Fence;
+}
+
+/** Options of a conditional write. */
+export interface VersionOptions extends WriteOptions {
+  /** Fail with `CONFLICT` unless the data has this version. */
+  ifVersion?: Integer;
+}
+
+/** The option for data that expires. */
+export interface TtlOption {
+  /** Time until the data expires. Default: as in the options of the primitive, or never. */
+  ttlMs?: number;
+}
+
+/** Limits a watch to some keys. */
+export interface KeyWatchOptions extends WatchOptions {
+  /** Only this key, element or name. */
+  key?: string;
+  /** Only those with this prefix. */
+  prefix?: string;
+}
+
+/** Limits a listing, which is in the order of the UTF-8 bytes. */
+export interface RangeOptions extends CallOptions {
+  /** The first key. */
+  start?: string;
+  /** The key after the last one. */
+  end?: string;
+}
+
+/** Limits a listing of keys. */
+export interface ListOptions extends RangeOptions {
+  /** Only keys with this prefix. */
+  prefix?: string;
+  /** The most keys to return. */
+  limit?: number;
+}
+
+/** Options of a list, multimap, indexed map or object store. */
+export interface CollectionOptions {
+  /** The most values, values of one key, entries or objects. */
+  maxLen?: Integer;
+  /** TTL of data that has none of its own. */
+  defaultTtlMs?: Integer;
+}
+
+/** Options of a counter or set. */
+export interface DefaultTtlOptions {
+  /** TTL of an element, or of a counter that changes from 0. */
+  defaultTtlMs?: Integer;
+}
+
+/** What a client shares with its primitives. */
+export interface Context {
+  core: Core;
+  holds: Holds;
+}
+
+type Case = NonNullable<Event["event"]["case"]>;
+type EventOf<C extends Case> = Extract<Event["event"], { case: C }>["value"];
+
+/** A named primitive. The handle is cheap, and the first write creates the primitive. */
+export abstract class Primitive {
+  protected abstract readonly kind: Kind;
+  readonly #context: Context;
+
+  constructor(
+    context: Context,
+    /** The name within the application. */ readonly name: string,
+  ) {
+    if (typeof name !== "string" || name === "") throw invalid("name", name, "a string that is not empty");
+    this.#context = context;
+  }
+
+  /** Creates the primitive, which then exists until `destroy`, also without data. Returns whether it is new. */
+  async create(options: CallOptions = {}): Promise<boolean> {
+    return (await this.write(Group.method.configure, { kind: this.kind }, options)).created;
+  }
+
+  /** Deletes the whole primitive with its data and options. Returns whether it existed. */
+  async destroy(options: CallOptions = {}): Promise<boolean> {
+    return (await this.write(Group.method.delete, { kind: this.kind }, options)).deleted;
+  }
+
+  protected get context(): Context {
+    return this.#context;
+  }
+
+  protected get reference(): Reference {
+    const { group, settings } = this.#context.core;
+    return { group, application: settings.application, name: this.name };
+  }
+
+  protected read<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: Request<I>,
+    options: CallOptions,
+  ): Promise<MessageShape<O>> {
+    return this.#context.core.call(method, { primitive: this.reference, ...request }, options);
+  }
+
+  /** The condition `ifVersion` goes into the reference, unless the request has a field for it. */
+  protected write<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: Request<I>,
+    options: VersionOptions,
+  ): Promise<MessageShape<O>> {
+    checkOptions(options);
+    const { core } = this.#context;
+    const ifFence = options.ifFence && { lock: options.ifFence.lock, fence: options.ifFence.fence };
+    const ifVersion = "expectedVersion" in request ? undefined : options.ifVersion;
+    return core.call(method, { primitive: { ...this.reference, ifFence, ifVersion }, ...request }, options, {
+      write: core.sessions,
+    });
+  }
+
+  protected async changes<C extends Case, E>(
+    type: C,
+    options: KeyWatchOptions,
+    convert: (event: EventOf<C>) => E | undefined,
+  ): Promise<Watch<E>> {
+    checkOptions(options);
+    const request = { primitive: this.reference, kind: this.kind, key: options.key, prefix: options.prefix };
+    const select = (event: Event["event"]): E | undefined =>
+      event.case === type ? convert(event.value as EventOf<C>) : undefined;
+    return Watch.started(new Watch(this.#context.core, request, options, select));
+  }
+}
+
+/** A primitive with options. */
+export abstract class Configurable<O extends object> extends Primitive {
+  protected abstract readonly optionsCase: NonNullable<Options["ofType"]["case"]>;
+
+  /** Creates the primitive with these options, or replaces all its options. Returns whether it is new. */
+  async configure(settings: O, options: CallOptions = {}): Promise<boolean> {
+    const ofType = { case: this.optionsCase, value: settings } as Options["ofType"];
+    return (await this.write(Group.method.configure, { kind: this.kind, options: { ofType } }, options)).created;
+  }
+
+  /** Returns the options that differ from their defaults. Fails with `NOT_FOUND` if the primitive does not exist. */
+  async options(options: CallOptions = {}): Promise<O> {
+    const stored = (await this.read(Group.method.getOptions, { kind: this.kind }, options)).options?.ofType.value;
+    return (stored ? readable(present(OptionsSchema.field[this.optionsCase].message), stored) : {}) as O;
+  }
+}
+
+/** For requests in which 0 means "any version", so that the condition is never dropped silently. */
+export function expected({ ifVersion }: { ifVersion?: Integer }): Integer {
+  if (ifVersion === 0 || ifVersion === 0n) {
+    throw new SynodError("INVALID", "ifVersion is 0, but no entry has that version: insert the entry instead");
+  }
+  return ifVersion === undefined ? 0n : ifVersion;
+}
+
+/** Yields the items of all pages. `read` returns the position of the next page, or `undefined` after the last. */
+export async function* pages<T, P>(
+  first: P,
+  read: (position: P) => Promise<[T[], P | undefined]>,
+): AsyncGenerator<T, void> {
+  for (let position: P | undefined = first; position !== undefined;) {
+    const [items, next]: [T[], P | undefined] = await read(position);
+    yield* items;
+    position = next;
+  }
+}

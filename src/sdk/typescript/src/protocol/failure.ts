@@ -1,0 +1,75 @@
+// The failure of one attempt, with the facts that decide about a retry.
+
+import { fromBinary } from "@bufbuild/protobuf";
+import { status, type StatusObject } from "@grpc/grpc-js";
+import { type ErrorCode, SynodError } from "../errors.js";
+import * as wire from "../gen/synod/types/v1/types_pb.js";
+
+interface Facts {
+  /** The request might have been executed. */
+  ambiguous?: boolean;
+  /** The result of a write, or another error that a retry does not change. */
+  final?: boolean;
+  /** The connection is unusable. */
+  broken?: boolean;
+  /** No response has arrived in time. */
+  stalled?: boolean;
+  minSessionTimeMs?: number;
+}
+
+/** Never reaches the program, which gets {@link Failure.toError}. */
+export class Failure extends Error {
+  constructor(
+    readonly code: ErrorCode,
+    message: string,
+    readonly facts: Facts = {},
+  ) {
+    super(message);
+  }
+
+  /** Whether another attempt can succeed without a change of the request. */
+  get transient(): boolean {
+    return !this.facts.final && (this.code === "UNAVAILABLE" || this.code === "TIMEOUT" || this.code === "LOCKED");
+  }
+
+  toError(mayHaveHappened = false, cause?: unknown): SynodError {
+    return new SynodError(this.code, this.message, { mayHaveHappened, cause });
+  }
+}
+
+const RENAMED: Partial<Record<string, ErrorCode>> = {
+  NOT_LEADER: "UNAVAILABLE",
+  UNKNOWN_PRIMITIVE: "NOT_FOUND",
+  UNSPECIFIED: "INTERNAL",
+};
+
+export function fromWire(error: wire.Error): Failure {
+  const name = wire.ErrorCode[error.code] ?? "INTERNAL";
+  return new Failure(RENAMED[name] ?? (name as ErrorCode), error.message, {
+    ambiguous: error.mayHaveHappened,
+    final: error.isFinal,
+    minSessionTimeMs: Number(error.minSessionTimeMs),
+  });
+}
+
+const REJECTIONS: Partial<Record<status, ErrorCode>> = {
+  [status.INVALID_ARGUMENT]: "INVALID",
+  [status.OUT_OF_RANGE]: "INVALID",
+  [status.NOT_FOUND]: "NOT_FOUND",
+  [status.PERMISSION_DENIED]: "FORBIDDEN",
+  [status.UNAUTHENTICATED]: "UNAUTHENTICATED",
+};
+
+/** `peer` names the server, for example `node 10.0.0.7:5678`. */
+export function fromStatus({ code, details, metadata }: StatusObject, peer: string): Failure {
+  const [encoded] = metadata.get("synod-error-bin");
+  if (encoded instanceof Buffer) return fromWire(fromBinary(wire.ErrorSchema, encoded));
+  if (code === status.UNIMPLEMENTED) {
+    const next = "check the address (nodes use port 5678, the controller 5679), or upgrade Synod";
+    return new Failure("NOT_SUPPORTED", `${peer} does not serve this call: ${next}${details && ` (${details})`}`);
+  }
+  const rejection = REJECTIONS[code];
+  if (rejection) return new Failure(rejection, `${peer} rejected the call: ${details}`);
+  const cause = details.replace(/\.? Resolution note: *$/, "");
+  return new Failure("UNAVAILABLE", `no connection to ${peer}: ${cause}`, { ambiguous: true, broken: true });
+}

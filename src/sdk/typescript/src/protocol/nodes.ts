@@ -1,0 +1,203 @@
+// Finds the nodes of the group, keeps a connection to one of them, and renews the grant.
+
+import { Metadata } from "@grpc/grpc-js";
+import { ignore } from "../errors.js";
+import * as controller from "../gen/synod/controller/v1/controller_pb.js";
+import { Group } from "../gen/synod/group/v1/group_pb.js";
+import { Batch } from "./batch.js";
+import { Connection } from "./connection.js";
+import { Controller } from "./controller.js";
+import { Failure } from "./failure.js";
+import { encode } from "./messages.js";
+import { endpoint, type Endpoint, type Settings } from "./settings.js";
+import { now, within } from "./waiting.js";
+
+/** A node that responds with errors is used at least this long, so that they cause no flood of connections. */
+const STAY_MS = 500;
+/** The pause after a failed renewal of the grant. */
+const RENEW_RETRY_MS = 1000;
+/** A denied client asks for new permissions at most this often. */
+const DENIED_RENEW_MS = 10_000;
+
+interface Grant {
+  bytes: Buffer;
+  askedAt: number;
+  renewAt: number;
+  expiresAt: number;
+}
+
+/** What one attempt uses. */
+export interface Route {
+  connection: Connection;
+  grant: Grant | undefined;
+}
+
+export function metadataOf({ grant }: { grant: Grant | undefined }): Metadata {
+  const metadata = new Metadata();
+  if (grant?.bytes.length) metadata.set("synod-grant-bin", grant.bytes);
+  return metadata;
+}
+
+export class Nodes {
+  /** `namespace/name` after the first connection. */
+  group: string;
+  readonly #controller: Controller | undefined;
+  readonly #connections = new Set<Connection>();
+  readonly #batches = new WeakMap<Connection, Batch>();
+  #endpoints: Endpoint[];
+  /** The nodes to try before the client asks the controller again. */
+  #untried: Endpoint[] = [];
+  #last: string | undefined;
+  #ca: string | undefined;
+  #current: Connection | undefined;
+  #opening: Promise<Connection> | undefined;
+  /** Set if the group requires grants. */
+  #grantFor: { namespace: string; name: string } | undefined;
+  #grant: Grant | undefined;
+  #renewing: Promise<Grant> | undefined;
+  #discovered = false;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly closed: AbortSignal,
+  ) {
+    const { namespace, group } = settings;
+    this.group = namespace && group ? `${namespace}/${group}` : group;
+    this.#controller = settings.controller && new Controller(settings.controller, closed);
+    this.#endpoints = settings.addresses;
+    this.#ca = settings.ca;
+  }
+
+  /** The route, if it needs no waiting. */
+  ready(): Route | undefined {
+    const grant = this.#validGrant();
+    return this.#current && (grant || !this.#grantFor) ? { connection: this.#current, grant } : undefined;
+  }
+
+  /** Makes one attempt to get a route. `stallMs` limits the wait for a node. */
+  async open(stallMs: number): Promise<Route> {
+    const connection =
+      this.#current ?? (await (this.#opening ??= this.#connect(stallMs).finally(() => (this.#opening = undefined))));
+    return { connection, grant: await this.#anyGrant() };
+  }
+
+  batch(route: Route): Batch {
+    const batch = this.#batches.get(route.connection);
+    if (batch?.usable && batch.grant === route.grant?.bytes) return batch;
+    const next = new Batch(route.connection, metadataOf(route), route.grant?.bytes);
+    this.#batches.set(route.connection, next);
+    batch?.drain();
+    return next;
+  }
+
+  /** Learns from a failed attempt. Returns whether a new grant can correct it. */
+  failed({ connection, grant }: Route, failure: Failure): boolean {
+    const { broken, stalled } = failure.facts;
+    if (broken || stalled || (failure.code === "UNAVAILABLE" && now() - connection.openedAt > STAY_MS)) {
+      if (this.#current === connection) this.#current = undefined;
+      this.#batches.get(connection)?.drain();
+      connection.retire();
+    }
+    if (!grant) return false;
+    if (failure.code === "FORBIDDEN") grant.renewAt = Math.min(grant.renewAt, grant.askedAt + DENIED_RENEW_MS);
+    if (failure.code !== "UNAUTHENTICATED") return false;
+    grant.expiresAt = 0;
+    return true;
+  }
+
+  close(reason: Failure): void {
+    this.#current = undefined;
+    for (const connection of this.#connections) connection.close(reason);
+  }
+
+  async #connect(stallMs: number): Promise<Connection> {
+    if (this.#untried.length === 0) await this.#discover(stallMs);
+    const node = this.#untried.shift();
+    if (!node) throw new Failure("UNAVAILABLE", `group "${this.group}" has no nodes yet: wait until it is ready`);
+    this.#last = node.target;
+    const grant = await this.#anyGrant();
+    const request = encode(Group.method.describe.input, { group: this.group });
+    const connection: Connection = new Connection(node, this.#ca, `node ${node.target}`, () =>
+      this.#connections.delete(connection),
+    );
+    this.#connections.add(connection);
+    try {
+      const describe = connection.unary(Group.method.describe, metadataOf({ grant }), request);
+      this.group = (await within(describe, stallMs, this.closed, connection.peer)).group;
+      return (this.#current = connection);
+    } catch (error) {
+      connection.close();
+      if (!(error instanceof Failure)) throw error;
+      // After the first connection, a node that does not know the group is one that is starting.
+      const passing = this.failed({ connection, grant }, error) || (error.code === "NOT_FOUND" && this.#discovered);
+      throw passing ? new Failure("UNAVAILABLE", error.message) : error;
+    }
+  }
+
+  async #discover(stallMs: number): Promise<void> {
+    if (this.#controller) {
+      const { namespace, group: name } = this.settings;
+      const result = this.#controller.call(controller.Controller.method.getGroup, this.#named ?? { namespace, name });
+      // Known nodes stay usable without the controller.
+      const group = await (this.#discovered
+        ? within({ result }, stallMs, this.closed, "the controller").catch(() => undefined)
+        : result);
+      if (group) this.#learn(group);
+    }
+    const last = this.#last;
+    this.#untried = this.#endpoints.toSorted((a, b) => Number(a.target === last) - Number(b.target === last));
+  }
+
+  get #named(): { namespace: string; name: string } | undefined {
+    const [namespace, name] = this.group.split("/");
+    return namespace && name ? { namespace, name } : undefined;
+  }
+
+  #learn({ namespace, name, partitions, caPem, requiresGrant }: controller.Group): void {
+    this.#discovered = true;
+    this.group = `${namespace}/${name}`;
+    this.#ca = this.settings.ca ?? (caPem || undefined);
+    this.#grantFor = requiresGrant ? { namespace, name } : undefined;
+    if (this.settings.addresses.length > 0) return;
+    // Leaders first, and at random among equals, so that clients spread.
+    const ranked = partitions
+      .flatMap(({ members, leader }) =>
+        members.map(({ id, ready, endpoint }) => ({
+          endpoint,
+          rank: Number(id !== leader) + 2 * Number(!ready) + Math.random(),
+        })),
+      )
+      .filter((member) => member.endpoint)
+      .sort((a, b) => a.rank - b.rank);
+    this.#endpoints = [...new Set(ranked.map((member) => member.endpoint))].map((address) =>
+      endpoint("the address of a node", address),
+    );
+  }
+
+  /** Starts a renewal that is due, without waiting for it. */
+  #validGrant(): Grant | undefined {
+    const grant = this.#grant;
+    if (!grant || now() >= grant.expiresAt) return undefined;
+    if (now() >= grant.renewAt) {
+      grant.renewAt = now() + RENEW_RETRY_MS;
+      this.#renew().catch(ignore);
+    }
+    return grant;
+  }
+
+  async #anyGrant(): Promise<Grant | undefined> {
+    return this.#grantFor && (this.#validGrant() ?? this.#renew());
+  }
+
+  #renew(): Promise<Grant> {
+    const ask = async (): Promise<Grant> => {
+      const askedAt = now();
+      const request = { ...this.#grantFor, applications: [this.settings.application] };
+      const response = await this.#controller?.call(controller.Controller.method.getGrant, request);
+      const lifetime = Number(response?.lifetimeMs) || Infinity;
+      const bytes = Buffer.from(response?.grant ?? []);
+      return (this.#grant = { bytes, askedAt, renewAt: askedAt + lifetime / 2, expiresAt: askedAt + lifetime });
+    };
+    return (this.#renewing ??= ask().finally(() => (this.#renewing = undefined)));
+  }
+}

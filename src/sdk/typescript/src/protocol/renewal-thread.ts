@@ -1,0 +1,64 @@
+// The worker thread that renews claims. It has its own connection, so the program's event loop can block.
+
+import { parentPort, workerData } from "node:worker_threads";
+import { ignore, messageOf } from "../errors.js";
+import { Core } from "./core.js";
+import { type Claim, Deadline, hasEnded, renew, SAFE } from "./renewal.js";
+import type { Settings } from "./settings.js";
+import { pause } from "./waiting.js";
+
+export interface Job {
+  claims: Claim[];
+  leaseMs: number;
+  deadline: SharedArrayBuffer;
+}
+
+/** Starts a job, or stops it if there is none. */
+export interface Order {
+  id: number;
+  job?: Job;
+}
+
+export type Report = "ready" | { id: number; lost: string };
+
+const RETRY_MS = 100;
+
+const core = new Core(workerData as Settings);
+const jobs = new Map<number, AbortController>();
+
+function report(message: Report): void {
+  parentPort?.postMessage(message);
+}
+
+async function keep(id: number, { claims, leaseMs, deadline: memory }: Job, signal: AbortSignal): Promise<void> {
+  const deadline = new Deadline(memory);
+  const untilDue = (): number => deadline.left() - (SAFE - 1 / 3) * leaseMs;
+  let problem = "the process was paused, or the server was too slow";
+  await pause(untilDue(), signal);
+  for (let left; (left = deadline.left()) > 0 && !signal.aborted;) {
+    try {
+      deadline.left(await renew(core, claims, leaseMs, { signal, timeoutMs: Math.min(Math.ceil(left), 86_400_000) }));
+      await pause(untilDue(), signal);
+    } catch (error) {
+      problem = messageOf(error);
+      if (hasEnded(error)) deadline.end();
+      await pause(Math.min(RETRY_MS, deadline.left()), signal);
+    }
+  }
+  jobs.delete(id);
+  if (!signal.aborted) report({ id, lost: `it was not renewed: ${problem}` });
+}
+
+parentPort?.on("message", ({ id, job }: Order) => {
+  if (!job) {
+    jobs.get(id)?.abort();
+    return;
+  }
+  const stop = new AbortController();
+  jobs.set(id, stop);
+  void keep(id, job, stop.signal);
+});
+
+// A failure is not final: each renewal connects again.
+await core.connect({}).catch(ignore);
+report("ready");

@@ -1,0 +1,115 @@
+// What keeps a lock, a lease or a candidacy alive. Both the program's thread and the renewal thread use this.
+
+import { SynodError } from "../errors.js";
+import { Group } from "../gen/synod/group/v1/group_pb.js";
+import { Keyspace } from "../gen/synod/keyspace/v1/keyspace_pb.js";
+import { Lock } from "../gen/synod/lock/v1/lock_pb.js";
+import { Semaphore } from "../gen/synod/semaphore/v1/semaphore_pb.js";
+import type { CallOptions, Core } from "./core.js";
+import { now } from "./waiting.js";
+
+/** The share of a lease during which its holder is safe, from the time of sending. */
+export const SAFE = 0.9;
+
+export interface Reference {
+  group: string;
+  application: string;
+  name: string;
+}
+
+/** Something that the server ends unless it is renewed. */
+export type Claim = { primitive: Reference } & (
+  | { kind: "lock" | "semaphore"; requestId: string; fence: bigint }
+  | { kind: "lease"; id: bigint }
+  | { kind: "session"; session: Uint8Array }
+);
+
+/** The time until which claims are safe, shared between threads. Once it has passed, it never moves again. */
+export class Deadline {
+  readonly #microseconds: BigInt64Array;
+
+  constructor(readonly memory: SharedArrayBuffer) {
+    this.#microseconds = new BigInt64Array(memory);
+  }
+
+  static at(time: number): Deadline {
+    const deadline = new Deadline(new SharedArrayBuffer(8));
+    Atomics.store(deadline.#microseconds, 0, BigInt(Math.floor(time * 1000)));
+    return deadline;
+  }
+
+  /** The milliseconds that are left, after an extension to `time` if that is later. 0 is final. */
+  left(time = 0): number {
+    for (;;) {
+      const stored = Atomics.load(this.#microseconds, 0);
+      const [at, current] = [Number(stored) / 1000, now()];
+      const next = at <= current ? 0n : time > at ? BigInt(Math.floor(time * 1000)) : stored;
+      if (Atomics.compareExchange(this.#microseconds, 0, stored, next) === stored) {
+        return next === 0n ? 0 : Math.max(at, time) - current;
+      }
+    }
+  }
+
+  end(): void {
+    Atomics.store(this.#microseconds, 0, 0n);
+  }
+}
+
+/** Renews all claims, and returns their new deadline. */
+export async function renew(core: Core, claims: Claim[], leaseMs: number, options: CallOptions): Promise<number> {
+  // An attempt ends early enough to try another node.
+  const plan = { alone: true, stallMs: Math.min(Math.max(leaseMs / 5, 250), 3000) };
+  const renewals = claims.map(async (claim) => {
+    const { primitive } = claim;
+    let sentAt = 0;
+    const timed =
+      <T>(request: T) =>
+      () => ((sentAt = now()), request);
+    if (claim.kind === "session") {
+      await core.call(Group.method.keepAlive, timed({ primitive, session: claim.session }), options, plan);
+    } else if (claim.kind === "lease") {
+      const { ttlsMs } = await core.call(
+        Keyspace.method.renewLeases,
+        timed({ primitive, ids: [claim.id] }),
+        options,
+        plan,
+      );
+      if (!ttlsMs[0]) throw new SynodError("NOT_HELD", `lease ${claim.id} has ended`);
+    } else {
+      const { requestId, fence } = claim;
+      await core.call(serviceOf(claim.kind).renew, timed({ primitive, requestId, fence, leaseMs }), options, plan);
+    }
+    return sentAt + SAFE * leaseMs;
+  });
+  return Math.min(...(await Promise.all(renewals)));
+}
+
+/** Ends all claims. With `lost`, the lock delay applies. */
+export async function release(core: Core, claims: Claim[], lost: boolean, options: CallOptions = {}): Promise<void> {
+  const plan = { write: true } as const;
+  const releases = claims.map(async (claim) => {
+    const { primitive } = claim;
+    try {
+      if (claim.kind === "session") {
+        await core.call(Group.method.closeSession, { primitive, session: claim.session }, options, plan);
+      } else if (claim.kind === "lease") {
+        await core.call(Keyspace.method.revokeLease, { primitive, id: claim.id }, options, plan);
+      } else {
+        const { requestId, fence } = claim;
+        await core.call(serviceOf(claim.kind).release, { primitive, requestId, fence, lost }, options, plan);
+      }
+    } catch (error) {
+      if (!hasEnded(error)) throw error;
+    }
+  });
+  await Promise.all(releases);
+}
+
+/** Whether an error says that a claim no longer exists. */
+export function hasEnded(error: unknown): boolean {
+  return error instanceof SynodError && ["NOT_HELD", "NOT_FOUND", "SESSION_NOT_FOUND"].includes(error.code);
+}
+
+export function serviceOf(kind: "lock" | "semaphore"): typeof Lock.method {
+  return kind === "lock" ? Lock.method : Semaphore.method;
+}

@@ -1,0 +1,9 @@
+// Runs all tests in one process, so that they share one group.
+
+import "./types.js";
+import "./messaging.js";
+import "./ownership.js";
+import "./faults.js";
+import "./input.js";
+import "./pod.js";
+import "./programs.js";

@@ -1,0 +1,120 @@
+// Lost replies, broken connections and nodes that do not respond.
+
+import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
+import { fails, pluck, scenario, take, until } from "./group.js";
+import { Proxy } from "./proxy.js";
+import { Core } from "#internal/protocol/core.js";
+import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
+import { Group } from "#internal/gen/synod/group/v1/group_pb.js";
+import { resolveSettings } from "#internal/protocol/settings.js";
+
+const equal = assert.deepEqual;
+
+scenario("a write whose reply is lost counts once", async (_, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const client = await connect({ addresses: proxy.address });
+  proxy.loseReply("Batch");
+  const sums = await Promise.all(Array.from({ length: 50 }, () => client.counter("hits").increment()));
+  equal([new Set(sums).size, await client.counter("hits").get()], [50, 50n]);
+  proxy.loseReply("Batch");
+  await client.map("m").transact(["a", "b", "c", "d"].map((key) => ({ op: "insert", key, value: "" })));
+  proxy.loseReply("Acquire");
+  const held = await client.lock("deploy").acquire();
+  equal(pluck((await client.lock("deploy").status()).holders, "fence"), [held.fence]);
+});
+
+scenario("a node that stalls is replaced by the next", async (_, connect, context) => {
+  const [first, second] = [await Proxy.start(context), await Proxy.start(context)];
+  const client = await connect({ addresses: [first.address, second.address] });
+  first.onReply = () => "drop";
+  equal(await client.counter("hits").increment(), 1n);
+  await until(() => first.calls.size === 0);
+});
+
+scenario("a write without a reply might have happened, and a read has not", async (_, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const counter = (await connect({ addresses: proxy.address })).counter("hits");
+  proxy.onReply = (path) => (path.endsWith("Batch") ? "drop" : "pass");
+  const write = await fails("TIMEOUT", counter.increment(1, { timeoutMs: 300 }));
+  const read = await fails("TIMEOUT", counter.get({ timeoutMs: 300 }));
+  equal([write.mayHaveHappened, write.retryable, read.mayHaveHappened, read.retryable], [true, false, false, true]);
+  proxy.stop();
+});
+
+scenario(
+  "an ended session is replaced, but a write that might have happened is not repeated",
+  async (_, __, context) => {
+    const proxy = await Proxy.start(context);
+    const core = new Core(resolveSettings({ addresses: proxy.address, timeoutMs: 60_000 }, {}));
+    context.after(() => core.close());
+    const primitive = { application: context.name, name: "hits" };
+    const increment = () => core.call(Counter.method.increment, { primitive, delta: 1 }, {}, { write: core.sessions });
+    const end = () =>
+      core.call(Group.method.closeSession, { primitive, session: core.sessions.current?.id }, {}, { alone: true });
+    await increment();
+    await end();
+    equal((await increment()).value, 2n);
+
+    let executed = false;
+    proxy.onReply = (path) => (path.endsWith("Batch") && (executed = true) ? "drop" : "pass");
+    const unknown = fails("SESSION_NOT_FOUND", increment());
+    await until(() => executed);
+    await end();
+    proxy.onReply = () => "pass";
+    proxy.cut();
+    equal((await unknown).mayHaveHappened, true);
+    equal((await increment()).value, 4n);
+  },
+);
+
+scenario("watches and listings resume without a gap or a duplicate", async (writer, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const client = await connect({ addresses: proxy.address });
+  const [watch, follow] = [await client.map("m").watch(), await client.keyspace("k").watch()];
+  const [events, revisions] = [take(watch, 30), take(follow, 30)];
+  const keys = Array.from({ length: 30 }, (_, at) => `k${at + 10}`);
+  for (const [at, key] of keys.entries()) {
+    if (at % 7 === 0) proxy.cut();
+    await Promise.all([writer.map("m").put(key, "x".repeat(100_000)), writer.keyspace("k").put(key, "")]);
+  }
+  const seen = await events;
+  equal(pluck(seen, "key").sort(), keys);
+  equal(
+    (await revisions).map(({ changes }) => changes[0]?.key),
+    keys,
+  );
+  const rest = await take(await client.map("m").watch({ after: seen[19]?.cursor }), 10);
+  equal(pluck(rest, "key").sort(), pluck(seen.slice(20), "key").sort());
+
+  let replies = 0;
+  proxy.onReply = (path) => (path.endsWith("List") && ++replies === 120 ? "cut" : "pass");
+  equal(await take(client.map("m").keys({ limit: 29 })), keys.slice(0, 29));
+  assert.ok(replies > 120);
+});
+
+scenario("streams that are left, closed or aborted leak nothing", async (_, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const client = await connect({ addresses: proxy.address });
+  const [map, queue, abort] = [client.map("m"), client.queue("q"), new AbortController()];
+  const { signal } = abort;
+  const [left, closed, unread, aborted, consumer] = [
+    await map.watch(),
+    await map.watch(),
+    await map.watch(),
+    await map.watch({ signal }),
+    await queue.consume(),
+  ];
+  equal([proxy.count("Watch"), proxy.count("Consume")], [4, 1]);
+  const [pending, failing] = [closed.next(), fails("CANCELLED", aborted.next())];
+  await Promise.all([closed.close(), unread.close(), consumer.close()]);
+  await Promise.all(Array.from({ length: 50 }, () => map.get("a", { signal })));
+  equal(getEventListeners(signal, "abort").length, 1);
+  abort.abort();
+  await failing;
+  await map.put("a", "1");
+  await take(left, 1);
+  equal((await pending).done, true);
+  await until(async () => (await queue.status()).waiting === 0);
+  await until(() => proxy.calls.size === 0);
+});

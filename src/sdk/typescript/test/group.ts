@@ -1,0 +1,66 @@
+// The group of the tests, and their assertions.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { type Client, type ConnectOptions, type ErrorCode, isSynodError, type SynodError } from "synod-client";
+import { startGroup } from "synod-client/testing";
+
+/** Generous, for a busy machine. */
+export const PATIENCE_MS = 60_000;
+
+export const group = await startGroup();
+after(() => group.stop());
+
+export type Connect = (options?: ConnectOptions) => Promise<Client>;
+
+/** A test with an application of its own. `connect` returns further clients of it. */
+export function scenario(
+  name: string,
+  body: (client: Client, connect: Connect, context: TestContext) => Promise<void>,
+): void {
+  test(name, { timeout: 2 * PATIENCE_MS }, async (context) => {
+    const application = randomUUID();
+    const connect: Connect = async (options) => {
+      const client = await group.connect({ application, timeoutMs: PATIENCE_MS, ...options });
+      context.after(() => client.close());
+      return client;
+    };
+    await body(await connect(), connect, context);
+  });
+}
+
+export async function fails(code: ErrorCode, promise: Promise<unknown>, message = /./): Promise<SynodError> {
+  const error = await promise.then(
+    () => assert.fail(`no error ${code}`),
+    (error: unknown) => error,
+  );
+  if (!isSynodError(error, code)) throw error;
+  assert.match(error.message, message);
+  return error;
+}
+
+/** Returns the first items, and ends the iteration. */
+export async function take<T>(items: AsyncIterable<T>, count = Infinity): Promise<T[]> {
+  const taken = [];
+  for await (const item of items) if (taken.push(item) === count) break;
+  return taken;
+}
+
+export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
+  const deadline = Date.now() + PATIENCE_MS;
+  while (!(await condition())) {
+    assert.ok(Date.now() < deadline, `never true: ${condition.toString()}`);
+    await setTimeout(20);
+  }
+}
+
+export function some<T>(value: T | undefined): T {
+  assert.notEqual(value, undefined);
+  return value as T;
+}
+
+export function pluck<T, K extends keyof T>(items: T[], key: K): T[K][] {
+  return items.map((item) => item[key]);
+}

@@ -1,0 +1,146 @@
+// Locks, semaphores, elections and leases, against the real server.
+
+import assert from "node:assert/strict";
+import { fails, pluck, scenario, some, take, until } from "./group.js";
+import { Proxy } from "./proxy.js";
+
+const equal = assert.deepEqual;
+
+function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+scenario("lock excludes others and fences their writes", async (client) => {
+  const lock = client.lock("deploy");
+  const watch = await lock.watch();
+  const first = await lock.acquire({ metadata: "first" });
+  assert.ok(first.held && first.expiresAt > new Date() && (await lock.checkFence(first.fence)));
+  equal(await lock.tryAcquire(), undefined);
+  equal((await fails("EXPIRED", lock.acquire({ waitMs: 50 }))).mayHaveHappened, false);
+  const waiting = lock.acquire();
+  await until(async () => (await lock.status()).waiters.length === 1);
+  equal(pluck((await lock.status()).holders, "metadata"), ["first"]);
+  equal([await first.release(), first.held, first.signal.aborted], [true, false, true]);
+  await using second = await waiting;
+  await client.value("release").set("v2", { ifFence: second });
+  await fails("NOT_HELD", client.value("release").set("v1", { ifFence: first }));
+  equal(pluck(await take(watch, 1), "fence"), [first.fence]);
+});
+
+scenario("an aborted acquisition leaves the queue", async (client) => {
+  const lock = client.lock("deploy");
+  const readers = [await lock.acquire({ mode: "read" }), await lock.acquire({ mode: "read" })];
+  const abort = new AbortController();
+  const aborted = fails("CANCELLED", lock.acquire({ signal: abort.signal }));
+  await until(async () => (await lock.status()).waiters.length === 1);
+  abort.abort("stop");
+  equal((await aborted).cause, "stop");
+  await until(async () => (await lock.status()).waiters.length === 0);
+  equal(pluck(readers, "held"), [true, true]);
+});
+
+scenario("renewal continues while the event loop is blocked", async (client) => {
+  const leaseMs = 5000;
+  const [lock, space, election] = [client.lock("deploy"), client.keyspace("nodes"), client.election("leader")];
+  const [held, lease, leadership] = await Promise.all([
+    lock.acquire({ leaseMs }),
+    space.lease(leaseMs),
+    election.campaign("a", { leaseMs }),
+  ]);
+  await space.put("a", "up", { lease: lease.id });
+  block(leaseMs + 500);
+  equal([held.held, lease.held, leadership.held], [true, true, true]);
+  equal(
+    [await lock.checkFence(held.fence), (await space.leaseInfo(lease.id))?.keys, (await election.get()).leader],
+    [true, ["a"], "a"],
+  );
+  await lease.release();
+  equal([await space.get("a"), await take(space.leases()), await space.renewLease(lease.id)], [undefined, [], false]);
+});
+
+scenario("a client that is cut off knows the loss by its clock", async (_, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const held = await (await connect({ addresses: proxy.address })).lock("deploy").acquire({ leaseMs: 1000 });
+  // The proxy runs in this thread, so no renewal passes.
+  block(1000);
+  equal([held.held, held.signal.aborted], [false, true]);
+  equal([(await held.lost).code, await held.release()], ["NOT_HELD", false]);
+});
+
+scenario("a wait that is longer than the lease renews the lock first", async (client) => {
+  const lock = client.lock("deploy");
+  const first = await lock.acquire();
+  const waiting = lock.acquire({ leaseMs: 3000 });
+  await until(async () => (await lock.status()).waiters.length === 1);
+  block(3000);
+  await first.release();
+  equal((await waiting).held, true);
+});
+
+scenario("run fails if the lock was lost", async (client) => {
+  const lock = client.lock("deploy");
+  equal(await lock.run(() => 7), 7);
+  const lost = lock.run(
+    async (held) => {
+      await lock.forceRelease(held.fence);
+      await held.lost;
+    },
+    { leaseMs: 2000 },
+  );
+  await fails("NOT_HELD", lost, /lock "deploy" is lost/);
+});
+
+scenario("a request ID recovers a lock, and close releases it", async (client, connect) => {
+  const held = await client.lock("deploy").acquire();
+  const other = await connect();
+  equal((await other.lock("deploy").acquire({ requestId: held.requestId, waitMs: 0 })).fence, held.fence);
+  await other.close();
+  await until(async () => (await client.lock("deploy").status()).holders.length === 0);
+  await fails("CANCELLED", other.counter("hits").get(), /closed/);
+});
+
+scenario("lockAll acquires all locks or none", async (client) => {
+  const held = await client.lockAll(["b", { name: "a", mode: "read" }]);
+  equal(pluck([...held.fences], "lock"), ["b", "a"]);
+  await fails("EXPIRED", client.lockAll(["c", "b"], { waitMs: 0 }));
+  equal(await client.lock("b").checkFence(some(held.fences[0]).fence), true);
+  await held.release();
+  equal((await client.lockAll(["a", "b", "c"], { waitMs: 5000 })).held, true);
+});
+
+scenario("semaphore shares its permits", async (client) => {
+  const semaphore = client.semaphore("builds");
+  await semaphore.configure({ limit: 3 });
+  const two = await semaphore.acquire({ permits: 2 });
+  equal(await semaphore.tryAcquire({ permits: 2 }), undefined);
+  await semaphore.acquire();
+  await two.release();
+  equal(pluck((await semaphore.status()).holders, "permits"), [1]);
+});
+
+scenario("candidates lead in turn", async (client) => {
+  const election = client.election("scheduler");
+  const queued = (count: number) => until(async () => (await election.get()).queue.length === count);
+  const a = await election.campaign("a");
+  await fails("ALREADY_EXISTS", election.campaign("a"));
+  const second = election.campaign("b");
+  await queued(1);
+  const third = election.campaign("c");
+  await queued(2);
+  const abort = new AbortController();
+  const aborted = fails("CANCELLED", election.campaign("d", { signal: abort.signal }));
+  await queued(3);
+  abort.abort();
+  await aborted;
+  await queued(2);
+  await a.resign();
+  const b = await second;
+  await election.anoint("c");
+  assert.match((await b.lost).message, /another candidate leads/);
+  const c = await third;
+  assert.ok(a.term < b.term && b.term < c.term);
+  await queued(0);
+  await election.evict("c");
+  await c.lost;
+  equal(await election.get(), { term: 0n, leader: undefined, queue: [] });
+});
