@@ -2,14 +2,12 @@
 
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
-import { fails, pluck, scenario, take, until } from "./group.js";
+import { equal, fails, pluck, scenario, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 import { Core } from "#internal/protocol/core.js";
 import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
 import { Group } from "#internal/gen/synod/group/v1/group_pb.js";
 import { resolveSettings } from "#internal/protocol/settings.js";
-
-const equal = assert.deepEqual;
 
 scenario("a write whose reply is lost counts once", async (_, connect, context) => {
   const proxy = await Proxy.start(context);
@@ -57,7 +55,11 @@ scenario(
     equal((await increment()).value, 2n);
 
     let executed = false;
-    proxy.onReply = (path) => (path.endsWith("Batch") && (executed = true) ? "drop" : "pass");
+    proxy.onReply = (path) => {
+      if (!path.endsWith("Batch")) return "pass";
+      executed = true;
+      return "drop";
+    };
     const unknown = fails("SESSION_NOT_FOUND", increment());
     await until(() => executed);
     await end();
@@ -87,10 +89,11 @@ scenario("watches and listings resume without a gap or a duplicate", async (writ
   const rest = await take(await client.map("m").watch({ after: seen[19]?.cursor }), 10);
   equal(pluck(rest, "key").sort(), pluck(seen.slice(20), "key").sort());
 
-  let replies = 0;
-  proxy.onReply = (path) => (path.endsWith("List") && ++replies === 120 ? "cut" : "pass");
+  let listed = 0;
+  proxy.onReply = (path, bytes) =>
+    path.endsWith("List") && listed < 2_000_000 && (listed += bytes) >= 2_000_000 ? "cut" : "pass";
   equal(await take(client.map("m").keys({ limit: 29 })), keys.slice(0, 29));
-  assert.ok(replies > 120);
+  assert.ok(listed >= 2_000_000);
 });
 
 scenario("streams that are left, closed or aborted leak nothing", async (_, connect, context) => {

@@ -22,12 +22,17 @@ export function scenario(
 ): void {
   test(name, { timeout: 2 * PATIENCE_MS }, async (context) => {
     const application = randomUUID();
+    const clients: Client[] = [];
     const connect: Connect = async (options) => {
       const client = await group.connect({ application, timeoutMs: PATIENCE_MS, ...options });
-      context.after(() => client.close());
+      clients.push(client);
       return client;
     };
-    await body(await connect(), connect, context);
+    try {
+      await body(await connect(), connect, context);
+    } finally {
+      await Promise.all(clients.map((client) => client.close()));
+    }
   });
 }
 
@@ -39,6 +44,20 @@ export async function fails(code: ErrorCode, promise: Promise<unknown>, message 
   if (!isSynodError(error, code)) throw error;
   assert.match(error.message, message);
   return error;
+}
+
+/** Expects `UNAVAILABLE` at the time limit. That starts short, and grows while the machine is too slow to find the cause. */
+export async function unavailable(
+  attempt: (timeoutMs: number) => Promise<unknown>,
+  message: RegExp,
+): Promise<SynodError> {
+  for (let timeoutMs = 300; ; timeoutMs *= 2) {
+    try {
+      return await fails("UNAVAILABLE", attempt(timeoutMs), message);
+    } catch (error) {
+      if (!isSynodError(error, "TIMEOUT") || timeoutMs > PATIENCE_MS) throw error;
+    }
+  }
 }
 
 /** Returns the first items, and ends the iteration. */
@@ -54,6 +73,10 @@ export async function until(condition: () => boolean | Promise<boolean>): Promis
     assert.ok(Date.now() < deadline, `never true: ${condition.toString()}`);
     await setTimeout(20);
   }
+}
+
+export function equal(actual: unknown, expected: unknown): void {
+  assert.deepEqual(actual, expected);
 }
 
 export function some<T>(value: T | undefined): T {

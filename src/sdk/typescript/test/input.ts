@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { bytes, connect, json } from "synod-client";
 import { startGroup } from "synod-client/testing";
-import { fails, group, PATIENCE_MS, scenario, take } from "./group.js";
+import { fails, group, PATIENCE_MS, scenario, take, unavailable } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 scenario("arguments that would lose information are rejected", async (client) => {
@@ -47,9 +47,8 @@ scenario("a wrong type, size or codec fails only its own call", async (client) =
 scenario("a wrong address or group is named", async (_, __, context) => {
   const stopped = await Proxy.start(context);
   stopped.stop();
-  const refused = await fails(
-    "UNAVAILABLE",
-    connect(stopped.address, { timeoutMs: 1000 }),
+  const refused = await unavailable(
+    (timeoutMs) => connect(stopped.address, { timeoutMs }),
     new RegExp(`${stopped.address}.*ECONNREFUSED`),
   );
   assert.equal(refused.retryable, true);

@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { json } from "synod-client";
-import { fails, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
-
-const equal = assert.deepEqual;
+import { equal, fails, PATIENCE_MS, pluck, scenario, some, take, until } from "./group.js";
 
 scenario("queue delivers until a message is acknowledged or dead", async (client) => {
   const queue = client.queue("jobs");

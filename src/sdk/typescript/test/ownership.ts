@@ -1,10 +1,8 @@
 // Locks, semaphores, elections and leases, against the real server.
 
 import assert from "node:assert/strict";
-import { fails, pluck, scenario, some, take, until } from "./group.js";
+import { equal, fails, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
-
-const equal = assert.deepEqual;
 
 function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

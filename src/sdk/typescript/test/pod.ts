@@ -21,7 +21,7 @@ import {
   GroupSchema,
 } from "#internal/gen/synod/controller/v1/controller_pb.js";
 import { resolveSettings } from "#internal/protocol/settings.js";
-import { fails, PATIENCE_MS, pluck, some, take, until } from "./group.js";
+import { fails, PATIENCE_MS, pluck, some, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 const ACCOUNT = "kubernetes.io/serviceaccount";
@@ -180,9 +180,9 @@ test("pod: the CA is read again after a failed handshake", async (context) => {
 test("pod: a server that cannot be verified gets nothing", async (context) => {
   const pod = await new Pod(context).start("DNS:another-node");
   const controllerCa = pod.certificate("DNS:synod-controller.synod-system").cert;
-  await fails("UNAVAILABLE", pod.connect({ controllerCa, timeoutMs: 1500 }), /controller.*certificate/);
+  await unavailable((timeoutMs) => pod.connect({ controllerCa, timeoutMs }), /controller.*certificate/);
   assert.deepEqual(pod.tokens, []);
-  await fails("UNAVAILABLE", pod.connect({ timeoutMs: 2000 }), /node.*certificate/);
+  await unavailable((timeoutMs) => pod.connect({ timeoutMs }), /node.*certificate/);
 });
 
 test("pod: errors name a wrong token and a missing permission", async (context) => {
@@ -197,7 +197,7 @@ test("pod: errors name a wrong token and a missing permission", async (context) 
   await fails("UNAUTHENTICATED", pod.connect());
   assert.equal(pod.tokens.at(-1), "undefined");
   pod.apiStatus = 403;
-  await fails("UNAVAILABLE", pod.connect({ timeoutMs: 1500 }), /kubectl create rolebinding/);
+  await unavailable((timeoutMs) => pod.connect({ timeoutMs }), /kubectl create rolebinding/);
 });
 
 test("settings come from options, then variables, then the pod", (context) => {

@@ -11,7 +11,7 @@ export class Proxy {
   /** The calls in progress, with their paths. */
   readonly calls = new Map<http2.ServerHttp2Stream, string>();
   /** Decides about each reply. `cut` breaks all connections instead of sending it. */
-  onReply: (path: string) => "pass" | "drop" | "cut" = () => "pass";
+  onReply: (path: string, bytes: number) => "pass" | "drop" | "cut" = () => "pass";
   /** Returns false to reject a call as unauthenticated. */
   admit: (headers: http2.IncomingHttpHeaders) => boolean = () => true;
   readonly #sessions = new Set<http2.Http2Session>();
@@ -89,7 +89,7 @@ export class Proxy {
     });
     let dropped = false;
     upstream.on("data", (data: Buffer) => {
-      const verdict = dropped ? "drop" : this.onReply(path);
+      const verdict = dropped ? "drop" : this.onReply(path, data.length);
       if (verdict === "cut") this.cut();
       if (verdict === "pass") stream.write(data);
       else dropped = true;

@@ -4,9 +4,7 @@ import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import { bytes, json } from "synod-client";
-import { fails, pluck, scenario, some, take, until } from "./group.js";
-
-const equal = assert.deepEqual;
+import { equal, fails, pluck, scenario, some, take, until } from "./group.js";
 
 scenario("counter keeps all 64 bits", async (client) => {
   const counter = client.counter("hits");

@@ -97,7 +97,7 @@ export class Election extends Primitive {
         follow(watch, candidate, entered, (term) => resolve(new Leadership(tenure, term))).then(
           (reason) => tenure.lose(reason),
           (error: unknown) => {
-            reject(error as SynodError);
+            if (isSynodError(error)) reject(error);
             tenure.lose(messageOf(error));
           },
         );

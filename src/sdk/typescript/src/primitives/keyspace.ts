@@ -98,6 +98,7 @@ export class Lease extends Hold {
 }
 
 const ZERO = Uint8Array.of(0);
+const ONE = Uint8Array.of(1);
 const { Compare_CompareResult: Result, Compare_CompareTarget: Target } = etcd;
 const RESULTS = new Map([
   ["=", Result.EQUAL],
@@ -119,7 +120,11 @@ function toRange(keys: Keys): { key: Bytes; rangeEnd?: Bytes } {
   if (!isText(first) && !((first as unknown) instanceof Uint8Array))
     throw invalid("keys", keys, "a key, { prefix } or { start, end }");
   const key = first.length > 0 ? first : ZERO;
-  if (!("prefix" in keys)) return { key, rangeEnd: keys.end?.length === 0 ? key : (keys.end ?? ZERO) };
+  if (!("prefix" in keys)) {
+    // No key is before these ends, but on the wire they mean "one key" and "no end".
+    const empty = keys.end !== undefined && Buffer.from(keys.end).compare(ZERO) <= 0;
+    return empty ? { key: ONE, rangeEnd: ONE } : { key, rangeEnd: keys.end ?? ZERO };
+  }
   const prefix = Buffer.from(first);
   const last = prefix.findLastIndex((byte) => byte < 0xff);
   return { key, rangeEnd: last < 0 ? ZERO : Uint8Array.of(...prefix.subarray(0, last), prefix.readUInt8(last) + 1) };

@@ -38,7 +38,9 @@ const STALL_MS = 3000;
 const DELAY_MS = { first: 10, max: 500 };
 /** Overload and rejected grants are reported after this many attempts. */
 const REJECTIONS_MAX = 5;
-const CLOSE_MS = 2000;
+/** After an attempt this long, earlier failures no longer count: a long wait can outlast many grants. */
+const HEALTHY_MS = 1000;
+const CLOSE_MS = { session: 1000, all: 5000 };
 
 export function checkOptions(options: unknown): void {
   if (typeof options !== "object" || options === null)
@@ -136,7 +138,9 @@ export class Core {
         if (!endless) return;
       } catch (error) {
         if (!(error instanceof Failure)) throw error;
-        if (!this.#nodes.failed(route, error) && !error.transient) throw error.toError(false, options.signal?.reason);
+        const overload = error.code === "RESOURCE_EXHAUSTED" && !error.facts.final;
+        if (!this.#nodes.failed(route, error) && !error.transient && !overload)
+          throw error.toError(false, options.signal?.reason);
       } finally {
         forget();
         call.cancel();
@@ -155,9 +159,9 @@ export class Core {
     const session = this.sessions.current?.id;
     if (session) {
       const request = { primitive: { group: this.group }, session };
-      this.cleanUp(this.call(Group.method.closeSession, request, { timeoutMs: CLOSE_MS }, { write: true }));
+      this.cleanUp(this.call(Group.method.closeSession, request, { timeoutMs: CLOSE_MS.session }, { write: true }));
     }
-    await within({ result: Promise.all(this.#cleanups) }, CLOSE_MS, undefined, "the group").catch(ignore);
+    await within({ result: Promise.all(this.#cleanups) }, CLOSE_MS.all, undefined, "the group").catch(ignore);
     this.#closed.abort();
     this.#nodes.close(closedFailure());
   }
@@ -179,6 +183,7 @@ export class Core {
     let cause: Failure | undefined;
     try {
       for (;;) {
+        const startedAt = now();
         let route: Route | undefined;
         let failure: Failure;
         try {
@@ -196,6 +201,7 @@ export class Core {
         }
 
         const { code, facts } = failure;
+        if (now() - startedAt > HEALTHY_MS) [delayMs, rejections] = [DELAY_MS.first, 0];
         // A short limit of the caller says nothing about the node.
         const blameless = facts.stalled && now() >= deadline - 1 && timeoutMs < stallMs;
         const newGrant = route && !blameless && this.#nodes.failed(route, failure);

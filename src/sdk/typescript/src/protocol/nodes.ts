@@ -93,7 +93,8 @@ export class Nodes {
   /** Learns from a failed attempt. Returns whether a new grant can correct it. */
   failed({ connection, grant }: Route, failure: Failure): boolean {
     const { broken, stalled } = failure.facts;
-    if (broken || stalled || (failure.code === "UNAVAILABLE" && now() - connection.openedAt > STAY_MS)) {
+    const isolated = failure.transient && failure.code !== "LOCKED";
+    if (broken || stalled || (isolated && now() - connection.openedAt > STAY_MS)) {
       if (this.#current === connection) this.#current = undefined;
       this.#batches.get(connection)?.drain();
       connection.retire();
