@@ -1,0 +1,172 @@
+package synod
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
+)
+
+// closeTimeout limits each of the two steps of [Client.Close].
+const closeTimeout = 2 * time.Second
+
+// Client is a connection to one group, for one application. Share it between goroutines: their calls are sent together.
+type Client struct {
+	group, application string
+	timeout            time.Duration
+	router             *router
+	sessions           *sessions
+	disconnect         context.CancelFunc
+
+	mu         sync.Mutex
+	open       context.Context // Done when Close begins.
+	beginClose context.CancelFunc
+	tasks      sync.WaitGroup
+	closeOnce  sync.Once
+}
+
+// Connect returns a client after the group has responded. The context applies only to this call.
+//
+// Without options, it uses the environment variables SYNOD_*. In a pod, it defaults to the only group of the pod's
+// namespace, and elsewhere to synod dev.
+func Connect(ctx context.Context, options ...ConnectOption) (*Client, error) {
+	s, e := readSettings(options)
+	if e != nil {
+		return nil, e
+	}
+	r := &router{
+		settings: s, addresses: slices.Clone(s.addresses), ca: s.ca, nodes: map[string]*node{},
+		grants: &grants{renewing: make(chan struct{}, 1), renewed: make(chan struct{}, 1)},
+	}
+	if s.controller != "" {
+		if r.controller, e = newController(s); e != nil {
+			return nil, e
+		}
+		r.grants.controller = r.controller
+	}
+	c := &Client{application: s.application, timeout: s.timeout, router: r, sessions: &sessions{timeout: time.Minute}}
+	r.ctx, c.disconnect = context.WithCancel(context.Background())
+	c.open, c.beginClose = context.WithCancel(r.ctx)
+	if e := c.findGroup(ctx, s); e != nil {
+		c.disconnect()
+		return nil, e
+	}
+	go r.grants.keepRenewing(r.ctx)
+	return c, nil
+}
+
+func (c *Client) findGroup(ctx context.Context, s *settings) *Error {
+	retry := c.newRetry(ctx, 0)
+	ctx, cancel := context.WithDeadline(ctx, retry.deadline)
+	defer cancel()
+	for c.router.controller != nil {
+		group, e := c.router.discover(ctx)
+		if e == nil {
+			// The client stays with this group if the namespace gets another one.
+			s.namespace, s.group = group.Namespace, group.Name
+			if group.RequiresGrant {
+				e = c.router.grants.renew(ctx, nil)
+			}
+		}
+		if e == nil {
+			break
+		}
+		if e = retry.after(route{}, e); e != nil {
+			return e
+		}
+	}
+	request, response := &grouppb.DescribeRequest{Group: s.group}, &grouppb.DescribeResponse{}
+	if s.namespace != "" && s.group != "" {
+		request.Group = s.namespace + "/" + s.group
+	}
+	e := c.invoke(ctx, &call{method: groupService + "Describe", request: request, response: response, alone: true})
+	if e != nil && e.Code == ErrNotSupported {
+		e.Message += "; use the client port of a node of a current version, or WithController for a controller"
+	}
+	c.group = response.Group
+	return e
+}
+
+// Group returns the group as "namespace/name".
+func (c *Client) Group() string { return c.group }
+
+// Close releases the locks that the client renews, resigns its leaderships, and ends all calls and subscriptions. If
+// the group does not respond within a few seconds, the locks end with their leases. The result is always nil.
+func (c *Client) Close() error {
+	c.closeOnce.Do(func() {
+		c.mu.Lock()
+		c.beginClose()
+		c.mu.Unlock()
+		giveUp := time.AfterFunc(closeTimeout, c.disconnect)
+		c.tasks.Wait()
+		giveUp.Stop()
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
+		// After a failure, the session ends with its timeout.
+		_ = c.closeSession(ctx, c.sessions, "")
+		c.disconnect()
+	})
+	return nil
+}
+
+// spawn runs a task for which Close waits.
+func (c *Client) spawn(task func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.open.Err() == nil {
+		c.tasks.Go(task)
+	} else {
+		go task()
+	}
+}
+
+// closeSession ends a session on the partition of a primitive, or without a name on all partitions.
+func (c *Client) closeSession(ctx context.Context, s *sessions, name string) error {
+	request := &grouppb.CloseSessionRequest{Primitive: c.reference(name), Session: s.id()}
+	if request.Session == nil {
+		return nil
+	}
+	return asError(c.invoke(ctx, &call{
+		method: groupService + "CloseSession", request: request, response: &grouppb.CloseSessionResponse{},
+		writes: true, alone: true,
+	}))
+}
+
+func (c *Client) reference(name string) *primitivepb.PrimitiveReference {
+	return &primitivepb.PrimitiveReference{Group: c.group, Application: c.application, Name: name}
+}
+
+// Primitive is an element of [Client.Primitives].
+type Primitive struct {
+	Name string
+	// Kind is the type, such as "map" or "indexed-map".
+	Kind string
+}
+
+// Primitives lists the primitives of the application, in no order.
+func (c *Client) Primitives(ctx context.Context) iter.Seq2[Primitive, error] {
+	return func(yield func(Primitive, error) bool) {
+		f := &feed{client: c, ctx: ctx, method: groupService + "ListPrimitives", request: func() proto.Message {
+			return &grouppb.ListPrimitivesRequest{Group: c.group, Application: c.application}
+		}}
+		seen := map[Primitive]bool{} // An interrupted listing starts again.
+		chunks(f, func(response *grouppb.ListPrimitivesResponse) (fresh []Primitive) {
+			for _, description := range response.Primitives {
+				kind := strings.TrimPrefix(typespb.Kind(description.Kind).String(), "KIND_")
+				primitive := Primitive{description.Name, strings.ReplaceAll(strings.ToLower(kind), "_", "-")}
+				if !seen[primitive] {
+					seen[primitive], fresh = true, append(fresh, primitive)
+				}
+			}
+			return fresh
+		})(yield)
+	}
+}

@@ -1,0 +1,145 @@
+package synod
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/lockpb"
+)
+
+// optAcquire are the options of all acquisitions.
+const optAcquire = optWait | optLeaseTime | optManualRenewal | optRequestID | optMetadata
+
+// Guard is a held lock, several locks, or permits of a semaphore. The client renews it until Release. A paused program
+// can continue after the loss, so pass the fencing token to the protected resource.
+type Guard struct {
+	ownership
+	requestID string
+	locks     []handle
+	fences    []uint64
+}
+
+// Fence returns the fencing token, which is greater than that of every earlier grant. With several locks, it belongs to
+// the first one.
+func (g *Guard) Fence() uint64 { return g.fences[0] }
+
+// Fences returns the fencing tokens of all locks, in the order of the request.
+func (g *Guard) Fences() []uint64 { return slices.Clone(g.fences) }
+
+// RequestID returns the ID of the acquisition.
+func (g *Guard) RequestID() string { return g.requestID }
+
+// Release releases the lock. It returns [ErrNotHeld] if the lock was lost before. After another error, call it again,
+// or let the lease end.
+func (g *Guard) Release(ctx context.Context) error {
+	loss := g.finish(errReleased)
+	return cmp.Or(loss, g.release(ctx, loss != nil))
+}
+
+// release ends the request in any state.
+func (g *Guard) release(ctx context.Context, lost bool) error {
+	return g.each(ctx, func(o *operation, i int) {
+		request := &lockpb.ReleaseRequest{Primitive: o.ref, RequestId: g.requestID, Fence: g.fences[i], Lost: lost}
+		send[lockpb.ReleaseResponse](o, call{method: "Release", request: request, writes: true})
+	})
+}
+
+func (g *Guard) renewAll(ctx context.Context) (time.Time, error) {
+	sent := make([]time.Time, len(g.locks))
+	err := g.each(ctx, func(o *operation, i int) {
+		request := &lockpb.RenewRequest{
+			Primitive: o.ref, RequestId: g.requestID, Fence: g.fences[i], LeaseMs: pointer(millis(g.lease)),
+		}
+		send[lockpb.RenewResponse](o, g.renewal(call{method: "Renew", request: request}, &sent[i]))
+	})
+	return slices.MinFunc(sent, time.Time.Compare), err
+}
+
+// each runs a call for all locks at once. Among their errors, it prefers a loss.
+func (g *Guard) each(ctx context.Context, f func(o *operation, i int)) error {
+	failures := make([]error, len(g.locks))
+	var calls sync.WaitGroup
+	for i := range g.locks {
+		calls.Go(func() {
+			o := g.locks[i].plain(ctx)
+			f(o, i)
+			failures[i] = o.failure()
+		})
+	}
+	calls.Wait()
+	if i := slices.IndexFunc(failures, func(err error) bool { return errors.Is(err, ErrNotHeld) }); i >= 0 {
+		return failures[i]
+	}
+	return cmp.Or(failures...)
+}
+
+// acquisition is one request ID's attempt to get the locks of a guard.
+type acquisition struct {
+	*operation
+	guard     *Guard
+	waitUntil time.Time
+	sent      time.Time
+}
+
+// call returns the call for a request. Each attempt stores the rest of the wait time in maxWait.
+func (a *acquisition) call(c call, maxWait **uint64) call {
+	c.writes, c.alone, c.waitUntil = true, true, a.waitUntil
+	c.prepare = func() {
+		if a.sent = time.Now(); a.has(optWait) {
+			*maxWait = pointer(millis(time.Until(a.waitUntil)))
+		}
+	}
+	return c
+}
+
+// acquire runs request, which stores the fencing tokens in the guard and returns the rest of the lease.
+func acquire(o *operation, locks []handle, request func(*acquisition) time.Duration) (*Guard, error) {
+	wait := forever
+	if o.has(optWait) {
+		wait = o.wait
+	}
+	if o.err != nil {
+		return nil, o.err
+	}
+	waitUntil, retry := time.Now().Add(wait), o.client.newRetry(o.ctx, wait)
+	names := convert(locks, func(h handle) string { return fmt.Sprintf("%q", h.Name()) })
+	for {
+		g := &Guard{requestID: cmp.Or(o.requestID, rand.Text()), locks: locks, fences: make([]uint64, len(locks))}
+		g.client, g.what, g.extend = o.client, "lock "+strings.Join(names, ", "), g.renewAll
+		g.lease = cmp.Or(o.leaseTime, defaultLeaseTime)
+		a := &acquisition{operation: o, guard: g, waitUntil: waitUntil}
+		remaining := request(a)
+		err := o.failure()
+		granted := err == nil
+		if granted {
+			err = g.start(o.ctx, safeUntil(a.sent, remaining))
+		}
+		if err == nil {
+			if !o.has(optManualRenewal) {
+				// If the release fails, the lease ends the grant.
+				g.keep(func(ctx context.Context, closed bool) { _ = g.release(ctx, !closed) })
+			}
+			return g, nil
+		}
+		// The ID of the program can belong to a grant that it still wants to recover.
+		if o.requestID != "" {
+			return nil, err
+		}
+		if granted || mayHaveHappened(err) {
+			o.client.spawn(func() { _ = g.release(context.Background(), false) })
+		}
+		if !errors.Is(err, ErrNotHeld) && !errors.Is(err, ErrCancelled) || retry.ended() != nil {
+			return nil, err
+		}
+		if o.err = retry.pause(); o.err != nil {
+			return nil, o.err
+		}
+	}
+}

@@ -1,0 +1,208 @@
+// The driver of the conformance suite, as docs/protocol.md describes it. With the arguments `bench SECONDS`, it prints
+// the puts per second of 64 concurrent calls instead.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	synod "github.com/synod-dev/synod/src/sdk/go"
+)
+
+type request struct {
+	ID, Of                                       int64
+	Op, Name, Key, Value, Destination, Candidate string
+	Cursor                                       synod.Cursor
+	Delta, LeaseMs, TimeoutMs, Ms                int64
+	WaitMs                                       *int64
+	IfVersion                                    *uint64
+	Inserts                                      map[string]string
+}
+
+type object = map[string]any
+
+type driver struct {
+	client *synod.Client
+	output sync.Mutex
+	held   sync.Map // Guards and leaderships, by the ID of their request.
+}
+
+func main() {
+	ctx := context.Background()
+	d := &driver{}
+	var err error
+	if d.client, err = synod.Connect(ctx); err != nil {
+		d.fail(0, err)
+		os.Exit(1)
+	}
+	defer d.client.Close()
+	if len(os.Args) == 3 && os.Args[1] == "bench" {
+		if err := bench(ctx, d.client, os.Args[2]); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+	d.print(object{"ready": true})
+	for input := json.NewDecoder(bufio.NewReader(os.Stdin)); input.More(); {
+		var r request
+		if err := input.Decode(&r); err != nil {
+			log.Fatal(err)
+		}
+		go d.serve(ctx, r)
+	}
+}
+
+func (d *driver) print(line object) {
+	d.output.Lock()
+	defer d.output.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func (d *driver) fail(id int64, err error) {
+	e := &synod.Error{Code: synod.ErrInvalid, Message: err.Error()}
+	errors.As(err, &e)
+	d.print(object{"id": id, "error": object{
+		"code": e.Code.String(), "mayHaveHappened": e.MayHaveHappened, "retryable": e.Retryable(), "message": e.Message,
+	}})
+}
+
+func (d *driver) serve(ctx context.Context, r request) {
+	var later func()
+	ok, err := d.execute(ctx, r, &later)
+	if err != nil {
+		d.fail(r.ID, err)
+		return
+	}
+	d.print(object{"id": r.ID, "ok": ok})
+	if later != nil {
+		later()
+	}
+}
+
+// execute returns the result of a request. It sets later to a function that prints further lines.
+func (d *driver) execute(ctx context.Context, r request, later *func()) (object, error) {
+	m, queue := synod.MapOf(d.client, r.Name, synod.Text), synod.QueueOf(d.client, r.Name, synod.Text)
+	var options []synod.Option
+	if r.WaitMs != nil {
+		options = append(options, synod.Wait(millis(*r.WaitMs)))
+	}
+	if r.IfVersion != nil {
+		options = append(options, synod.IfVersion(*r.IfVersion))
+	}
+	if r.Cursor != "" {
+		options = append(options, synod.After(r.Cursor))
+	}
+	switch r.Op {
+	case "counter.increment":
+		value, err := d.client.Counter(r.Name).Increment(ctx, r.Delta)
+		return object{"value": value}, err
+	case "counter.get":
+		value, err := d.client.Counter(r.Name).Get(ctx)
+		return object{"value": value}, err
+	case "map.put":
+		version, err := m.Put(ctx, r.Key, r.Value, options...)
+		return object{"version": version}, err
+	case "map.get":
+		entry, err := m.Get(ctx, r.Key)
+		if errors.Is(err, synod.ErrNotFound) {
+			return object{}, nil
+		}
+		return object{"value": entry.Value, "version": entry.Version}, err
+	case "map.keys":
+		keys, err := synod.Collect(m.Keys(ctx))
+		return object{"keys": append([]string{}, keys...)}, err
+	case "map.transact":
+		transaction := m.Transaction()
+		for key, value := range r.Inserts {
+			transaction.Insert(key, value)
+		}
+		_, err := transaction.Commit(ctx)
+		return object{}, err
+	case "map.watch":
+		watcher, err := m.Watch(ctx, options...)
+		*later = func() { d.forward(r.ID, watcher) }
+		return object{}, err
+	case "queue.push":
+		return object{}, queue.Push(ctx, r.Value)
+	case "queue.move":
+		value, moved, err := queue.Move(ctx, r.Destination)
+		if !moved {
+			return object{}, err
+		}
+		return object{"value": value}, err
+	case "queue.take":
+		messages, err := queue.Receive(ctx, options...)
+		if len(messages) == 0 {
+			return object{}, err
+		}
+		return object{"value": messages[0].Value}, messages[0].Ack(ctx)
+	case "lock.acquire":
+		guard, err := d.client.Lock(r.Name).Acquire(ctx, append(options, synod.LeaseTime(millis(r.LeaseMs)))...)
+		if err != nil {
+			return nil, err
+		}
+		*later = d.hold(r.ID, guard, guard.Release)
+		return object{"fence": guard.Fence()}, nil
+	case "election.campaign":
+		leadership, err := d.client.Election(r.Name).Campaign(ctx, r.Candidate, synod.LeaseTime(millis(r.TimeoutMs)))
+		if err != nil {
+			return nil, err
+		}
+		*later = d.hold(r.ID, leadership, leadership.Resign)
+		return object{"term": leadership.Term()}, nil
+	case "lock.held", "lock.release", "election.resign":
+		held, ok := d.held.Load(r.Of)
+		if !ok {
+			return nil, fmt.Errorf("request %d holds nothing", r.Of)
+		}
+		if r.Op == "lock.held" {
+			return object{"held": held.(holding).Held()}, nil
+		}
+		return object{}, held.(holding).release(ctx)
+	case "block":
+		for start := time.Now(); time.Since(start) < millis(r.Ms); {
+		}
+		return object{}, nil
+	}
+	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+func (d *driver) forward(id int64, watcher *synod.Watcher[synod.MapEvent[string]]) {
+	for event, err := range watcher.All() {
+		if err != nil {
+			d.fail(id, err)
+			return
+		}
+		d.print(object{"id": id, "event": object{"key": event.Key, "version": event.Version, "cursor": watcher.Cursor()}})
+	}
+}
+
+type ownership interface {
+	Held() bool
+	Lost() <-chan struct{}
+}
+
+type holding struct {
+	ownership
+	release func(context.Context) error
+}
+
+// hold remembers an ownership, and returns the function that reports its loss.
+func (d *driver) hold(id int64, owned ownership, release func(context.Context) error) func() {
+	d.held.Store(id, holding{owned, release})
+	return func() {
+		<-owned.Lost()
+		d.print(object{"id": id, "lost": true})
+	}
+}
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

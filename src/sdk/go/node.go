@@ -1,0 +1,125 @@
+package synod
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
+)
+
+const (
+	// patience is the time without a response after which the client tries another node.
+	patience = 3 * time.Second
+	// probeInterval is how often a silent node is asked for a sign of life, while calls wait on it.
+	probeInterval = time.Second
+	// responseBytesMax is above the greatest limit that a group can have for a response.
+	responseBytesMax = 256 << 20
+	// windowBytes is the fixed window of a stream. It saves the pings with which gRPC estimates one.
+	windowBytes = 1 << 20
+
+	groupService = "/synod.group.v1.Group/"
+)
+
+func certificates(pem []byte) *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(pem)
+	return pool
+}
+
+// dial returns a connection that is established on first use, with TLS if there are CA certificates.
+func dial(address string, ca []byte, options ...grpc.DialOption) (*grpc.ClientConn, *Error) {
+	transport := insecure.NewCredentials()
+	if len(ca) > 0 {
+		transport = credentials.NewTLS(&tls.Config{RootCAs: certificates(ca)})
+	}
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
+		grpc.WithTransportCredentials(transport), grpc.WithNoProxy(), grpc.WithDisableRetry(),
+		grpc.WithStaticStreamWindowSize(windowBytes), grpc.WithStaticConnWindowSize(16*windowBytes),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
+	)...)
+	if err != nil {
+		return nil, errorf(ErrInvalid, "invalid address %q: %w", address, err)
+	}
+	return conn, nil
+}
+
+// node is the connection to one node. Closing it fails its calls and streams, which then move to another node.
+type node struct {
+	address string
+	conn    *grpc.ClientConn
+	ctx     context.Context
+	close   context.CancelFunc
+	waiters atomic.Int64  // Streams and unary calls in flight.
+	heard   atomic.Bool   // The node has responded since the last probe.
+	suspect chan struct{} // A call has got no response.
+
+	mu    sync.Mutex
+	batch atomic.Pointer[batch]
+}
+
+func newNode(ctx context.Context, address string, ca []byte, grants *grants) (*node, *Error) {
+	conn, e := dial(address, ca)
+	if e != nil {
+		return nil, e
+	}
+	n := &node{address: address, conn: conn, suspect: make(chan struct{}, 1)}
+	n.ctx, n.close = context.WithCancel(ctx)
+	go n.supervise(grants)
+	return n, nil
+}
+
+// supervise closes the connection when the node stops responding. A paused process keeps its connections open, and
+// gRPC sends its own pings at most every 10 seconds.
+func (n *node) supervise(grants *grants) {
+	defer n.conn.Close()
+	defer n.close()
+	ticker := time.NewTicker(probeInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-n.suspect:
+			n.heard.Store(false)
+		case <-ticker.C:
+			if n.heard.Swap(false) || n.waiters.Load() == 0 {
+				continue
+			}
+		}
+		ctx, cancel := context.WithTimeout(grants.current.Load().attach(n.ctx), patience)
+		err := n.conn.Invoke(ctx, groupService+"Describe", &grouppb.DescribeRequest{}, &grouppb.DescribeResponse{})
+		cancel()
+		if status.Code(err) == codes.DeadlineExceeded && !n.heard.Load() {
+			return
+		}
+	}
+}
+
+// batchFor returns the stream for unary calls. A new grant gets a new stream, before the node ends the old one.
+func (n *node) batchFor(g *grant) *batch {
+	if b := n.batch.Load(); b.serves(g) {
+		return b
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	old := n.batch.Load()
+	if old.serves(g) {
+		return old
+	}
+	b := newBatch(n, g)
+	n.batch.Store(b)
+	if old != nil {
+		old.retire()
+	}
+	return b
+}

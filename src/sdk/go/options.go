@@ -1,0 +1,235 @@
+package synod
+
+import (
+	"time"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+)
+
+// Option modifies one call. Each method names the options that it accepts, and returns [ErrInvalid] for others. In
+// addition, all writes of data accept [IfFence].
+type Option struct {
+	name  string
+	flag  flags
+	apply func(*arguments)
+	// duration must not be negative.
+	duration time.Duration
+	// number must not be negative.
+	number int
+}
+
+type flags uint64
+
+const (
+	optTTL flags = 1 << iota
+	optKeyTTL
+	optIfVersion
+	optIfAbsent
+	optIfFence
+	optKey
+	optPrefix
+	optFrom
+	optBefore
+	optLimit
+	optReverse
+	optAfter
+	optInitial
+	optRevision
+	optAfterRevision
+	optAttachTo
+	optWait
+	optLeaseTime
+	optManualRenewal
+	optRequestID
+	optMetadata
+	optLockDelay
+	optShared
+	optPermits
+	optPermitLimit
+	optCount
+	optVisibility
+	optMaxDeliveries
+	optPriority
+	optDelay
+	optToFront
+	optFromBack
+
+	optRange = optPrefix | optFrom | optBefore | optLimit
+)
+
+// arguments are the values of the options of a call. Pointers are nil without their option.
+type arguments struct {
+	given                               flags
+	ttl, keyTTL, delay, version         *uint64
+	fence                               *primitivepb.Fence
+	key, prefix, before                 *string
+	from, requestID, metadata           string
+	after                               Cursor
+	revision, lease                     int64
+	wait, leaseTime, lockDelay, visible time.Duration
+	limit, count, permits, permitLimit  int
+	maxDeliveries, priority             int
+}
+
+func (a *arguments) has(flag flags) bool { return a.given&flag != 0 }
+
+func pointer[T any](value T) *T { return &value }
+
+func plainOption(name string, flag flags, apply func(*arguments)) Option {
+	return Option{name: name, flag: flag, apply: apply}
+}
+
+func timeOption(name string, flag flags, d time.Duration, apply func(*arguments)) Option {
+	return Option{name: name, flag: flag, apply: apply, duration: d}
+}
+
+func numberOption(name string, flag flags, n int, apply func(*arguments)) Option {
+	return Option{name: name, flag: flag, apply: apply, number: n}
+}
+
+// TTL removes the written data after a time.
+func TTL(d time.Duration) Option {
+	return timeOption("TTL", optTTL, d, func(a *arguments) { a.ttl = pointer(millis(d)) })
+}
+
+// KeyTTL removes the key of a hash with all its fields after a time.
+func KeyTTL(d time.Duration) Option {
+	return timeOption("KeyTTL", optKeyTTL, d, func(a *arguments) { a.keyTTL = pointer(millis(d)) })
+}
+
+// IfVersion makes a write fail with [ErrConflict] unless the data has this version. With 0, there must be no data.
+func IfVersion(version uint64) Option {
+	return plainOption("IfVersion", optIfVersion, func(a *arguments) { a.version = &version })
+}
+
+// IfAbsent makes a write fail with [ErrAlreadyExists] if one of its fields exists.
+func IfAbsent() Option { return plainOption("IfAbsent", optIfAbsent, nil) }
+
+// IfFence makes a write fail with [ErrNotHeld] if the primitive has accepted a write with a greater fencing token of
+// this lock. Each partition of a primitive remembers its own greatest token.
+func IfFence(lock string, fence uint64) Option {
+	return plainOption("IfFence", optIfFence, func(a *arguments) { a.fence = &primitivepb.Fence{Lock: lock, Fence: fence} })
+}
+
+// Key selects one key, element or object name, or for a lock one request ID.
+func Key(key string) Option { return plainOption("Key", optKey, func(a *arguments) { a.key = &key }) }
+
+// Prefix selects the keys with a prefix.
+func Prefix(prefix string) Option {
+	return plainOption("Prefix", optPrefix, func(a *arguments) { a.prefix = &prefix })
+}
+
+// From selects this key and greater ones.
+func From(key string) Option {
+	return plainOption("From", optFrom, func(a *arguments) { a.from = key })
+}
+
+// Before selects the keys that are less than this one.
+func Before(key string) Option {
+	return plainOption("Before", optBefore, func(a *arguments) { a.before = &key })
+}
+
+// Limit ends a listing after n elements. 0 means no limit.
+func Limit(n int) Option {
+	return numberOption("Limit", optLimit, n, func(a *arguments) { a.limit = n })
+}
+
+// Reverse lists in descending order.
+func Reverse() Option { return plainOption("Reverse", optReverse, nil) }
+
+// After starts a watch after the cursor of an earlier watch of the same primitive.
+func After(cursor Cursor) Option {
+	return plainOption("After", optAfter, func(a *arguments) { a.after = cursor })
+}
+
+// Initial starts a watch with the existing data, as [Present] events. One [Synced] event follows them.
+func Initial() Option { return plainOption("Initial", optInitial, nil) }
+
+// AtRevision reads a keyspace as it was at a revision.
+func AtRevision(revision int64) Option {
+	return plainOption("AtRevision", optRevision, func(a *arguments) { a.revision = revision })
+}
+
+// AfterRevision starts the watch of a keyspace after a revision.
+func AfterRevision(revision int64) Option {
+	return plainOption("AfterRevision", optAfterRevision, func(a *arguments) { a.revision = revision })
+}
+
+// AttachTo removes a key of a keyspace when the lease with this ID ends.
+func AttachTo(lease int64) Option {
+	return plainOption("AttachTo", optAttachTo, func(a *arguments) { a.lease = lease })
+}
+
+// Wait limits the time for which a call waits for a lock or a message. With 0, it does not wait.
+func Wait(d time.Duration) Option {
+	return timeOption("Wait", optWait, d, func(a *arguments) { a.wait = min(d, forever) })
+}
+
+// LeaseTime sets how long a lock or a leadership outlasts a client that has failed: 100 ms (for an election, 1 second)
+// to 24 hours. Defaults to 15 seconds.
+func LeaseTime(d time.Duration) Option {
+	return timeOption("LeaseTime", optLeaseTime, d, func(a *arguments) { a.leaseTime = d })
+}
+
+// ManualRenewal leaves the renewal of a lock or lease to the program. The client then never releases it by itself.
+func ManualRenewal() Option { return plainOption("ManualRenewal", optManualRenewal, nil) }
+
+// RequestID replaces the random ID of an acquisition. With the ID of a current holder, the call recovers that grant and
+// its fencing token. The ID of an acquisition that has ended recently returns [ErrNotHeld].
+func RequestID(id string) Option {
+	return plainOption("RequestID", optRequestID, func(a *arguments) { a.requestID = id })
+}
+
+// Metadata describes the holder of a lock, or an object.
+func Metadata(text string) Option {
+	return plainOption("Metadata", optMetadata, func(a *arguments) { a.metadata = text })
+}
+
+// LockDelay keeps a lock unavailable for a time if it is lost instead of released: at most 10 minutes.
+func LockDelay(d time.Duration) Option {
+	return timeOption("LockDelay", optLockDelay, d, func(a *arguments) { a.lockDelay = d })
+}
+
+// Shared acquires a read lock, which other readers can hold at the same time.
+func Shared() Option { return plainOption("Shared", optShared, nil) }
+
+// Permits sets the number of permits to acquire from a semaphore. Defaults to 1.
+func Permits(n int) Option {
+	return numberOption("Permits", optPermits, n, func(a *arguments) { a.permits = n })
+}
+
+// PermitLimit sets the number of permits that can be in use at once, for a semaphore that was not configured.
+func PermitLimit(n int) Option {
+	return numberOption("PermitLimit", optPermitLimit, n, func(a *arguments) { a.permitLimit = n })
+}
+
+// Count sets the maximum number of messages or values to take at once. Defaults to 1.
+func Count(n int) Option {
+	return numberOption("Count", optCount, n, func(a *arguments) { a.count = n })
+}
+
+// Visibility sets the time after which a message is delivered again unless it is acknowledged. Defaults to 30 seconds.
+func Visibility(d time.Duration) Option {
+	return timeOption("Visibility", optVisibility, d, func(a *arguments) { a.visible = d })
+}
+
+// MaxDeliveries turns messages into dead letters after n failed deliveries. Defaults to the limit of the queue.
+func MaxDeliveries(n int) Option {
+	return numberOption("MaxDeliveries", optMaxDeliveries, n, func(a *arguments) { a.maxDeliveries = n })
+}
+
+// Priority sets the priority of messages: 0 to 255. Higher priorities are delivered first.
+func Priority(n int) Option {
+	return numberOption("Priority", optPriority, n, func(a *arguments) { a.priority = n })
+}
+
+// Delay holds a message back for a time.
+func Delay(d time.Duration) Option {
+	return timeOption("Delay", optDelay, d, func(a *arguments) { a.delay = pointer(millis(d)) })
+}
+
+// ToFront adds values at the front instead of the end.
+func ToFront() Option { return plainOption("ToFront", optToFront, nil) }
+
+// FromBack takes values from the end instead of the front.
+func FromBack() Option { return plainOption("FromBack", optFromBack, nil) }

@@ -1,0 +1,163 @@
+package synod
+
+import (
+	"cmp"
+	"crypto/x509"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pod"
+)
+
+// ConnectOption is a setting for [Connect]. It overrides its environment variable.
+type ConnectOption func(*settings)
+
+type settings struct {
+	addresses                     []string
+	direct                        bool // The addresses replace discovery.
+	controller                    string
+	controllerCA, ca              []byte
+	token, tokenFile              string
+	namespace, group, application string
+	timeout                       time.Duration
+}
+
+// WithAddresses connects to these nodes, each as "host:port", instead of those that the controller names. One address
+// is enough, also that of the group's Service. With a token or [WithController], the controller still provides the CA
+// certificate and the grant.
+func WithAddresses(addresses ...string) ConnectOption {
+	return func(s *settings) { s.addresses, s.direct = addresses, true }
+}
+
+// WithController sets the address of the controller: "https://host:port", or "host:port" without TLS. Defaults to
+// SYNOD_CONTROLLER, to the operator in a pod, and to synod dev elsewhere.
+func WithController(address string) ConnectOption {
+	return func(s *settings) { s.controller = address }
+}
+
+// WithControllerCA sets the CA certificates that verify the controller. Defaults to the file SYNOD_CONTROLLER_CA, or
+// in a pod to the certificate that the operator publishes.
+func WithControllerCA(pem []byte) ConnectOption { return func(s *settings) { s.controllerCA = pem } }
+
+// WithCA sets the CA certificates that verify the nodes. Defaults to the file SYNOD_CA, or to those that the controller
+// provides.
+func WithCA(pem []byte) ConnectOption { return func(s *settings) { s.ca = pem } }
+
+// WithToken sets the ServiceAccount token for the controller. Defaults to SYNOD_TOKEN.
+func WithToken(token string) ConnectOption { return func(s *settings) { s.token = token } }
+
+// WithTokenFile reads the token from a file, for each call to the controller. Defaults to SYNOD_TOKEN_FILE, or in a pod
+// to /var/run/secrets/synod.dev/token.
+func WithTokenFile(path string) ConnectOption { return func(s *settings) { s.tokenFile = path } }
+
+// WithNamespace sets the namespace of the group. Defaults to SYNOD_NAMESPACE, the pod's namespace, or "default".
+func WithNamespace(name string) ConnectOption { return func(s *settings) { s.namespace = name } }
+
+// WithGroup sets the group, as "name" or "namespace/name". Defaults to SYNOD_GROUP, or the only group of the namespace.
+func WithGroup(name string) ConnectOption { return func(s *settings) { s.group = name } }
+
+// WithApplication sets the application to which the primitives belong. Defaults to SYNOD_APPLICATION, or "default".
+func WithApplication(name string) ConnectOption { return func(s *settings) { s.application = name } }
+
+// WithTimeout limits calls whose context has no deadline, including their retries: 1 ms to 24 hours. Defaults to
+// SYNOD_TIMEOUT, or 10 seconds. The time for which a call waits for a lock or a message does not count.
+func WithTimeout(timeout time.Duration) ConnectOption {
+	return func(s *settings) { s.timeout = timeout }
+}
+
+// readSettings applies the options, then the environment, then the defaults. Without a controller in the result, the
+// client uses only the addresses.
+func readSettings(options []ConnectOption) (*settings, *Error) {
+	s := &settings{}
+	for _, option := range options {
+		option(s)
+	}
+	s.application = cmp.Or(s.application, os.Getenv("SYNOD_APPLICATION"), "default")
+	s.group = cmp.Or(s.group, os.Getenv("SYNOD_GROUP"))
+	if namespace, name, ok := strings.Cut(s.group, "/"); ok {
+		s.namespace, s.group = namespace, name
+	}
+	s.namespace = cmp.Or(s.namespace, os.Getenv("SYNOD_NAMESPACE"))
+	return s, cmp.Or(
+		s.checkAddresses(), s.readTimeout(), s.findController(),
+		readCA(&s.ca, "SYNOD_CA"), readCA(&s.controllerCA, "SYNOD_CONTROLLER_CA"),
+	)
+}
+
+func (s *settings) checkAddresses() *Error {
+	if s.direct && len(s.addresses) == 0 {
+		return errorf(ErrInvalid, "the list of addresses is empty: name at least one node")
+	}
+	for _, address := range s.addresses {
+		if !isHostPort(address) {
+			return errorf(ErrInvalid, "invalid address %q: use \"host:port\"", address)
+		}
+	}
+	return nil
+}
+
+func isHostPort(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	number, _ := strconv.ParseUint(port, 10, 32)
+	return err == nil && host != "" && !strings.ContainsAny(host, "/ ?#") && number >= 1 && number <= 65535
+}
+
+func (s *settings) readTimeout() *Error {
+	if s.timeout == 0 {
+		text := cmp.Or(os.Getenv("SYNOD_TIMEOUT"), "10s")
+		var err error
+		if s.timeout, err = time.ParseDuration(text); err != nil {
+			return errorf(ErrInvalid, "SYNOD_TIMEOUT is %q: use a duration such as 10s", text)
+		}
+	}
+	if s.timeout < time.Millisecond || s.timeout > 24*time.Hour {
+		return errorf(ErrInvalid, "the timeout is %v: use 1ms to 24h", s.timeout)
+	}
+	return nil
+}
+
+func (s *settings) findController() *Error {
+	if s.token == "" && s.tokenFile == "" {
+		s.token, s.tokenFile = os.Getenv("SYNOD_TOKEN"), os.Getenv("SYNOD_TOKEN_FILE")
+	}
+	_, err := os.Stat(pod.TokenFile)
+	hasPodToken := err == nil
+	if hasPodToken {
+		s.tokenFile = cmp.Or(s.tokenFile, pod.TokenFile)
+	}
+	if s.direct && s.controller == "" && s.token == "" && s.tokenFile == "" {
+		return nil
+	}
+	namespace, err := os.ReadFile(filepath.Join(pod.Directory, "namespace"))
+	s.namespace = cmp.Or(s.namespace, strings.TrimSpace(string(namespace)), "default")
+	s.controller = cmp.Or(s.controller, os.Getenv("SYNOD_CONTROLLER"))
+	switch {
+	case s.controller != "":
+	case err == nil:
+		s.controller = "https://synod-controller.synod-system:5679"
+	case hasPodToken:
+		return errorf(ErrInvalid, "the pod has no ServiceAccount files in %q: set automountServiceAccountToken, "+
+			"or SYNOD_CONTROLLER, SYNOD_CONTROLLER_CA and SYNOD_NAMESPACE", pod.Directory)
+	default:
+		s.controller = "http://127.0.0.1:5679"
+	}
+	return nil
+}
+
+// readCA checks the certificates, after reading them from the file that a variable names if there are none.
+func readCA(pem *[]byte, variable string) *Error {
+	if path := os.Getenv(variable); *pem == nil && path != "" {
+		var err error
+		if *pem, err = os.ReadFile(path); err != nil {
+			return errorf(ErrInvalid, "cannot read %s: %w", variable, err)
+		}
+	}
+	if *pem != nil && !x509.NewCertPool().AppendCertsFromPEM(*pem) {
+		return errorf(ErrInvalid, "no CA certificate found for %s: provide PEM-encoded certificates", variable)
+	}
+	return nil
+}
