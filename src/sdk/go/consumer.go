@@ -156,7 +156,8 @@ func (c *Consumer[V]) Fetch(ctx context.Context, options ...Option) ([]*Delivery
 	return result(o, decodeEach(o, response.Deliveries, c.delivered(o)))
 }
 
-// Consume delivers messages as they arrive, as [Queue.Consume] does. Options: [Count].
+// Consume delivers messages as they arrive, as [Queue.Consume] does. If the consumer does not exist, the subscription
+// ends with [ErrNotFound]. Options: [Count].
 func (c *Consumer[V]) Consume(ctx context.Context, options ...Option) (*Subscription[*Delivery[V]], error) {
 	o := c.stream.beginWrite(ctx, options, optCount)
 	request := &streampb.FetchRequest{Primitive: o.ref, Consumer: c.name, Count: o.responseCount()}

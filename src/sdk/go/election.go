@@ -51,7 +51,7 @@ func (l *Leadership) Term() uint64 { return l.term }
 
 // Resign leaves the election. It returns [ErrNotHeld] if the leadership was lost before.
 func (l *Leadership) Resign(ctx context.Context) error {
-	return cmp.Or(l.finish(errReleased), l.leave(ctx))
+	return l.giveBack(ctx, func(ctx context.Context, _ bool) error { return l.leave(ctx) })
 }
 
 func (l *Leadership) leave(ctx context.Context) error {

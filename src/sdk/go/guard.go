@@ -36,11 +36,10 @@ func (g *Guard) Fences() []uint64 { return slices.Clone(g.fences) }
 // RequestID returns the ID of the acquisition.
 func (g *Guard) RequestID() string { return g.requestID }
 
-// Release releases the lock. It returns [ErrNotHeld] if the lock was lost before. After another error, call it again,
-// or let the lease end.
+// Release releases the lock. It returns [ErrNotHeld] if the lock was lost before. After another error, also if the
+// context is done, the client tries again in the background.
 func (g *Guard) Release(ctx context.Context) error {
-	loss := g.finish(errReleased)
-	return cmp.Or(loss, g.release(ctx, loss != nil))
+	return g.giveBack(ctx, g.release)
 }
 
 // release ends the request in any state.

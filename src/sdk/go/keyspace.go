@@ -122,20 +122,30 @@ func (k *Keyspace[V]) Get(ctx context.Context, key string, options ...Option) (K
 // Options: [Prefix], [From], [Before], [Limit], [AtRevision], and for up to 100,000 keys [Reverse].
 func (k *Keyspace[V]) Range(ctx context.Context, options ...Option) iter.Seq2[KeyValue[V], error] {
 	o := k.begin(ctx, options, optRange|optRevision|optReverse)
+	return listing(o, o.rangeSource(false), k.keyValue)
+}
+
+// Keys is like Range without the values.
+func (k *Keyspace[V]) Keys(ctx context.Context, options ...Option) iter.Seq2[string, error] {
+	o := k.begin(ctx, options, optRange|optRevision|optReverse)
+	return listing(o, o.rangeSource(true), func(_ *operation, kv *etcdpb.KeyValue) string { return string(kv.Key) })
+}
+
+func (o *operation) rangeSource(keysOnly bool) func(*operation) iter.Seq2[*etcdpb.KeyValue, error] {
 	type position struct {
 		key      []byte
 		revision int64
 	}
 	start, end := o.keyRange()
 	page := func(o *operation, at position) ([]*etcdpb.KeyValue, position, bool) {
-		request := &etcdpb.RangeRequest{Key: at.key, RangeEnd: end, Revision: at.revision, Limit: int64(o.limit)}
+		request := &etcdpb.RangeRequest{Key: at.key, RangeEnd: end, Revision: at.revision, Limit: int64(o.limit), KeysOnly: keysOnly}
 		if o.has(optReverse) {
 			request.SortOrder = etcdpb.RangeRequest_DESCEND
 		}
 		response := o.readRange(request)
 		return response.Kvs, position{response.NextKey, cmp.Or(at.revision, response.Revision)}, len(response.NextKey) > 0
 	}
-	return listing(o, paged(position{start, o.revision}, page), k.keyValue)
+	return paged(position{start, o.revision}, page)
 }
 
 // Count returns the number of keys. Options: [Prefix], [From], [Before], [AtRevision].

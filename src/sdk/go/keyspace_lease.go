@@ -1,7 +1,6 @@
 package synod
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -40,7 +39,7 @@ func (l *Lease) ID() int64 { return l.id }
 
 // Revoke ends the lease, and removes its keys. It returns [ErrNotHeld] if the lease was lost before.
 func (l *Lease) Revoke(ctx context.Context) error {
-	return cmp.Or(l.finish(errReleased), l.keyspace.revokeLease(ctx, l.id))
+	return l.giveBack(ctx, func(ctx context.Context, _ bool) error { return l.keyspace.revokeLease(ctx, l.id) })
 }
 
 func (l *Lease) renewOnce(ctx context.Context) (sent time.Time, err error) {

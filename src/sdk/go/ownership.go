@@ -1,6 +1,7 @@
 package synod
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -79,6 +80,17 @@ func (h *ownership) keep(giveUp func(ctx context.Context, closed bool)) {
 			giveUp(context.Background(), cause == error(closed))
 		}
 	})
+}
+
+// giveBack ends the ownership for the program. A deferred call often has a context that is done, so a failed release is
+// repeated in the background.
+func (h *ownership) giveBack(ctx context.Context, release func(ctx context.Context, lost bool) error) error {
+	loss := h.finish(errReleased)
+	err := release(ctx, loss != nil)
+	if err != nil {
+		h.client.spawn(func() { _ = release(context.Background(), loss != nil) })
+	}
+	return cmp.Or(loss, err)
 }
 
 // finish ends the ownership, unless it has ended. It returns the reason of a loss.

@@ -16,7 +16,7 @@ type retry struct {
 	deadline time.Time
 	patience time.Duration // For the next attempt. It grows, so that slow calls can complete.
 	delay    time.Duration
-	rejected int    // Attempts that a node has rejected for their grant.
+	rejected int    // Attempts that a node has rejected although their grant was fresh.
 	last     *Error // The most telling failure so far.
 }
 
@@ -48,14 +48,14 @@ func (r *retry) after(used route, e *Error) *Error {
 	}
 	switch router := r.client.router; {
 	case e.Code == ErrUnauthenticated && used.node != nil && router.controller != nil && r.rejected < 3:
-		r.rejected++
 		ctx, cancel := context.WithDeadline(r.ctx, r.deadline)
 		defer cancel()
 		if failure := router.grants.renew(ctx, used.grant); failure != nil {
-			r.rejected--
 			if e = failure; !e.transient() {
 				return e
 			}
+		} else if used.grant == nil || time.Now().Before(used.grant.renewAt) {
+			r.rejected++
 		}
 	case e.Code == ErrTimeout && e.final, e.Code == ErrLocked && !e.final:
 	case e.transient() && !e.final:

@@ -1,0 +1,139 @@
+package synod_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	synod "github.com/synod-dev/synod/src/sdk/go"
+)
+
+// run gives an example a client.
+func run(example func(context.Context, *synod.Client) error) {
+	ctx := context.Background()
+	client, err := synod.Connect(ctx, synod.WithApplication("examples"))
+	if err != nil {
+		log.Panic(err)
+	}
+	defer client.Close()
+	if err := example(ctx, client); err != nil {
+		fmt.Println(err)
+	}
+}
+
+func ExampleMapOf() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		type User struct{ City string }
+		users := synod.MapOf(client, "users", synod.JSON[User]())
+		if _, err := users.Put(ctx, "alice", User{City: "Oslo"}); err != nil {
+			return err
+		}
+		for entry, err := range users.Entries(ctx, synod.Prefix("a")) {
+			if err != nil {
+				return err
+			}
+			fmt.Println(entry.Key, entry.Value.City)
+		}
+		return nil
+	})
+	// Output: alice Oslo
+}
+
+func ExampleLock_Acquire() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		guard, err := client.Lock("deploy").Acquire(ctx, synod.Wait(5*time.Second))
+		if err != nil {
+			return err
+		}
+		defer guard.Release(ctx)
+
+		work := guard.Context(ctx) // canceled if the lock is lost
+		release := synod.ValueOf(client, "release", synod.Text)
+		_, err = release.Set(work, "v2", synod.IfFence("deploy", guard.Fence()))
+
+		fmt.Println(guard.Held())
+		return err
+	})
+	// Output: true
+}
+
+func ExampleElection_Campaign() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		leadership, err := client.Election("scheduler").Campaign(ctx, "worker-1")
+		if err != nil {
+			return err
+		}
+		fmt.Println("leading:", leadership.Held())
+		return leadership.Resign(ctx)
+	})
+	// Output: leading: true
+}
+
+func ExampleMap_Watch() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		prices := synod.MapOf(client, "prices", synod.Int)
+		if _, err := prices.Put(ctx, "apple", 3); err != nil {
+			return err
+		}
+
+		watcher, err := prices.Watch(ctx, synod.Initial())
+		if err != nil {
+			return err
+		}
+		for event, err := range watcher.All() {
+			if err != nil {
+				return err
+			}
+			if event.Change == synod.Synced {
+				break
+			}
+			fmt.Println(event.Change, event.Key, event.Value)
+		}
+		return nil
+	})
+	// Output: present apple 3
+}
+
+func ExampleQueue_Consume() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		jobs := synod.QueueOf(client, "jobs", synod.Text)
+		if _, err := jobs.PushAll(ctx, []string{"resize", "stop"}); err != nil {
+			return err
+		}
+
+		messages, err := jobs.Consume(ctx, synod.Visibility(time.Minute))
+		if err != nil {
+			return err
+		}
+		for message, err := range messages.All() {
+			if err != nil {
+				return err
+			}
+			fmt.Println(message.Value)
+			if err := message.Ack(ctx); err != nil || message.Value == "stop" {
+				return err
+			}
+		}
+		return nil
+	})
+	// Output:
+	// resize
+	// stop
+}
+
+func ExampleError() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		err := client.Counter("stock").CompareAndSet(ctx, 5, 4)
+		var failure *synod.Error
+		switch {
+		case errors.Is(err, synod.ErrConflict):
+			fmt.Println("the stock has changed")
+		case errors.As(err, &failure) && failure.MayHaveHappened:
+			fmt.Println("read the stock before another attempt")
+		}
+		return nil
+	})
+	// Output: the stock has changed
+}

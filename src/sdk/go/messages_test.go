@@ -1,0 +1,104 @@
+package synod_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	synod "github.com/synod-dev/synod/src/sdk/go"
+	"github.com/synod-dev/synod/src/sdk/go/internal/expect"
+)
+
+func TestQueue(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	queue := synod.QueueOf(client, "jobs", synod.Text)
+	expect.OK(queue.Configure(ctx, synod.QueueConfig{MaxDeliveries: 2}))
+	events := expect.Must(queue.Watch(ctx))
+	expect.Equal(expect.Must(queue.PushAll(ctx, []string{"a", "b", "c"})), 3)
+	expect.OK(queue.Push(ctx, "urgent", synod.Priority(9)))
+	expect.Equal(expect.Must(events.Next()), "{pushed 3}")
+	expect.Equal(expect.All(queue.Peek(ctx, synod.Limit(2))), "[{urgent 0 9} {a 0 0}]")
+	for deliveries := 1; deliveries <= 2; deliveries++ {
+		message := expect.Must(queue.Receive(ctx))[0]
+		expect.Equal(message.Deliveries, deliveries)
+		expect.OK(message.Extend(ctx, time.Hour))
+		expect.OK(message.Reject(ctx))
+		expect.Is(message.Ack(ctx), synod.ErrNotHeld)
+	}
+	expect.Equal(expect.All(queue.DeadLetters(ctx))[0].Value, "urgent")
+	expect.Equal(expect.Must(queue.Redrive(ctx)), 1)
+	expect.Equal(expect.Must(queue.Pop(ctx, synod.Count(2))), "[urgent a]")
+	value, _, err := queue.Move(ctx, "other")
+	expect.Equal(expect.Must(value, err), "b")
+	expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Ready: 1})
+	expect.Equal(expect.Must(queue.Clear(ctx)), 1)
+	expect.Equal(expect.Must(queue.Receive(ctx, synod.Wait(50*time.Millisecond))), "[]")
+	expect.OK(queue.Push(ctx, "late", synod.Delay(200*time.Millisecond)))
+	expect.OK(expect.Must(queue.Receive(ctx, synod.Wait(expect.Patience)))[0].Ack(ctx))
+}
+
+func TestConsumeHoldsOnlyItsCountAndWithdrawsOnClose(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	queue := synod.QueueOf(client, "jobs", synod.Int)
+	expect.Must(queue.PushAll(ctx, []int64{0, 1, 2, 3, 4}))
+	messages := expect.Must(queue.Consume(ctx, synod.Count(2), synod.Visibility(time.Hour)))
+	for i := range 5 {
+		message := expect.Must(messages.Next())
+		expect.Equal(message.Value, i)
+		expect.True(expect.Must(queue.Status(ctx)).Received <= 2)
+		expect.OK(message.Ack(ctx))
+	}
+	expect.Eventually(func() bool { return expect.Must(queue.Status(ctx)).Waiting == 1 })
+	messages.Close()
+	expect.Eventually(func() bool { return expect.Must(queue.Status(ctx)).Waiting == 0 })
+}
+
+func TestUndecodableMessagesAreNotLost(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	texts, numbers := synod.QueueOf(client, "q", synod.Text), synod.QueueOf(client, "q", synod.Int)
+	expect.Must(texts.PushAll(ctx, []string{"x", "1", "y", "z", "2"}))
+	values, err := numbers.Pop(ctx, synod.Count(3))
+	var rejected *synod.DecodeError
+	expect.True(errors.As(err, &rejected), err)
+	expect.Equal([]any{values, rejected.Data}, []any{"[1]", [][]byte{[]byte("x"), []byte("y")}})
+	messages := expect.Must(numbers.Consume(ctx))
+	expect.Is(expect.Err(messages.Next()), synod.ErrInvalid)
+	expect.Equal(expect.Must(messages.Next()).Value, 2)
+}
+
+func TestStream(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	stream := synod.StreamOf(client, "orders", synod.Text)
+	expect.OK(stream.Configure(ctx, synod.StreamConfig{Subjects: []string{"orders.>"}, MaxAge: time.Hour}))
+	expect.Equal(expect.Must(stream.Config(ctx)).MaxAge, time.Hour)
+	events := expect.Must(stream.Watch(ctx))
+	expect.Equal(expect.Must(stream.Publish(ctx, "orders.eu", "book")), 1)
+	expect.Is(expect.Err(stream.Publish(ctx, "orders.eu", "pen", synod.IfVersion(0))), synod.ErrConflict)
+	lamp := []synod.Publication[string]{{Subject: "orders.us", Value: "lamp", ID: "1", Headers: []synod.Header{{Name: "a", Value: "b"}}}}
+	expect.Equal(expect.Must(stream.PublishAll(ctx, lamp)), "[{2 false}]")
+	expect.Equal(expect.Must(stream.PublishAll(ctx, lamp)), "[{2 true}]")
+	expect.Equal(expect.Must(stream.Last(ctx, "orders.us")).Headers, "[{a b}]")
+	expect.Equal(expect.All(stream.Messages(ctx, 0, "orders.eu"))[0].Value, "book")
+	expect.Equal(expect.Must(events.Next()), synod.StreamEvent{Change: synod.Appended, Count: 1, Sequence: 1})
+
+	expect.Is(expect.Err(stream.Consumer("billing").Fetch(ctx)), synod.ErrNotFound)
+	expect.Is(expect.Err(expect.Must(stream.Consumer("billing").Consume(ctx)).Next()), synod.ErrNotFound)
+	consumer := expect.Must(stream.CreateConsumer(ctx, "billing", synod.ConsumerConfig{AckWait: time.Hour}))
+	fetched := expect.Must(consumer.Fetch(ctx, synod.Count(5), synod.Wait(time.Second)))
+	expect.Equal(expect.Must(consumer.Info(ctx)).Pending, 2)
+	expect.OK(fetched[0].Extend(ctx))
+	expect.OK(fetched[0].Ack(ctx))
+	expect.OK(fetched[1].Reject(ctx))
+	pushed := expect.Must(expect.Must(consumer.Consume(ctx)).Next())
+	expect.Equal([]any{pushed.Value, pushed.Deliveries}, "[lamp 2]")
+	expect.OK(pushed.Fail(ctx))
+	expect.OK(consumer.Delete(ctx))
+	expect.True(expect.Must(stream.Remove(ctx, 1)))
+	expect.Is(expect.Err(stream.Get(ctx, 1)), synod.ErrNotFound)
+	expect.Equal(expect.Must(stream.Purge(ctx, synod.Purge{})), 1)
+	expect.Equal(expect.Must(stream.Info(ctx)).LastSequence, 2)
+}
