@@ -20,9 +20,10 @@ lint: ## Check formatting, scripts, dependencies and lints (needs micromamba).
 doc: ## Build the documentation and check its links.
 	.ci/run rustdoc
 
-generate: ## Generate the custom resource definitions and the reference of the primitive types.
+generate: ## Generate the custom resource definitions, the reference of the primitive types, and the messages of the SDKs.
 	cargo xtask crds
 	cargo xtask reference
+	for language in go python typescript; do src/sdk/$$language/generate || exit; done
 
 dev: ## Run the sample group on this host.
 	cargo run --profile quick --no-default-features -- dev config/samples/partitiongroup.yaml

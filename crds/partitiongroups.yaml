@@ -97,35 +97,55 @@ spec:
                 description: Limits of each partition. They can change on a running group.
                 properties:
                   historyBytes:
-                    description: Maximum size of the changes that each partition keeps for watchers that lag, in bytes. Changes older than 10 seconds use at most 16 MiB of it. 1048576 (1 MiB) to 1073741824 (1 GiB). Defaults to 134217728 (128 MiB).
+                    description: Maximum size of the changes that each partition keeps for watchers that lag, in bytes. Changes older than 10 seconds use at most 16 MiB of it. 1048576 (1 MiB) to 1073741824 (1 GiB). Defaults to 134217728 (128 MiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1073741824
                     minimum: 1048576
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 1Mi to 1Gi'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 1073741824.0)
                   historyChanges:
                     description: Maximum number of changes that each partition keeps for watchers that lag. 1000 to 10000000. Defaults to 1000000.
                     maximum: 10000000
                     minimum: 1000
                     type: integer
                   keyBytes:
-                    description: Maximum size of a map key or set element, in bytes. 64 to 65536. Defaults to 4096.
+                    description: Maximum size of a map key or set element, in bytes. 64 to 65536. Defaults to 4096. Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 65536
                     minimum: 64
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 64 to 64Ki'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 64.0 && n <= 65536.0)
                   objectBytes:
-                    description: Maximum size of the objects of each partition, in bytes. Their content is on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Each replica needs up to 7 times as much disk space, because its log and its snapshots contain the objects too.
+                    description: Maximum size of the objects of each partition, in bytes. Their content is on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Each replica needs up to 7 times as much disk space, because its log and its snapshots contain the objects too. Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1099511627776
                     minimum: 1048576
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 1Mi to 1Ti'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 1099511627776.0)
                   requestBytes:
-                    description: Maximum size of an encoded request, in bytes. 65536 to 6291456 (6 MiB). Defaults to 1572864 (1.5 MiB).
+                    description: Maximum size of an encoded request, in bytes. 65536 to 6291456 (6 MiB). Defaults to 1572864 (1.5 MiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 6291456
                     minimum: 65536
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 64Ki to 6Mi'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 65536.0 && n <= 6291456.0)
                   sessionResultBytes:
-                    description: Maximum size of the results that each session keeps until its client acknowledges them, in bytes. 4194304 (4 MiB) to 268435456 (256 MiB). Defaults to 16777216 (16 MiB).
+                    description: Maximum size of the results that each session keeps until its client acknowledges them, in bytes. 4194304 (4 MiB) to 268435456 (256 MiB). Defaults to 16777216 (16 MiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 268435456
                     minimum: 4194304
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 4Mi to 256Mi'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 4194304.0 && n <= 268435456.0)
                   sessionResults:
                     description: 'Deprecated, and has no effect: use `sessionResultBytes`. 16 to 1000000.'
                     maximum: 1000000
@@ -137,20 +157,28 @@ spec:
                     minimum: 2
                     type: integer
                   stateBytes:
-                    description: 'Maximum size of the state of each partition, in bytes: of all keys and values, with 64 bytes for each. Beyond it, writes that add data are rejected; reads and deletes continue. 16777216 (16 MiB) to 68719476736 (64 GiB). Defaults to half of the pod''s memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB).'
+                    description: 'Maximum size of the state of each partition, in bytes: of all keys and values, with 64 bytes for each. Beyond it, writes that add data are rejected; reads and deletes continue. 16777216 (16 MiB) to 68719476736 (64 GiB). Defaults to half of the pod''s memory limit after `historyBytes` is subtracted, and at most 2147483648 (2 GiB). Can have a unit, for example `64Ki` or `100MB`.'
                     maximum: 68719476736
                     minimum: 16777216
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 16Mi to 64Gi'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 16777216.0 && n <= 68719476736.0)
                   transactionOperations:
                     description: Maximum number of operations in a transaction. 1 to 10000. Defaults to 128.
                     maximum: 10000
                     minimum: 1
                     type: integer
                   valueBytes:
-                    description: Maximum size of a value, in bytes. At least 1024, and at least 1024 less than `requestBytes` minus `keyBytes`. Defaults to 1048576 (1 MiB).
+                    description: Maximum size of a value, in bytes. At least 1024, and at least 1024 less than `requestBytes` minus `keyBytes`. Defaults to 1048576 (1 MiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 6291456
                     minimum: 1024
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 1Ki to 6Mi'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1024.0 && n <= 6291456.0)
                   waiters:
                     description: Maximum number of waiters of a lock, and of candidates of an election. 1 to 1000000. Defaults to 10000.
                     maximum: 1000000
@@ -159,8 +187,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .requestBytes
-                  messageExpression: '''%d bytes are too few for the longest key and value: increase requestBytes to at least %d, or reduce valueBytes''.format([(has(self.requestBytes) ? self.requestBytes : 1572864), (has(self.keyBytes) ? self.keyBytes : 4096) + (has(self.valueBytes) ? self.valueBytes : 1048576) + 1024])'
-                  rule: '(has(self.requestBytes) ? self.requestBytes : 1572864) >= (has(self.keyBytes) ? self.keyBytes : 4096) + (has(self.valueBytes) ? self.valueBytes : 1048576) + 1024'
+                  messageExpression: '''%d bytes are too few for the longest key and value: increase requestBytes to at least %d, or reduce valueBytes''.format([(has(self.requestBytes) ? (self.requestBytes != string(self.requestBytes) ? int(self.requestBytes) : int(quantity(self.requestBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1572864), (has(self.keyBytes) ? (self.keyBytes != string(self.keyBytes) ? int(self.keyBytes) : int(quantity(self.keyBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 4096) + (has(self.valueBytes) ? (self.valueBytes != string(self.valueBytes) ? int(self.valueBytes) : int(quantity(self.valueBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1048576) + 1024])'
+                  rule: '(has(self.requestBytes) ? (self.requestBytes != string(self.requestBytes) ? int(self.requestBytes) : int(quantity(self.requestBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1572864) >= (has(self.keyBytes) ? (self.keyBytes != string(self.keyBytes) ? int(self.keyBytes) : int(quantity(self.keyBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 4096) + (has(self.valueBytes) ? (self.valueBytes != string(self.valueBytes) ? int(self.valueBytes) : int(quantity(self.valueBytes.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).asApproximateFloat())) : 1048576) + 1024'
               partitions:
                 description: Number of partitions. 1 to 1024, with protocol `Log` to 128; `partitions` times `replicas` must not exceed 4096. Immutable, because it determines the partition of each key. Each partition has its own leader, so more partitions allow more writes in parallel.
                 maximum: 1024
@@ -1136,16 +1164,24 @@ spec:
                         type: integer
                       logTailBytes:
                         default: 4194304
-                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB).
+                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB). Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 1073741824
                         minimum: 0
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 0 to 1Gi'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1073741824.0)
                       snapshotLogBytes:
                         default: 67108864
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory.
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 17179869184
                         minimum: 1048576
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 1Mi to 16Gi'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 17179869184.0)
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .electionTimeoutMs
@@ -1168,16 +1204,24 @@ spec:
                         type: integer
                       logTailBytes:
                         default: 4194304
-                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB).
+                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB). Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 1073741824
                         minimum: 0
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 0 to 1Gi'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1073741824.0)
                       snapshotLogBytes:
                         default: 67108864
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory.
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 17179869184
                         minimum: 1048576
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 1Mi to 16Gi'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 17179869184.0)
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .electionTimeoutMs
@@ -1200,16 +1244,24 @@ spec:
                         type: integer
                       logTailBytes:
                         default: 4194304
-                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB).
+                        description: Size of the log that stays in memory after a snapshot, in bytes, so that followers that lag slightly do not need the whole snapshot. 0 to 1073741824 (1 GiB). Defaults to 4194304 (4 MiB). Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 1073741824
                         minimum: 0
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 0 to 1Gi'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1073741824.0)
                       snapshotLogBytes:
                         default: 67108864
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory.
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 17179869184
                         minimum: 1048576
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 1Mi to 16Gi'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1048576.0 && n <= 17179869184.0)
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .electionTimeoutMs
@@ -1452,15 +1504,15 @@ spec:
                       rule: self.matches('^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$')
                   size:
                     default: 10Gi
-                    description: Size of each replica's volume, for example `10Gi`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink. New volumes have this size.
+                    description: Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage class allows it. They cannot shrink. New volumes have this size.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - messageExpression: '''"%s" is not a valid size: use a number with a unit, for example 10Gi''.format([self])'
-                      rule: self.matches('^[0-9]{1,15}([.][0-9]{1,3})?([KMGTPE]i|[kMGTPE])?$')
+                      rule: self.matches('^[0-9]{1,15}([.][0-9]{1,3})?( ?([KMGTPE]iB?|[kMGTPE]B?|KB))?$')
                     - messageExpression: '''%s is too small: use at least 1Gi''.format([self])'
-                      rule: '!self.matches(''^[0-9]{1,15}([.][0-9]{1,3})?([KMGTPE]i|[kMGTPE])?$'') || quantity(self).compareTo(quantity(''1Gi'')) >= 0'
+                      rule: '!self.matches(''^[0-9]{1,15}([.][0-9]{1,3})?( ?([KMGTPE]iB?|[kMGTPE]B?|KB))?$'') || quantity(self.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).compareTo(quantity(''1Gi'')) >= 0'
                   storageClassName:
                     description: StorageClass of the volumes. Defaults to the cluster's default StorageClass. Immutable.
                     maxLength: 253

@@ -143,10 +143,14 @@ spec:
                         minimum: 1
                         type: integer
                       maxBytes:
-                        description: Maximum total size of keys and values, in bytes. 1 to 1000000000000. Without this field, there is no limit.
+                        description: Maximum total size of keys and values, in bytes. 1 to 1000000000000. Without this field, there is no limit. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 1000000000000
                         minimum: 1
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 1 to 1T'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1.0 && n <= 1000000000000.0)
                       maxEntries:
                         description: Maximum number of entries. 1 to 1000000000000. Without this field, there is no limit.
                         maximum: 1000000000000
@@ -259,10 +263,14 @@ spec:
                         minimum: 1
                         type: integer
                       maxBytes:
-                        description: Maximum total size of keys and values, in bytes. 1 to 1000000000000. Without this field, there is no limit.
+                        description: Maximum total size of keys and values, in bytes. 1 to 1000000000000. Without this field, there is no limit. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 1000000000000
                         minimum: 1
-                        type: integer
+                        pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'the size is out of range: use 1 to 1T'
+                          rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 1.0 && n <= 1000000000000.0)
                       maxEntries:
                         description: Maximum number of entries. 1 to 1000000000000. Without this field, there is no limit.
                         maximum: 1000000000000
@@ -379,10 +387,14 @@ spec:
                     type: integer
                   maxBytes:
                     default: 0
-                    description: 'Maximum size of all messages in bytes, with 64 bytes for each. Defaults to 0: no limit.'
+                    description: 'Maximum size of all messages in bytes, with 64 bytes for each. Defaults to 0: no limit. Can have a unit, for example `64Ki` or `100MB`.'
                     maximum: 1000000000000
                     minimum: 0
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 0 to 1T'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1000000000000.0)
                   maxConsumers:
                     default: 1000
                     description: Maximum number of consumers. 1 to 1000. Defaults to 1000.
@@ -391,10 +403,14 @@ spec:
                     type: integer
                   maxMessageBytes:
                     default: 0
-                    description: 'Maximum size of a message in bytes. Defaults to 0: the limit of the group.'
+                    description: 'Maximum size of a message in bytes. Defaults to 0: the limit of the group. Can have a unit, for example `64Ki` or `100MB`.'
                     maximum: 1000000000000
                     minimum: 0
-                    type: integer
+                    pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'the size is out of range: use 0 to 1T'
+                      rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1000000000000.0)
                   maxMessages:
                     default: 0
                     description: 'Maximum number of messages. Defaults to 0: no limit.'

@@ -19,7 +19,7 @@ jobs:
       matrix:
         stages:
         - format scripts dependencies package clippy minimal rustdoc compat
-        - tests
+        - tests sdk
         - apiserver e2e
     steps:
     - uses: actions/checkout@v4

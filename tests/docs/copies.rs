@@ -13,16 +13,27 @@ fn readme_has_one_block_for_kubernetes() {
     assert_eq!(Page::read("README.md").blocks("bash").count(), 1, "tests/e2e/run runs all of them");
 }
 
+/// The checks of the other SDKs compare their pages with their examples.
 #[test]
-fn rust_blocks_are_parts_of_the_examples() {
-    let files = std::fs::read_dir(root().join("src/client/examples")).unwrap();
-    let examples: String = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap()).collect();
-    let examples: Vec<_> = examples.lines().map(str::trim).collect();
-    assert_eq!(Page::read("README.md").blocks("rust").count(), 1);
-    for page in pages::all() {
-        for part in page.blocks("rust").flat_map(|block| block.split("\n\n")) {
-            let part: Vec<_> = part.lines().map(str::trim).collect();
-            assert!(examples.windows(part.len()).any(|window| window == part), "{}: {part:#?}", page.name);
+fn rust_and_go_blocks_are_parts_of_the_examples() {
+    let rust =
+        std::fs::read_dir(root().join("src/client/examples")).unwrap().map(|file| file.unwrap().path());
+    let go = ["example_test.go", "examples/readme/main.go", "examples/readme/main_test.go"];
+    for (language, files) in
+        [("rust", rust.collect()), ("go", Vec::from(go.map(|file| root().join("src/sdk/go").join(file))))]
+    {
+        let examples: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
+        let examples: Vec<_> = examples.lines().map(str::trim).collect();
+        assert_eq!(Page::read("README.md").blocks(language).count(), 1);
+        for page in pages::all() {
+            for part in page.blocks(language).flat_map(|block| block.split("\n\n")) {
+                let part: Vec<_> = part.lines().map(str::trim).collect();
+                assert!(
+                    examples.windows(part.len()).any(|window| window == part),
+                    "{}: {part:#?}",
+                    page.name
+                );
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
-const LANGUAGES: [&str; 7] = ["bash", "console", "json", "rust", "sh", "text", "yaml"];
+const LANGUAGES: [&str; 10] = ["bash", "console", "go", "json", "python", "rust", "sh", "text", "ts", "yaml"];
 
 /// A Markdown file.
 #[derive(Default)]
