@@ -1266,6 +1266,7 @@ type PutObjectRequest struct {
 	state         protoimpl.MessageState   `protogen:"open.v1"`
 	Object        *objectspb.CommitRequest `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
 	Data          []byte                   `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	Last          bool                     `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1312,6 +1313,13 @@ func (x *PutObjectRequest) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *PutObjectRequest) GetLast() bool {
+	if x != nil {
+		return x.Last
+	}
+	return false
 }
 
 type GetObjectRequest struct {
@@ -2143,10 +2151,11 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.synod.lock.v1.ModeR\x04modeB\x0e\n" +
 	"\f_max_wait_ms\",\n" +
 	"\x12AcquireAllResponse\x12\x16\n" +
-	"\x06fences\x18\x01 \x03(\x04R\x06fences\"_\n" +
+	"\x06fences\x18\x01 \x03(\x04R\x06fences\"s\n" +
 	"\x10PutObjectRequest\x127\n" +
 	"\x06object\x18\x01 \x01(\v2\x1f.synod.objects.v1.CommitRequestR\x06object\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"l\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\bR\x04last\"l\n" +
 	"\x10GetObjectRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"Y\n" +

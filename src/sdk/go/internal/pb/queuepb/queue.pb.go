@@ -472,6 +472,7 @@ type Message struct {
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Deliveries    uint32                 `protobuf:"varint,3,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
 	Priority      uint32                 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
+	DeadLetterId  uint64                 `protobuf:"varint,5,opt,name=dead_letter_id,json=deadLetterId,proto3" json:"dead_letter_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -534,10 +535,18 @@ func (x *Message) GetPriority() uint32 {
 	return 0
 }
 
+func (x *Message) GetDeadLetterId() uint64 {
+	if x != nil {
+		return x.DeadLetterId
+	}
+	return 0
+}
+
 type WithdrawRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	RequestId     string                          `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	SessionId     uint64                          `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,6 +593,13 @@ func (x *WithdrawRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *WithdrawRequest) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
 }
 
 type WithdrawResponse struct {
@@ -1226,6 +1242,66 @@ func (x *RedriveRequest) GetCount() uint64 {
 	return 0
 }
 
+type RedriveOneRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Discard       bool                            `protobuf:"varint,2,opt,name=discard,proto3" json:"discard,omitempty"`
+	DeadLetterId  uint64                          `protobuf:"varint,3,opt,name=dead_letter_id,json=deadLetterId,proto3" json:"dead_letter_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveOneRequest) Reset() {
+	*x = RedriveOneRequest{}
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveOneRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveOneRequest) ProtoMessage() {}
+
+func (x *RedriveOneRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveOneRequest.ProtoReflect.Descriptor instead.
+func (*RedriveOneRequest) Descriptor() ([]byte, []int) {
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RedriveOneRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *RedriveOneRequest) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+func (x *RedriveOneRequest) GetDeadLetterId() uint64 {
+	if x != nil {
+		return x.DeadLetterId
+	}
+	return 0
+}
+
 type RedriveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Moved         uint64                 `protobuf:"varint,1,opt,name=moved,proto3" json:"moved,omitempty"`
@@ -1236,7 +1312,7 @@ type RedriveResponse struct {
 
 func (x *RedriveResponse) Reset() {
 	*x = RedriveResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1324,7 @@ func (x *RedriveResponse) String() string {
 func (*RedriveResponse) ProtoMessage() {}
 
 func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[21]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1337,7 @@ func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
 func (*RedriveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{21}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RedriveResponse) GetMoved() uint64 {
@@ -1287,7 +1363,7 @@ type ClearRequest struct {
 
 func (x *ClearRequest) Reset() {
 	*x = ClearRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1375,7 @@ func (x *ClearRequest) String() string {
 func (*ClearRequest) ProtoMessage() {}
 
 func (x *ClearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[22]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1388,7 @@ func (x *ClearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearRequest.ProtoReflect.Descriptor instead.
 func (*ClearRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{22}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClearRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1331,7 +1407,7 @@ type ClearResponse struct {
 
 func (x *ClearResponse) Reset() {
 	*x = ClearResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1419,7 @@ func (x *ClearResponse) String() string {
 func (*ClearResponse) ProtoMessage() {}
 
 func (x *ClearResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[23]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1432,7 @@ func (x *ClearResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearResponse.ProtoReflect.Descriptor instead.
 func (*ClearResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{23}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClearResponse) GetRemoved() uint64 {
@@ -1377,7 +1453,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1389,7 +1465,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[24]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1402,7 +1478,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{24}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -1437,7 +1513,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1525,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[25]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1538,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{25}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchResponse) GetPosition() uint64 {
@@ -1510,7 +1586,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1522,7 +1598,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[26]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1535,7 +1611,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Event) GetEvent() isEvent_Event {
@@ -1753,7 +1829,7 @@ type Event_Pushed struct {
 
 func (x *Event_Pushed) Reset() {
 	*x = Event_Pushed{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1841,7 @@ func (x *Event_Pushed) String() string {
 func (*Event_Pushed) ProtoMessage() {}
 
 func (x *Event_Pushed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[27]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1854,7 @@ func (x *Event_Pushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Pushed.ProtoReflect.Descriptor instead.
 func (*Event_Pushed) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 0}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 0}
 }
 
 func (x *Event_Pushed) GetCount() uint64 {
@@ -1798,7 +1874,7 @@ type Event_Delivered struct {
 
 func (x *Event_Delivered) Reset() {
 	*x = Event_Delivered{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1810,7 +1886,7 @@ func (x *Event_Delivered) String() string {
 func (*Event_Delivered) ProtoMessage() {}
 
 func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[28]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1823,7 +1899,7 @@ func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Delivered.ProtoReflect.Descriptor instead.
 func (*Event_Delivered) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 1}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 1}
 }
 
 func (x *Event_Delivered) GetRequestId() string {
@@ -1849,7 +1925,7 @@ type Event_GaveUp struct {
 
 func (x *Event_GaveUp) Reset() {
 	*x = Event_GaveUp{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1861,7 +1937,7 @@ func (x *Event_GaveUp) String() string {
 func (*Event_GaveUp) ProtoMessage() {}
 
 func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[29]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1950,7 @@ func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_GaveUp.ProtoReflect.Descriptor instead.
 func (*Event_GaveUp) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 2}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 2}
 }
 
 func (x *Event_GaveUp) GetRequestId() string {
@@ -1892,7 +1968,7 @@ type Event_Cleared struct {
 
 func (x *Event_Cleared) Reset() {
 	*x = Event_Cleared{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +1980,7 @@ func (x *Event_Cleared) String() string {
 func (*Event_Cleared) ProtoMessage() {}
 
 func (x *Event_Cleared) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[30]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +1993,7 @@ func (x *Event_Cleared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Cleared.ProtoReflect.Descriptor instead.
 func (*Event_Cleared) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 3}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 3}
 }
 
 type Event_Expired struct {
@@ -1928,7 +2004,7 @@ type Event_Expired struct {
 
 func (x *Event_Expired) Reset() {
 	*x = Event_Expired{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2016,7 @@ func (x *Event_Expired) String() string {
 func (*Event_Expired) ProtoMessage() {}
 
 func (x *Event_Expired) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[31]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2029,7 @@ func (x *Event_Expired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Expired.ProtoReflect.Descriptor instead.
 func (*Event_Expired) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 4}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 4}
 }
 
 type Event_Popped struct {
@@ -1965,7 +2041,7 @@ type Event_Popped struct {
 
 func (x *Event_Popped) Reset() {
 	*x = Event_Popped{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2053,7 @@ func (x *Event_Popped) String() string {
 func (*Event_Popped) ProtoMessage() {}
 
 func (x *Event_Popped) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[32]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2066,7 @@ func (x *Event_Popped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Popped.ProtoReflect.Descriptor instead.
 func (*Event_Popped) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 5}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 5}
 }
 
 func (x *Event_Popped) GetCount() uint64 {
@@ -2009,7 +2085,7 @@ type Event_Received struct {
 
 func (x *Event_Received) Reset() {
 	*x = Event_Received{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2021,7 +2097,7 @@ func (x *Event_Received) String() string {
 func (*Event_Received) ProtoMessage() {}
 
 func (x *Event_Received) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[33]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2034,7 +2110,7 @@ func (x *Event_Received) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Received.ProtoReflect.Descriptor instead.
 func (*Event_Received) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 6}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 6}
 }
 
 func (x *Event_Received) GetCount() uint64 {
@@ -2053,7 +2129,7 @@ type Event_Acknowledged struct {
 
 func (x *Event_Acknowledged) Reset() {
 	*x = Event_Acknowledged{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2141,7 @@ func (x *Event_Acknowledged) String() string {
 func (*Event_Acknowledged) ProtoMessage() {}
 
 func (x *Event_Acknowledged) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[34]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2154,7 @@ func (x *Event_Acknowledged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Acknowledged.ProtoReflect.Descriptor instead.
 func (*Event_Acknowledged) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 7}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 7}
 }
 
 func (x *Event_Acknowledged) GetCount() uint64 {
@@ -2097,7 +2173,7 @@ type Event_Returned struct {
 
 func (x *Event_Returned) Reset() {
 	*x = Event_Returned{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2185,7 @@ func (x *Event_Returned) String() string {
 func (*Event_Returned) ProtoMessage() {}
 
 func (x *Event_Returned) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[35]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2198,7 @@ func (x *Event_Returned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Returned.ProtoReflect.Descriptor instead.
 func (*Event_Returned) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 8}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 8}
 }
 
 func (x *Event_Returned) GetCount() uint64 {
@@ -2140,7 +2216,7 @@ type Event_DelayEnded struct {
 
 func (x *Event_DelayEnded) Reset() {
 	*x = Event_DelayEnded{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2152,7 +2228,7 @@ func (x *Event_DelayEnded) String() string {
 func (*Event_DelayEnded) ProtoMessage() {}
 
 func (x *Event_DelayEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[36]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2165,7 +2241,7 @@ func (x *Event_DelayEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_DelayEnded.ProtoReflect.Descriptor instead.
 func (*Event_DelayEnded) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 9}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 9}
 }
 
 type Event_DeadLettered struct {
@@ -2177,7 +2253,7 @@ type Event_DeadLettered struct {
 
 func (x *Event_DeadLettered) Reset() {
 	*x = Event_DeadLettered{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2265,7 @@ func (x *Event_DeadLettered) String() string {
 func (*Event_DeadLettered) ProtoMessage() {}
 
 func (x *Event_DeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[37]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2278,7 @@ func (x *Event_DeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_DeadLettered.ProtoReflect.Descriptor instead.
 func (*Event_DeadLettered) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 10}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 10}
 }
 
 func (x *Event_DeadLettered) GetCount() uint64 {
@@ -2221,7 +2297,7 @@ type Event_Redriven struct {
 
 func (x *Event_Redriven) Reset() {
 	*x = Event_Redriven{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2309,7 @@ func (x *Event_Redriven) String() string {
 func (*Event_Redriven) ProtoMessage() {}
 
 func (x *Event_Redriven) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[38]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2322,7 @@ func (x *Event_Redriven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Redriven.ProtoReflect.Descriptor instead.
 func (*Event_Redriven) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 11}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 11}
 }
 
 func (x *Event_Redriven) GetCount() uint64 {
@@ -2265,7 +2341,7 @@ type Event_Discarded struct {
 
 func (x *Event_Discarded) Reset() {
 	*x = Event_Discarded{}
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2353,7 @@ func (x *Event_Discarded) String() string {
 func (*Event_Discarded) ProtoMessage() {}
 
 func (x *Event_Discarded) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_queue_v1_queue_proto_msgTypes[39]
+	mi := &file_synod_queue_v1_queue_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2366,7 @@ func (x *Event_Discarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Discarded.ProtoReflect.Descriptor instead.
 func (*Event_Discarded) Descriptor() ([]byte, []int) {
-	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{26, 12}
+	return file_synod_queue_v1_queue_proto_rawDescGZIP(), []int{27, 12}
 }
 
 func (x *Event_Discarded) GetCount() uint64 {
@@ -2340,18 +2416,21 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x0fReceiveResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.synod.queue.v1.MessageR\bmessages\x12\x18\n" +
 	"\awaiting\x18\x02 \x01(\bR\awaiting\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\x04R\bposition\"u\n" +
+	"\bposition\x18\x03 \x01(\x04R\bposition\"\x9b\x01\n" +
 	"\aMessage\x12\x18\n" +
 	"\areceipt\x18\x01 \x01(\x04R\areceipt\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1e\n" +
 	"\n" +
 	"deliveries\x18\x03 \x01(\rR\n" +
 	"deliveries\x12\x1a\n" +
-	"\bpriority\x18\x04 \x01(\rR\bpriority\"v\n" +
+	"\bpriority\x18\x04 \x01(\rR\bpriority\x12$\n" +
+	"\x0edead_letter_id\x18\x05 \x01(\x04R\fdeadLetterId\"\x95\x01\n" +
 	"\x0fWithdrawRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"3\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x03 \x01(\x04R\tsessionId\"3\n" +
 	"\x10WithdrawResponse\x12\x1f\n" +
 	"\vwas_waiting\x18\x01 \x01(\bR\n" +
 	"wasWaiting\"v\n" +
@@ -2392,7 +2471,11 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x0eRedriveRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x18\n" +
 	"\adiscard\x18\x02 \x01(\bR\adiscard\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x04R\x05count\";\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\"\x99\x01\n" +
+	"\x11RedriveOneRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x18\n" +
+	"\adiscard\x18\x02 \x01(\bR\adiscard\x12$\n" +
+	"\x0edead_letter_id\x18\x03 \x01(\x04R\fdeadLetterId\";\n" +
 	"\x0fRedriveResponse\x12\x14\n" +
 	"\x05moved\x18\x01 \x01(\x04R\x05moved\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\x04R\x04left\"T\n" +
@@ -2454,7 +2537,7 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x1a!\n" +
 	"\tDiscarded\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05countB\a\n" +
-	"\x05event2\x8b\b\n" +
+	"\x05event2\xdd\b\n" +
 	"\x05Queue\x12A\n" +
 	"\x04Push\x12\x1b.synod.queue.v1.PushRequest\x1a\x1c.synod.queue.v1.PushResponse\x12>\n" +
 	"\x03Pop\x12\x1a.synod.queue.v1.PopRequest\x1a\x1b.synod.queue.v1.PopResponse\x12J\n" +
@@ -2465,7 +2548,9 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\x06Extend\x12\x1d.synod.queue.v1.ExtendRequest\x1a\x1e.synod.queue.v1.ExtendResponse\x12A\n" +
 	"\x04List\x12\x1b.synod.queue.v1.ListRequest\x1a\x1c.synod.queue.v1.ListResponse\x12>\n" +
 	"\x03Len\x12\x1a.synod.queue.v1.LenRequest\x1a\x1b.synod.queue.v1.LenResponse\x12J\n" +
-	"\aRedrive\x12\x1e.synod.queue.v1.RedriveRequest\x1a\x1f.synod.queue.v1.RedriveResponse\x12D\n" +
+	"\aRedrive\x12\x1e.synod.queue.v1.RedriveRequest\x1a\x1f.synod.queue.v1.RedriveResponse\x12P\n" +
+	"\n" +
+	"RedriveOne\x12!.synod.queue.v1.RedriveOneRequest\x1a\x1f.synod.queue.v1.RedriveResponse\x12D\n" +
 	"\x05Clear\x12\x1c.synod.queue.v1.ClearRequest\x1a\x1d.synod.queue.v1.ClearResponse\x12I\n" +
 	"\x04Move\x12\x1f.synod.primitive.v1.MoveRequest\x1a .synod.primitive.v1.MoveResponse\x12R\n" +
 	"\aVersion\x12\".synod.primitive.v1.VersionRequest\x1a#.synod.primitive.v1.VersionResponse\x12F\n" +
@@ -2483,7 +2568,7 @@ func file_synod_queue_v1_queue_proto_rawDescGZIP() []byte {
 	return file_synod_queue_v1_queue_proto_rawDescData
 }
 
-var file_synod_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_synod_queue_v1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_synod_queue_v1_queue_proto_goTypes = []any{
 	(*Options)(nil),                        // 0: synod.queue.v1.Options
 	(*PushRequest)(nil),                    // 1: synod.queue.v1.PushRequest
@@ -2506,94 +2591,98 @@ var file_synod_queue_v1_queue_proto_goTypes = []any{
 	(*LenRequest)(nil),                     // 18: synod.queue.v1.LenRequest
 	(*LenResponse)(nil),                    // 19: synod.queue.v1.LenResponse
 	(*RedriveRequest)(nil),                 // 20: synod.queue.v1.RedriveRequest
-	(*RedriveResponse)(nil),                // 21: synod.queue.v1.RedriveResponse
-	(*ClearRequest)(nil),                   // 22: synod.queue.v1.ClearRequest
-	(*ClearResponse)(nil),                  // 23: synod.queue.v1.ClearResponse
-	(*WatchRequest)(nil),                   // 24: synod.queue.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 25: synod.queue.v1.WatchResponse
-	(*Event)(nil),                          // 26: synod.queue.v1.Event
-	(*Event_Pushed)(nil),                   // 27: synod.queue.v1.Event.Pushed
-	(*Event_Delivered)(nil),                // 28: synod.queue.v1.Event.Delivered
-	(*Event_GaveUp)(nil),                   // 29: synod.queue.v1.Event.GaveUp
-	(*Event_Cleared)(nil),                  // 30: synod.queue.v1.Event.Cleared
-	(*Event_Expired)(nil),                  // 31: synod.queue.v1.Event.Expired
-	(*Event_Popped)(nil),                   // 32: synod.queue.v1.Event.Popped
-	(*Event_Received)(nil),                 // 33: synod.queue.v1.Event.Received
-	(*Event_Acknowledged)(nil),             // 34: synod.queue.v1.Event.Acknowledged
-	(*Event_Returned)(nil),                 // 35: synod.queue.v1.Event.Returned
-	(*Event_DelayEnded)(nil),               // 36: synod.queue.v1.Event.DelayEnded
-	(*Event_DeadLettered)(nil),             // 37: synod.queue.v1.Event.DeadLettered
-	(*Event_Redriven)(nil),                 // 38: synod.queue.v1.Event.Redriven
-	(*Event_Discarded)(nil),                // 39: synod.queue.v1.Event.Discarded
-	(*primitivepb.PrimitiveReference)(nil), // 40: synod.primitive.v1.PrimitiveReference
-	(*primitivepb.MoveRequest)(nil),        // 41: synod.primitive.v1.MoveRequest
-	(*primitivepb.VersionRequest)(nil),     // 42: synod.primitive.v1.VersionRequest
-	(*primitivepb.MoveResponse)(nil),       // 43: synod.primitive.v1.MoveResponse
-	(*primitivepb.VersionResponse)(nil),    // 44: synod.primitive.v1.VersionResponse
+	(*RedriveOneRequest)(nil),              // 21: synod.queue.v1.RedriveOneRequest
+	(*RedriveResponse)(nil),                // 22: synod.queue.v1.RedriveResponse
+	(*ClearRequest)(nil),                   // 23: synod.queue.v1.ClearRequest
+	(*ClearResponse)(nil),                  // 24: synod.queue.v1.ClearResponse
+	(*WatchRequest)(nil),                   // 25: synod.queue.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 26: synod.queue.v1.WatchResponse
+	(*Event)(nil),                          // 27: synod.queue.v1.Event
+	(*Event_Pushed)(nil),                   // 28: synod.queue.v1.Event.Pushed
+	(*Event_Delivered)(nil),                // 29: synod.queue.v1.Event.Delivered
+	(*Event_GaveUp)(nil),                   // 30: synod.queue.v1.Event.GaveUp
+	(*Event_Cleared)(nil),                  // 31: synod.queue.v1.Event.Cleared
+	(*Event_Expired)(nil),                  // 32: synod.queue.v1.Event.Expired
+	(*Event_Popped)(nil),                   // 33: synod.queue.v1.Event.Popped
+	(*Event_Received)(nil),                 // 34: synod.queue.v1.Event.Received
+	(*Event_Acknowledged)(nil),             // 35: synod.queue.v1.Event.Acknowledged
+	(*Event_Returned)(nil),                 // 36: synod.queue.v1.Event.Returned
+	(*Event_DelayEnded)(nil),               // 37: synod.queue.v1.Event.DelayEnded
+	(*Event_DeadLettered)(nil),             // 38: synod.queue.v1.Event.DeadLettered
+	(*Event_Redriven)(nil),                 // 39: synod.queue.v1.Event.Redriven
+	(*Event_Discarded)(nil),                // 40: synod.queue.v1.Event.Discarded
+	(*primitivepb.PrimitiveReference)(nil), // 41: synod.primitive.v1.PrimitiveReference
+	(*primitivepb.MoveRequest)(nil),        // 42: synod.primitive.v1.MoveRequest
+	(*primitivepb.VersionRequest)(nil),     // 43: synod.primitive.v1.VersionRequest
+	(*primitivepb.MoveResponse)(nil),       // 44: synod.primitive.v1.MoveResponse
+	(*primitivepb.VersionResponse)(nil),    // 45: synod.primitive.v1.VersionResponse
 }
 var file_synod_queue_v1_queue_proto_depIdxs = []int32{
-	40, // 0: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 1: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 2: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 0: synod.queue.v1.PushRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 1: synod.queue.v1.PopRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 2: synod.queue.v1.ReceiveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	7,  // 3: synod.queue.v1.ReceiveResponse.messages:type_name -> synod.queue.v1.Message
-	40, // 4: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 5: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 6: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 7: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 8: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 4: synod.queue.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 5: synod.queue.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 6: synod.queue.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 7: synod.queue.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 8: synod.queue.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	7,  // 9: synod.queue.v1.ListResponse.messages:type_name -> synod.queue.v1.Message
-	40, // 10: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 11: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 12: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	40, // 13: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	26, // 14: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
-	27, // 15: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
-	28, // 16: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
-	29, // 17: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
-	30, // 18: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
-	31, // 19: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
-	32, // 20: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
-	33, // 21: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
-	34, // 22: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
-	35, // 23: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
-	36, // 24: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
-	37, // 25: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
-	38, // 26: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
-	39, // 27: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
-	7,  // 28: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
-	1,  // 29: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
-	3,  // 30: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
-	5,  // 31: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
-	8,  // 32: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
-	10, // 33: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
-	12, // 34: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
-	14, // 35: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
-	16, // 36: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
-	18, // 37: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
-	20, // 38: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
-	22, // 39: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
-	41, // 40: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
-	42, // 41: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
-	24, // 42: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
-	2,  // 43: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
-	4,  // 44: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
-	6,  // 45: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
-	9,  // 46: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
-	11, // 47: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
-	13, // 48: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
-	15, // 49: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
-	17, // 50: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
-	19, // 51: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
-	21, // 52: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
-	23, // 53: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
-	43, // 54: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
-	44, // 55: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
-	25, // 56: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
-	43, // [43:57] is the sub-list for method output_type
-	29, // [29:43] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	41, // 10: synod.queue.v1.LenRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 11: synod.queue.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 12: synod.queue.v1.RedriveOneRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 13: synod.queue.v1.ClearRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	41, // 14: synod.queue.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	27, // 15: synod.queue.v1.WatchResponse.event:type_name -> synod.queue.v1.Event
+	28, // 16: synod.queue.v1.Event.pushed:type_name -> synod.queue.v1.Event.Pushed
+	29, // 17: synod.queue.v1.Event.delivered:type_name -> synod.queue.v1.Event.Delivered
+	30, // 18: synod.queue.v1.Event.gave_up:type_name -> synod.queue.v1.Event.GaveUp
+	31, // 19: synod.queue.v1.Event.cleared:type_name -> synod.queue.v1.Event.Cleared
+	32, // 20: synod.queue.v1.Event.expired:type_name -> synod.queue.v1.Event.Expired
+	33, // 21: synod.queue.v1.Event.popped:type_name -> synod.queue.v1.Event.Popped
+	34, // 22: synod.queue.v1.Event.received:type_name -> synod.queue.v1.Event.Received
+	35, // 23: synod.queue.v1.Event.acknowledged:type_name -> synod.queue.v1.Event.Acknowledged
+	36, // 24: synod.queue.v1.Event.returned:type_name -> synod.queue.v1.Event.Returned
+	37, // 25: synod.queue.v1.Event.delay_ended:type_name -> synod.queue.v1.Event.DelayEnded
+	38, // 26: synod.queue.v1.Event.dead_lettered:type_name -> synod.queue.v1.Event.DeadLettered
+	39, // 27: synod.queue.v1.Event.redriven:type_name -> synod.queue.v1.Event.Redriven
+	40, // 28: synod.queue.v1.Event.discarded:type_name -> synod.queue.v1.Event.Discarded
+	7,  // 29: synod.queue.v1.Event.Delivered.messages:type_name -> synod.queue.v1.Message
+	1,  // 30: synod.queue.v1.Queue.Push:input_type -> synod.queue.v1.PushRequest
+	3,  // 31: synod.queue.v1.Queue.Pop:input_type -> synod.queue.v1.PopRequest
+	5,  // 32: synod.queue.v1.Queue.Receive:input_type -> synod.queue.v1.ReceiveRequest
+	8,  // 33: synod.queue.v1.Queue.Withdraw:input_type -> synod.queue.v1.WithdrawRequest
+	10, // 34: synod.queue.v1.Queue.Acknowledge:input_type -> synod.queue.v1.AcknowledgeRequest
+	12, // 35: synod.queue.v1.Queue.Reject:input_type -> synod.queue.v1.RejectRequest
+	14, // 36: synod.queue.v1.Queue.Extend:input_type -> synod.queue.v1.ExtendRequest
+	16, // 37: synod.queue.v1.Queue.List:input_type -> synod.queue.v1.ListRequest
+	18, // 38: synod.queue.v1.Queue.Len:input_type -> synod.queue.v1.LenRequest
+	20, // 39: synod.queue.v1.Queue.Redrive:input_type -> synod.queue.v1.RedriveRequest
+	21, // 40: synod.queue.v1.Queue.RedriveOne:input_type -> synod.queue.v1.RedriveOneRequest
+	23, // 41: synod.queue.v1.Queue.Clear:input_type -> synod.queue.v1.ClearRequest
+	42, // 42: synod.queue.v1.Queue.Move:input_type -> synod.primitive.v1.MoveRequest
+	43, // 43: synod.queue.v1.Queue.Version:input_type -> synod.primitive.v1.VersionRequest
+	25, // 44: synod.queue.v1.Queue.Watch:input_type -> synod.queue.v1.WatchRequest
+	2,  // 45: synod.queue.v1.Queue.Push:output_type -> synod.queue.v1.PushResponse
+	4,  // 46: synod.queue.v1.Queue.Pop:output_type -> synod.queue.v1.PopResponse
+	6,  // 47: synod.queue.v1.Queue.Receive:output_type -> synod.queue.v1.ReceiveResponse
+	9,  // 48: synod.queue.v1.Queue.Withdraw:output_type -> synod.queue.v1.WithdrawResponse
+	11, // 49: synod.queue.v1.Queue.Acknowledge:output_type -> synod.queue.v1.AcknowledgeResponse
+	13, // 50: synod.queue.v1.Queue.Reject:output_type -> synod.queue.v1.RejectResponse
+	15, // 51: synod.queue.v1.Queue.Extend:output_type -> synod.queue.v1.ExtendResponse
+	17, // 52: synod.queue.v1.Queue.List:output_type -> synod.queue.v1.ListResponse
+	19, // 53: synod.queue.v1.Queue.Len:output_type -> synod.queue.v1.LenResponse
+	22, // 54: synod.queue.v1.Queue.Redrive:output_type -> synod.queue.v1.RedriveResponse
+	22, // 55: synod.queue.v1.Queue.RedriveOne:output_type -> synod.queue.v1.RedriveResponse
+	24, // 56: synod.queue.v1.Queue.Clear:output_type -> synod.queue.v1.ClearResponse
+	44, // 57: synod.queue.v1.Queue.Move:output_type -> synod.primitive.v1.MoveResponse
+	45, // 58: synod.queue.v1.Queue.Version:output_type -> synod.primitive.v1.VersionResponse
+	26, // 59: synod.queue.v1.Queue.Watch:output_type -> synod.queue.v1.WatchResponse
+	45, // [45:60] is the sub-list for method output_type
+	30, // [30:45] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_synod_queue_v1_queue_proto_init() }
@@ -2604,8 +2693,8 @@ func file_synod_queue_v1_queue_proto_init() {
 	file_synod_queue_v1_queue_proto_msgTypes[1].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[5].OneofWrappers = []any{}
 	file_synod_queue_v1_queue_proto_msgTypes[12].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[24].OneofWrappers = []any{}
-	file_synod_queue_v1_queue_proto_msgTypes[26].OneofWrappers = []any{
+	file_synod_queue_v1_queue_proto_msgTypes[25].OneofWrappers = []any{}
+	file_synod_queue_v1_queue_proto_msgTypes[27].OneofWrappers = []any{
 		(*Event_Pushed_)(nil),
 		(*Event_Delivered_)(nil),
 		(*Event_GaveUp_)(nil),
@@ -2626,7 +2715,7 @@ func file_synod_queue_v1_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_queue_v1_queue_proto_rawDesc), len(file_synod_queue_v1_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

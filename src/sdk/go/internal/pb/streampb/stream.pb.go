@@ -1966,6 +1966,7 @@ type WithdrawRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	RequestId     string                          `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	SessionId     uint64                          `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2012,6 +2013,13 @@ func (x *WithdrawRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *WithdrawRequest) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
 }
 
 type WithdrawResponse struct {
@@ -2386,6 +2394,342 @@ func (x *ExtendResponse) GetReceipts() [][]byte {
 	return nil
 }
 
+type BacklogRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Consumer      string                          `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Sequence      uint64                          `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BacklogRequest) Reset() {
+	*x = BacklogRequest{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BacklogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BacklogRequest) ProtoMessage() {}
+
+func (x *BacklogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BacklogRequest.ProtoReflect.Descriptor instead.
+func (*BacklogRequest) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *BacklogRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *BacklogRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *BacklogRequest) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+type BacklogResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Messages      uint64                 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
+	NextSequence  uint64                 `protobuf:"varint,2,opt,name=next_sequence,json=nextSequence,proto3" json:"next_sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BacklogResponse) Reset() {
+	*x = BacklogResponse{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BacklogResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BacklogResponse) ProtoMessage() {}
+
+func (x *BacklogResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BacklogResponse.ProtoReflect.Descriptor instead.
+func (*BacklogResponse) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *BacklogResponse) GetMessages() uint64 {
+	if x != nil {
+		return x.Messages
+	}
+	return 0
+}
+
+func (x *BacklogResponse) GetNextSequence() uint64 {
+	if x != nil {
+		return x.NextSequence
+	}
+	return 0
+}
+
+type ListFailedRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Consumer      string                          `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Sequence      uint64                          `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFailedRequest) Reset() {
+	*x = ListFailedRequest{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFailedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFailedRequest) ProtoMessage() {}
+
+func (x *ListFailedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFailedRequest.ProtoReflect.Descriptor instead.
+func (*ListFailedRequest) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ListFailedRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *ListFailedRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *ListFailedRequest) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+type ListFailedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Messages      []*Delivery            `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	NextSequence  uint64                 `protobuf:"varint,2,opt,name=next_sequence,json=nextSequence,proto3" json:"next_sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFailedResponse) Reset() {
+	*x = ListFailedResponse{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFailedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFailedResponse) ProtoMessage() {}
+
+func (x *ListFailedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFailedResponse.ProtoReflect.Descriptor instead.
+func (*ListFailedResponse) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ListFailedResponse) GetMessages() []*Delivery {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *ListFailedResponse) GetNextSequence() uint64 {
+	if x != nil {
+		return x.NextSequence
+	}
+	return 0
+}
+
+type RedriveRequest struct {
+	state         protoimpl.MessageState          `protogen:"open.v1"`
+	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
+	Consumer      string                          `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Sequence      uint64                          `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Discard       bool                            `protobuf:"varint,4,opt,name=discard,proto3" json:"discard,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveRequest) Reset() {
+	*x = RedriveRequest{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveRequest) ProtoMessage() {}
+
+func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
+func (*RedriveRequest) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *RedriveRequest) GetPrimitive() *primitivepb.PrimitiveReference {
+	if x != nil {
+		return x.Primitive
+	}
+	return nil
+}
+
+func (x *RedriveRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *RedriveRequest) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *RedriveRequest) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+type RedriveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveResponse) Reset() {
+	*x = RedriveResponse{}
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveResponse) ProtoMessage() {}
+
+func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
+func (*RedriveResponse) Descriptor() ([]byte, []int) {
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *RedriveResponse) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
 type WatchRequest struct {
 	state         protoimpl.MessageState          `protogen:"open.v1"`
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
@@ -2397,7 +2741,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[36]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2753,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[36]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2766,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchRequest) GetPrimitive() *primitivepb.PrimitiveReference {
@@ -2457,7 +2801,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[37]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2813,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[37]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2826,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{37}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WatchResponse) GetPosition() uint64 {
@@ -2524,7 +2868,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2536,7 +2880,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[38]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2549,7 +2893,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Event) GetEvent() isEvent_Event {
@@ -2678,7 +3022,7 @@ type Event_Appended struct {
 
 func (x *Event_Appended) Reset() {
 	*x = Event_Appended{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2690,7 +3034,7 @@ func (x *Event_Appended) String() string {
 func (*Event_Appended) ProtoMessage() {}
 
 func (x *Event_Appended) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[39]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2703,7 +3047,7 @@ func (x *Event_Appended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Appended.ProtoReflect.Descriptor instead.
 func (*Event_Appended) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 0}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 0}
 }
 
 func (x *Event_Appended) GetCount() uint64 {
@@ -2730,7 +3074,7 @@ type Event_Delivered struct {
 
 func (x *Event_Delivered) Reset() {
 	*x = Event_Delivered{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +3086,7 @@ func (x *Event_Delivered) String() string {
 func (*Event_Delivered) ProtoMessage() {}
 
 func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[40]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +3099,7 @@ func (x *Event_Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Delivered.ProtoReflect.Descriptor instead.
 func (*Event_Delivered) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 1}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 1}
 }
 
 func (x *Event_Delivered) GetRequestId() string {
@@ -2781,7 +3125,7 @@ type Event_GaveUp struct {
 
 func (x *Event_GaveUp) Reset() {
 	*x = Event_GaveUp{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +3137,7 @@ func (x *Event_GaveUp) String() string {
 func (*Event_GaveUp) ProtoMessage() {}
 
 func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[41]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +3150,7 @@ func (x *Event_GaveUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_GaveUp.ProtoReflect.Descriptor instead.
 func (*Event_GaveUp) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 2}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 2}
 }
 
 func (x *Event_GaveUp) GetRequestId() string {
@@ -2826,7 +3170,7 @@ type Event_Failed struct {
 
 func (x *Event_Failed) Reset() {
 	*x = Event_Failed{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +3182,7 @@ func (x *Event_Failed) String() string {
 func (*Event_Failed) ProtoMessage() {}
 
 func (x *Event_Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[42]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +3195,7 @@ func (x *Event_Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Failed.ProtoReflect.Descriptor instead.
 func (*Event_Failed) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 3}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 3}
 }
 
 func (x *Event_Failed) GetConsumer() string {
@@ -2876,7 +3220,7 @@ type Event_Deleted struct {
 
 func (x *Event_Deleted) Reset() {
 	*x = Event_Deleted{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2888,7 +3232,7 @@ func (x *Event_Deleted) String() string {
 func (*Event_Deleted) ProtoMessage() {}
 
 func (x *Event_Deleted) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[43]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2901,7 +3245,7 @@ func (x *Event_Deleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Deleted.ProtoReflect.Descriptor instead.
 func (*Event_Deleted) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 4}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 4}
 }
 
 type Event_Removed struct {
@@ -2913,7 +3257,7 @@ type Event_Removed struct {
 
 func (x *Event_Removed) Reset() {
 	*x = Event_Removed{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2925,7 +3269,7 @@ func (x *Event_Removed) String() string {
 func (*Event_Removed) ProtoMessage() {}
 
 func (x *Event_Removed) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[44]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2938,7 +3282,7 @@ func (x *Event_Removed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Removed.ProtoReflect.Descriptor instead.
 func (*Event_Removed) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 5}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 5}
 }
 
 func (x *Event_Removed) GetSequence() uint64 {
@@ -2960,7 +3304,7 @@ type Event_Purged struct {
 
 func (x *Event_Purged) Reset() {
 	*x = Event_Purged{}
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3316,7 @@ func (x *Event_Purged) String() string {
 func (*Event_Purged) ProtoMessage() {}
 
 func (x *Event_Purged) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_stream_v1_stream_proto_msgTypes[45]
+	mi := &file_synod_stream_v1_stream_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3329,7 @@ func (x *Event_Purged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event_Purged.ProtoReflect.Descriptor instead.
 func (*Event_Purged) Descriptor() ([]byte, []int) {
-	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{38, 6}
+	return file_synod_stream_v1_stream_proto_rawDescGZIP(), []int{44, 6}
 }
 
 func (x *Event_Purged) GetCount() uint64 {
@@ -3161,11 +3505,13 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\amessage\x18\x02 \x01(\v2\x18.synod.stream.v1.MessageR\amessage\x12\x1e\n" +
 	"\n" +
 	"deliveries\x18\x03 \x01(\rR\n" +
-	"deliveries\"v\n" +
+	"deliveries\"\x95\x01\n" +
 	"\x0fWithdrawRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"3\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x03 \x01(\x04R\tsessionId\"3\n" +
 	"\x10WithdrawResponse\x12\x1f\n" +
 	"\vwas_waiting\x18\x01 \x01(\bR\n" +
 	"wasWaiting\"\xaa\x01\n" +
@@ -3189,7 +3535,28 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\fR\breceipts\",\n" +
 	"\x0eExtendResponse\x12\x1a\n" +
-	"\breceipts\x18\x01 \x03(\fR\breceipts\"\xae\x01\n" +
+	"\breceipts\x18\x01 \x03(\fR\breceipts\"\x8e\x01\n" +
+	"\x0eBacklogRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"R\n" +
+	"\x0fBacklogResponse\x12\x1a\n" +
+	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12#\n" +
+	"\rnext_sequence\x18\x02 \x01(\x04R\fnextSequence\"\x91\x01\n" +
+	"\x11ListFailedRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"p\n" +
+	"\x12ListFailedResponse\x125\n" +
+	"\bmessages\x18\x01 \x03(\v2\x19.synod.stream.v1.DeliveryR\bmessages\x12#\n" +
+	"\rnext_sequence\x18\x02 \x01(\x04R\fnextSequence\"\xa8\x01\n" +
+	"\x0eRedriveRequest\x12D\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x18\n" +
+	"\adiscard\x18\x04 \x01(\bR\adiscard\"'\n" +
+	"\x0fRedriveResponse\x12\x14\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found\"\xae\x01\n" +
 	"\fWatchRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12%\n" +
 	"\x0eafter_position\x18\x03 \x01(\x04R\rafterPosition\x12\"\n" +
@@ -3245,7 +3612,7 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\tSTART_NEW\x10\x01\x12\x1a\n" +
 	"\x16START_LAST_PER_SUBJECT\x10\x02\x12\x0e\n" +
 	"\n" +
-	"START_LAST\x10\x032\xae\t\n" +
+	"START_LAST\x10\x032\xa1\v\n" +
 	"\x06Stream\x12L\n" +
 	"\aPublish\x12\x1f.synod.stream.v1.PublishRequest\x1a .synod.stream.v1.PublishResponse\x12@\n" +
 	"\x03Get\x12\x1b.synod.stream.v1.GetRequest\x1a\x1c.synod.stream.v1.GetResponse\x12C\n" +
@@ -3260,7 +3627,11 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\bWithdraw\x12 .synod.stream.v1.WithdrawRequest\x1a!.synod.stream.v1.WithdrawResponse\x12X\n" +
 	"\vAcknowledge\x12#.synod.stream.v1.AcknowledgeRequest\x1a$.synod.stream.v1.AcknowledgeResponse\x12I\n" +
 	"\x06Reject\x12\x1e.synod.stream.v1.RejectRequest\x1a\x1f.synod.stream.v1.RejectResponse\x12I\n" +
-	"\x06Extend\x12\x1e.synod.stream.v1.ExtendRequest\x1a\x1f.synod.stream.v1.ExtendResponse\x12H\n" +
+	"\x06Extend\x12\x1e.synod.stream.v1.ExtendRequest\x1a\x1f.synod.stream.v1.ExtendResponse\x12L\n" +
+	"\aBacklog\x12\x1f.synod.stream.v1.BacklogRequest\x1a .synod.stream.v1.BacklogResponse\x12U\n" +
+	"\n" +
+	"ListFailed\x12\".synod.stream.v1.ListFailedRequest\x1a#.synod.stream.v1.ListFailedResponse\x12L\n" +
+	"\aRedrive\x12\x1f.synod.stream.v1.RedriveRequest\x1a .synod.stream.v1.RedriveResponse\x12H\n" +
 	"\x05Watch\x12\x1d.synod.stream.v1.WatchRequest\x1a\x1e.synod.stream.v1.WatchResponse0\x01b\x06proto3"
 
 var (
@@ -3276,7 +3647,7 @@ func file_synod_stream_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_stream_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_synod_stream_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_synod_stream_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_synod_stream_v1_stream_proto_goTypes = []any{
 	(Retention)(0),                         // 0: synod.stream.v1.Retention
 	(Acknowledgment)(0),                    // 1: synod.stream.v1.Acknowledgment
@@ -3317,92 +3688,108 @@ var file_synod_stream_v1_stream_proto_goTypes = []any{
 	(*RejectResponse)(nil),                 // 36: synod.stream.v1.RejectResponse
 	(*ExtendRequest)(nil),                  // 37: synod.stream.v1.ExtendRequest
 	(*ExtendResponse)(nil),                 // 38: synod.stream.v1.ExtendResponse
-	(*WatchRequest)(nil),                   // 39: synod.stream.v1.WatchRequest
-	(*WatchResponse)(nil),                  // 40: synod.stream.v1.WatchResponse
-	(*Event)(nil),                          // 41: synod.stream.v1.Event
-	(*Event_Appended)(nil),                 // 42: synod.stream.v1.Event.Appended
-	(*Event_Delivered)(nil),                // 43: synod.stream.v1.Event.Delivered
-	(*Event_GaveUp)(nil),                   // 44: synod.stream.v1.Event.GaveUp
-	(*Event_Failed)(nil),                   // 45: synod.stream.v1.Event.Failed
-	(*Event_Deleted)(nil),                  // 46: synod.stream.v1.Event.Deleted
-	(*Event_Removed)(nil),                  // 47: synod.stream.v1.Event.Removed
-	(*Event_Purged)(nil),                   // 48: synod.stream.v1.Event.Purged
-	(*primitivepb.PrimitiveReference)(nil), // 49: synod.primitive.v1.PrimitiveReference
+	(*BacklogRequest)(nil),                 // 39: synod.stream.v1.BacklogRequest
+	(*BacklogResponse)(nil),                // 40: synod.stream.v1.BacklogResponse
+	(*ListFailedRequest)(nil),              // 41: synod.stream.v1.ListFailedRequest
+	(*ListFailedResponse)(nil),             // 42: synod.stream.v1.ListFailedResponse
+	(*RedriveRequest)(nil),                 // 43: synod.stream.v1.RedriveRequest
+	(*RedriveResponse)(nil),                // 44: synod.stream.v1.RedriveResponse
+	(*WatchRequest)(nil),                   // 45: synod.stream.v1.WatchRequest
+	(*WatchResponse)(nil),                  // 46: synod.stream.v1.WatchResponse
+	(*Event)(nil),                          // 47: synod.stream.v1.Event
+	(*Event_Appended)(nil),                 // 48: synod.stream.v1.Event.Appended
+	(*Event_Delivered)(nil),                // 49: synod.stream.v1.Event.Delivered
+	(*Event_GaveUp)(nil),                   // 50: synod.stream.v1.Event.GaveUp
+	(*Event_Failed)(nil),                   // 51: synod.stream.v1.Event.Failed
+	(*Event_Deleted)(nil),                  // 52: synod.stream.v1.Event.Deleted
+	(*Event_Removed)(nil),                  // 53: synod.stream.v1.Event.Removed
+	(*Event_Purged)(nil),                   // 54: synod.stream.v1.Event.Purged
+	(*primitivepb.PrimitiveReference)(nil), // 55: synod.primitive.v1.PrimitiveReference
 }
 var file_synod_stream_v1_stream_proto_depIdxs = []int32{
 	0,  // 0: synod.stream.v1.Options.retention:type_name -> synod.stream.v1.Retention
 	4,  // 1: synod.stream.v1.Message.headers:type_name -> synod.stream.v1.Header
-	49, // 2: synod.stream.v1.PublishRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 2: synod.stream.v1.PublishRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	7,  // 3: synod.stream.v1.PublishRequest.messages:type_name -> synod.stream.v1.NewMessage
 	4,  // 4: synod.stream.v1.NewMessage.headers:type_name -> synod.stream.v1.Header
 	9,  // 5: synod.stream.v1.PublishResponse.messages:type_name -> synod.stream.v1.Published
-	49, // 6: synod.stream.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 6: synod.stream.v1.GetRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	5,  // 7: synod.stream.v1.GetResponse.message:type_name -> synod.stream.v1.Message
-	49, // 8: synod.stream.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 8: synod.stream.v1.ListRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	5,  // 9: synod.stream.v1.ListResponse.messages:type_name -> synod.stream.v1.Message
-	49, // 10: synod.stream.v1.InfoRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 11: synod.stream.v1.RemoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 12: synod.stream.v1.PurgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 10: synod.stream.v1.InfoRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 11: synod.stream.v1.RemoveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 12: synod.stream.v1.PurgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	1,  // 13: synod.stream.v1.ConsumerOptions.acknowledgment:type_name -> synod.stream.v1.Acknowledgment
 	2,  // 14: synod.stream.v1.ConsumerOptions.start_at:type_name -> synod.stream.v1.Start
-	49, // 15: synod.stream.v1.CreateConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 15: synod.stream.v1.CreateConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	20, // 16: synod.stream.v1.CreateConsumerRequest.options:type_name -> synod.stream.v1.ConsumerOptions
-	49, // 17: synod.stream.v1.DeleteConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 18: synod.stream.v1.ListConsumersRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 17: synod.stream.v1.DeleteConsumerRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 18: synod.stream.v1.ListConsumersRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	27, // 19: synod.stream.v1.ListConsumersResponse.consumers:type_name -> synod.stream.v1.Consumer
 	20, // 20: synod.stream.v1.Consumer.options:type_name -> synod.stream.v1.ConsumerOptions
-	49, // 21: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 21: synod.stream.v1.FetchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	30, // 22: synod.stream.v1.FetchResponse.deliveries:type_name -> synod.stream.v1.Delivery
 	5,  // 23: synod.stream.v1.Delivery.message:type_name -> synod.stream.v1.Message
-	49, // 24: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 25: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 26: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 27: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	49, // 28: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	41, // 29: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
-	42, // 30: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
-	43, // 31: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
-	44, // 32: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
-	45, // 33: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
-	46, // 34: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
-	47, // 35: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
-	48, // 36: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
-	30, // 37: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
-	6,  // 38: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
-	10, // 39: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
-	12, // 40: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
-	14, // 41: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
-	16, // 42: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
-	18, // 43: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
-	21, // 44: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
-	23, // 45: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
-	25, // 46: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
-	28, // 47: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
-	31, // 48: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
-	33, // 49: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
-	35, // 50: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
-	37, // 51: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
-	39, // 52: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
-	8,  // 53: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
-	11, // 54: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
-	13, // 55: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
-	15, // 56: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
-	17, // 57: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
-	19, // 58: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
-	22, // 59: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
-	24, // 60: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
-	26, // 61: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
-	29, // 62: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
-	32, // 63: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
-	34, // 64: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
-	36, // 65: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
-	38, // 66: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
-	40, // 67: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
-	53, // [53:68] is the sub-list for method output_type
-	38, // [38:53] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	55, // 24: synod.stream.v1.WithdrawRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 25: synod.stream.v1.AcknowledgeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 26: synod.stream.v1.RejectRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 27: synod.stream.v1.ExtendRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 28: synod.stream.v1.BacklogRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 29: synod.stream.v1.ListFailedRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	30, // 30: synod.stream.v1.ListFailedResponse.messages:type_name -> synod.stream.v1.Delivery
+	55, // 31: synod.stream.v1.RedriveRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	55, // 32: synod.stream.v1.WatchRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
+	47, // 33: synod.stream.v1.WatchResponse.event:type_name -> synod.stream.v1.Event
+	48, // 34: synod.stream.v1.Event.appended:type_name -> synod.stream.v1.Event.Appended
+	49, // 35: synod.stream.v1.Event.delivered:type_name -> synod.stream.v1.Event.Delivered
+	50, // 36: synod.stream.v1.Event.gave_up:type_name -> synod.stream.v1.Event.GaveUp
+	51, // 37: synod.stream.v1.Event.failed:type_name -> synod.stream.v1.Event.Failed
+	52, // 38: synod.stream.v1.Event.deleted:type_name -> synod.stream.v1.Event.Deleted
+	53, // 39: synod.stream.v1.Event.removed:type_name -> synod.stream.v1.Event.Removed
+	54, // 40: synod.stream.v1.Event.purged:type_name -> synod.stream.v1.Event.Purged
+	30, // 41: synod.stream.v1.Event.Delivered.deliveries:type_name -> synod.stream.v1.Delivery
+	6,  // 42: synod.stream.v1.Stream.Publish:input_type -> synod.stream.v1.PublishRequest
+	10, // 43: synod.stream.v1.Stream.Get:input_type -> synod.stream.v1.GetRequest
+	12, // 44: synod.stream.v1.Stream.List:input_type -> synod.stream.v1.ListRequest
+	14, // 45: synod.stream.v1.Stream.Info:input_type -> synod.stream.v1.InfoRequest
+	16, // 46: synod.stream.v1.Stream.Remove:input_type -> synod.stream.v1.RemoveRequest
+	18, // 47: synod.stream.v1.Stream.Purge:input_type -> synod.stream.v1.PurgeRequest
+	21, // 48: synod.stream.v1.Stream.CreateConsumer:input_type -> synod.stream.v1.CreateConsumerRequest
+	23, // 49: synod.stream.v1.Stream.DeleteConsumer:input_type -> synod.stream.v1.DeleteConsumerRequest
+	25, // 50: synod.stream.v1.Stream.ListConsumers:input_type -> synod.stream.v1.ListConsumersRequest
+	28, // 51: synod.stream.v1.Stream.Fetch:input_type -> synod.stream.v1.FetchRequest
+	31, // 52: synod.stream.v1.Stream.Withdraw:input_type -> synod.stream.v1.WithdrawRequest
+	33, // 53: synod.stream.v1.Stream.Acknowledge:input_type -> synod.stream.v1.AcknowledgeRequest
+	35, // 54: synod.stream.v1.Stream.Reject:input_type -> synod.stream.v1.RejectRequest
+	37, // 55: synod.stream.v1.Stream.Extend:input_type -> synod.stream.v1.ExtendRequest
+	39, // 56: synod.stream.v1.Stream.Backlog:input_type -> synod.stream.v1.BacklogRequest
+	41, // 57: synod.stream.v1.Stream.ListFailed:input_type -> synod.stream.v1.ListFailedRequest
+	43, // 58: synod.stream.v1.Stream.Redrive:input_type -> synod.stream.v1.RedriveRequest
+	45, // 59: synod.stream.v1.Stream.Watch:input_type -> synod.stream.v1.WatchRequest
+	8,  // 60: synod.stream.v1.Stream.Publish:output_type -> synod.stream.v1.PublishResponse
+	11, // 61: synod.stream.v1.Stream.Get:output_type -> synod.stream.v1.GetResponse
+	13, // 62: synod.stream.v1.Stream.List:output_type -> synod.stream.v1.ListResponse
+	15, // 63: synod.stream.v1.Stream.Info:output_type -> synod.stream.v1.InfoResponse
+	17, // 64: synod.stream.v1.Stream.Remove:output_type -> synod.stream.v1.RemoveResponse
+	19, // 65: synod.stream.v1.Stream.Purge:output_type -> synod.stream.v1.PurgeResponse
+	22, // 66: synod.stream.v1.Stream.CreateConsumer:output_type -> synod.stream.v1.CreateConsumerResponse
+	24, // 67: synod.stream.v1.Stream.DeleteConsumer:output_type -> synod.stream.v1.DeleteConsumerResponse
+	26, // 68: synod.stream.v1.Stream.ListConsumers:output_type -> synod.stream.v1.ListConsumersResponse
+	29, // 69: synod.stream.v1.Stream.Fetch:output_type -> synod.stream.v1.FetchResponse
+	32, // 70: synod.stream.v1.Stream.Withdraw:output_type -> synod.stream.v1.WithdrawResponse
+	34, // 71: synod.stream.v1.Stream.Acknowledge:output_type -> synod.stream.v1.AcknowledgeResponse
+	36, // 72: synod.stream.v1.Stream.Reject:output_type -> synod.stream.v1.RejectResponse
+	38, // 73: synod.stream.v1.Stream.Extend:output_type -> synod.stream.v1.ExtendResponse
+	40, // 74: synod.stream.v1.Stream.Backlog:output_type -> synod.stream.v1.BacklogResponse
+	42, // 75: synod.stream.v1.Stream.ListFailed:output_type -> synod.stream.v1.ListFailedResponse
+	44, // 76: synod.stream.v1.Stream.Redrive:output_type -> synod.stream.v1.RedriveResponse
+	46, // 77: synod.stream.v1.Stream.Watch:output_type -> synod.stream.v1.WatchResponse
+	60, // [60:78] is the sub-list for method output_type
+	42, // [42:60] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_synod_stream_v1_stream_proto_init() }
@@ -3419,8 +3806,8 @@ func file_synod_stream_v1_stream_proto_init() {
 	}
 	file_synod_stream_v1_stream_proto_msgTypes[25].OneofWrappers = []any{}
 	file_synod_stream_v1_stream_proto_msgTypes[32].OneofWrappers = []any{}
-	file_synod_stream_v1_stream_proto_msgTypes[36].OneofWrappers = []any{}
-	file_synod_stream_v1_stream_proto_msgTypes[38].OneofWrappers = []any{
+	file_synod_stream_v1_stream_proto_msgTypes[42].OneofWrappers = []any{}
+	file_synod_stream_v1_stream_proto_msgTypes[44].OneofWrappers = []any{
 		(*Event_Appended_)(nil),
 		(*Event_Delivered_)(nil),
 		(*Event_GaveUp_)(nil),
@@ -3435,7 +3822,7 @@ func file_synod_stream_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_stream_v1_stream_proto_rawDesc), len(file_synod_stream_v1_stream_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   46,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

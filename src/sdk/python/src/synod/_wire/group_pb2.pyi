@@ -233,12 +233,14 @@ class AcquireAllResponse(_message.Message):
     def __init__(self, fences: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class PutObjectRequest(_message.Message):
-    __slots__ = ("object", "data")
+    __slots__ = ("object", "data", "last")
     OBJECT_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
+    LAST_FIELD_NUMBER: _ClassVar[int]
     object: _objects_pb2.CommitRequest
     data: bytes
-    def __init__(self, object: _Optional[_Union[_objects_pb2.CommitRequest, _Mapping]] = ..., data: _Optional[bytes] = ...) -> None: ...
+    last: bool
+    def __init__(self, object: _Optional[_Union[_objects_pb2.CommitRequest, _Mapping]] = ..., data: _Optional[bytes] = ..., last: _Optional[bool] = ...) -> None: ...
 
 class GetObjectRequest(_message.Message):
     __slots__ = ("primitive", "name")

@@ -85,24 +85,28 @@ class ReceiveResponse(_message.Message):
     def __init__(self, messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., waiting: _Optional[bool] = ..., position: _Optional[int] = ...) -> None: ...
 
 class Message(_message.Message):
-    __slots__ = ("receipt", "value", "deliveries", "priority")
+    __slots__ = ("receipt", "value", "deliveries", "priority", "dead_letter_id")
     RECEIPT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_ID_FIELD_NUMBER: _ClassVar[int]
     receipt: int
     value: bytes
     deliveries: int
     priority: int
-    def __init__(self, receipt: _Optional[int] = ..., value: _Optional[bytes] = ..., deliveries: _Optional[int] = ..., priority: _Optional[int] = ...) -> None: ...
+    dead_letter_id: int
+    def __init__(self, receipt: _Optional[int] = ..., value: _Optional[bytes] = ..., deliveries: _Optional[int] = ..., priority: _Optional[int] = ..., dead_letter_id: _Optional[int] = ...) -> None: ...
 
 class WithdrawRequest(_message.Message):
-    __slots__ = ("primitive", "request_id")
+    __slots__ = ("primitive", "request_id", "session_id")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     request_id: str
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ...) -> None: ...
+    session_id: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., session_id: _Optional[int] = ...) -> None: ...
 
 class WithdrawResponse(_message.Message):
     __slots__ = ("was_waiting",)
@@ -203,6 +207,16 @@ class RedriveRequest(_message.Message):
     discard: bool
     count: int
     def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., discard: _Optional[bool] = ..., count: _Optional[int] = ...) -> None: ...
+
+class RedriveOneRequest(_message.Message):
+    __slots__ = ("primitive", "discard", "dead_letter_id")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    DISCARD_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_ID_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    discard: bool
+    dead_letter_id: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., discard: _Optional[bool] = ..., dead_letter_id: _Optional[int] = ...) -> None: ...
 
 class RedriveResponse(_message.Message):
     __slots__ = ("moved", "left")

@@ -245,6 +245,7 @@ class Queue:
     List = Method("/synod.queue.v1.Queue/List", queue_pb2.ListRequest, queue_pb2.ListResponse)
     Len = Method("/synod.queue.v1.Queue/Len", queue_pb2.LenRequest, queue_pb2.LenResponse)
     Redrive = Method("/synod.queue.v1.Queue/Redrive", queue_pb2.RedriveRequest, queue_pb2.RedriveResponse)
+    RedriveOne = Method("/synod.queue.v1.Queue/RedriveOne", queue_pb2.RedriveOneRequest, queue_pb2.RedriveResponse)
     Clear = Method("/synod.queue.v1.Queue/Clear", queue_pb2.ClearRequest, queue_pb2.ClearResponse)
     Move = Method("/synod.queue.v1.Queue/Move", reference_pb2.MoveRequest, reference_pb2.MoveResponse)
     Version = Method("/synod.queue.v1.Queue/Version", reference_pb2.VersionRequest, reference_pb2.VersionResponse)
@@ -299,6 +300,11 @@ class Stream:
     )
     Reject = Method("/synod.stream.v1.Stream/Reject", stream_pb2.RejectRequest, stream_pb2.RejectResponse)
     Extend = Method("/synod.stream.v1.Stream/Extend", stream_pb2.ExtendRequest, stream_pb2.ExtendResponse)
+    Backlog = Method("/synod.stream.v1.Stream/Backlog", stream_pb2.BacklogRequest, stream_pb2.BacklogResponse)
+    ListFailed = Method(
+        "/synod.stream.v1.Stream/ListFailed", stream_pb2.ListFailedRequest, stream_pb2.ListFailedResponse
+    )
+    Redrive = Method("/synod.stream.v1.Stream/Redrive", stream_pb2.RedriveRequest, stream_pb2.RedriveResponse)
     Watch = Method("/synod.stream.v1.Stream/Watch", stream_pb2.WatchRequest, stream_pb2.WatchResponse)
 
 

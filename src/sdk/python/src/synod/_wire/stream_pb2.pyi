@@ -337,12 +337,14 @@ class Delivery(_message.Message):
     def __init__(self, receipt: _Optional[bytes] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., deliveries: _Optional[int] = ...) -> None: ...
 
 class WithdrawRequest(_message.Message):
-    __slots__ = ("primitive", "request_id")
+    __slots__ = ("primitive", "request_id", "session_id")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     request_id: str
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ...) -> None: ...
+    session_id: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., request_id: _Optional[str] = ..., session_id: _Optional[int] = ...) -> None: ...
 
 class WithdrawResponse(_message.Message):
     __slots__ = ("was_waiting",)
@@ -401,6 +403,60 @@ class ExtendResponse(_message.Message):
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     receipts: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, receipts: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class BacklogRequest(_message.Message):
+    __slots__ = ("primitive", "consumer", "sequence")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    consumer: str
+    sequence: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+
+class BacklogResponse(_message.Message):
+    __slots__ = ("messages", "next_sequence")
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    messages: int
+    next_sequence: int
+    def __init__(self, messages: _Optional[int] = ..., next_sequence: _Optional[int] = ...) -> None: ...
+
+class ListFailedRequest(_message.Message):
+    __slots__ = ("primitive", "consumer", "sequence")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    consumer: str
+    sequence: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+
+class ListFailedResponse(_message.Message):
+    __slots__ = ("messages", "next_sequence")
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    messages: _containers.RepeatedCompositeFieldContainer[Delivery]
+    next_sequence: int
+    def __init__(self, messages: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., next_sequence: _Optional[int] = ...) -> None: ...
+
+class RedriveRequest(_message.Message):
+    __slots__ = ("primitive", "consumer", "sequence", "discard")
+    PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    DISCARD_FIELD_NUMBER: _ClassVar[int]
+    primitive: _reference_pb2.PrimitiveReference
+    consumer: str
+    sequence: int
+    discard: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., sequence: _Optional[int] = ..., discard: _Optional[bool] = ...) -> None: ...
+
+class RedriveResponse(_message.Message):
+    __slots__ = ("found",)
+    FOUND_FIELD_NUMBER: _ClassVar[int]
+    found: bool
+    def __init__(self, found: _Optional[bool] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
     __slots__ = ("primitive", "after_position", "request_id")

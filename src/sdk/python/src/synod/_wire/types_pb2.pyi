@@ -126,6 +126,14 @@ class Error(_message.Message):
     min_session_time_ms: int
     def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., may_have_happened: _Optional[bool] = ..., leader: _Optional[_Union[LeaderHint, _Mapping]] = ..., is_final: _Optional[bool] = ..., min_session_time_ms: _Optional[int] = ...) -> None: ...
 
+class ChosenSession(_message.Message):
+    __slots__ = ("uuid", "timeout_ms")
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    uuid: bytes
+    timeout_ms: int
+    def __init__(self, uuid: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+
 class LeaderHint(_message.Message):
     __slots__ = ("member_id", "term", "client_address")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]

@@ -645,7 +645,7 @@ export const List: GenService<{
     output: typeof ExpireResponseSchema;
   },
   /**
-   * Moves a value to another list, atomically.
+   * Moves a value to another list.
    *
    * @generated from rpc synod.list.v1.List.Move
    */

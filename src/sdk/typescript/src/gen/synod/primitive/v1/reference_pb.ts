@@ -310,8 +310,8 @@ export type MoveRequest = Message<"synod.primitive.v1.MoveRequest"> & {
   primitive?: PrimitiveReference;
 
   /**
-   * Name of another primitive of the same type and application. INVALID if it belongs to another partition. `existing` and
-   * `if_fence` apply to both primitives.
+   * Name of another primitive of the same type and application. `existing` and `if_fence` apply to both primitives. If the
+   * destination is on another partition, the value is in neither of them for a moment, and is never lost.
    *
    * @generated from field: string destination = 2;
    */

@@ -12,7 +12,7 @@ import type { Message as Message$1 } from "@bufbuild/protobuf";
  * Describes the file synod/queue/v1/queue.proto.
  */
 export const file_synod_queue_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChpzeW5vZC9xdWV1ZS92MS9xdWV1ZS5wcm90bxIOc3lub2QucXVldWUudjEiSgoHT3B0aW9ucxIPCgdtYXhfbGVuGAEgASgEEhYKDmRlZmF1bHRfdHRsX21zGAIgASgEEhYKDm1heF9kZWxpdmVyaWVzGAMgASgNIr0BCgtQdXNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg4KBnZhbHVlcxgCIAMoDBINCgVmcm9udBgDIAEoCBIQCghwcmlvcml0eRgEIAEoDRIVCghkZWxheV9tcxgFIAEoBEgAiAEBEhMKBnR0bF9tcxgGIAEoBEgBiAEBQgsKCV9kZWxheV9tc0IJCgdfdHRsX21zIh0KDFB1c2hSZXNwb25zZRINCgVyZWFkeRgBIAEoBCJkCgpQb3BSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDQoFY291bnQYAiABKAQSDAoEYmFjaxgDIAEoCCIdCgtQb3BSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwi1QEKDlJlY2VpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRINCgVjb3VudBgDIAEoBBIVCg12aXNpYmlsaXR5X21zGAQgASgEEhgKC21heF93YWl0X21zGAUgASgESACIAQESFgoObWF4X2RlbGl2ZXJpZXMYBiABKA0SDAoEYmFjaxgHIAEoCEIOCgxfbWF4X3dhaXRfbXMiXwoPUmVjZWl2ZVJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRIPCgd3YWl0aW5nGAIgASgIEhAKCHBvc2l0aW9uGAMgASgEIk8KB01lc3NhZ2USDwoHcmVjZWlwdBgBIAEoBBINCgV2YWx1ZRgCIAEoDBISCgpkZWxpdmVyaWVzGAMgASgNEhAKCHByaW9yaXR5GAQgASgNImAKD1dpdGhkcmF3UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkiJwoQV2l0aGRyYXdSZXNwb25zZRITCgt3YXNfd2FpdGluZxgBIAEoCCJhChJBY2tub3dsZWRnZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghyZWNlaXB0cxgCIAMoBCIrChNBY2tub3dsZWRnZVJlc3BvbnNlEhQKDGFja25vd2xlZGdlZBgBIAEoBCKAAQoNUmVqZWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHJlY2VpcHRzGAIgAygEEhUKCGRlbGF5X21zGAMgASgESACIAQFCCwoJX2RlbGF5X21zIiIKDlJlamVjdFJlc3BvbnNlEhAKCHJlamVjdGVkGAEgASgEInIKDUV4dGVuZFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdyZWNlaXB0GAIgASgEEhUKDXZpc2liaWxpdHlfbXMYAyABKAQiEAoORXh0ZW5kUmVzcG9uc2UidAoLTGlzdFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIMCgRkZWFkGAIgASgIEg0KBWFmdGVyGAMgASgMEg0KBWxpbWl0GAQgASgNIkcKDExpc3RSZXNwb25zZRIpCghtZXNzYWdlcxgBIAMoCzIXLnN5bm9kLnF1ZXVlLnYxLk1lc3NhZ2USDAoEbmV4dBgCIAEoDCJHCgpMZW5SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UiXgoLTGVuUmVzcG9uc2USDQoFcmVhZHkYASABKAQSDwoHZGVsYXllZBgCIAEoBBIQCghyZWNlaXZlZBgDIAEoBBIMCgRkZWFkGAQgASgEEg8KB3dhaXRpbmcYBSABKAQiawoOUmVkcml2ZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdkaXNjYXJkGAIgASgIEg0KBWNvdW50GAMgASgEIi4KD1JlZHJpdmVSZXNwb25zZRINCgVtb3ZlZBgBIAEoBBIMCgRsZWZ0GAIgASgEIkkKDENsZWFyUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlIiAKDUNsZWFyUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBCKJAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USFgoOYWZ0ZXJfcG9zaXRpb24YAyABKAQSFwoKcmVxdWVzdF9pZBgEIAEoCUgAiAEBQg0KC19yZXF1ZXN0X2lkIlYKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQSDQoFaW5kZXgYAiABKAQSJAoFZXZlbnQYAyABKAsyFS5zeW5vZC5xdWV1ZS52MS5FdmVudCKqCAoFRXZlbnQSLgoGcHVzaGVkGAEgASgLMhwuc3lub2QucXVldWUudjEuRXZlbnQuUHVzaGVkSAASNAoJZGVsaXZlcmVkGAIgASgLMh8uc3lub2QucXVldWUudjEuRXZlbnQuRGVsaXZlcmVkSAASLwoHZ2F2ZV91cBgDIAEoCzIcLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkdhdmVVcEgAEjAKB2NsZWFyZWQYBCABKAsyHS5zeW5vZC5xdWV1ZS52MS5FdmVudC5DbGVhcmVkSAASMAoHZXhwaXJlZBgFIAEoCzIdLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkV4cGlyZWRIABIuCgZwb3BwZWQYBiABKAsyHC5zeW5vZC5xdWV1ZS52MS5FdmVudC5Qb3BwZWRIABIyCghyZWNlaXZlZBgHIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJlY2VpdmVkSAASOgoMYWNrbm93bGVkZ2VkGAggASgLMiIuc3lub2QucXVldWUudjEuRXZlbnQuQWNrbm93bGVkZ2VkSAASMgoIcmV0dXJuZWQYCSABKAsyHi5zeW5vZC5xdWV1ZS52MS5FdmVudC5SZXR1cm5lZEgAEjcKC2RlbGF5X2VuZGVkGAogASgLMiAuc3lub2QucXVldWUudjEuRXZlbnQuRGVsYXlFbmRlZEgAEjsKDWRlYWRfbGV0dGVyZWQYCyABKAsyIi5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWFkTGV0dGVyZWRIABIyCghyZWRyaXZlbhgMIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJlZHJpdmVuSAASNAoJZGlzY2FyZGVkGA0gASgLMh8uc3lub2QucXVldWUudjEuRXZlbnQuRGlzY2FyZGVkSAAaFwoGUHVzaGVkEg0KBWNvdW50GAEgASgEGkoKCURlbGl2ZXJlZBISCgpyZXF1ZXN0X2lkGAEgASgJEikKCG1lc3NhZ2VzGAIgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRocCgZHYXZlVXASEgoKcmVxdWVzdF9pZBgBIAEoCRoJCgdDbGVhcmVkGgkKB0V4cGlyZWQaFwoGUG9wcGVkEg0KBWNvdW50GAEgASgEGhkKCFJlY2VpdmVkEg0KBWNvdW50GAEgASgEGh0KDEFja25vd2xlZGdlZBINCgVjb3VudBgBIAEoBBoZCghSZXR1cm5lZBINCgVjb3VudBgBIAEoBBoMCgpEZWxheUVuZGVkGh0KDERlYWRMZXR0ZXJlZBINCgVjb3VudBgBIAEoBBoZCghSZWRyaXZlbhINCgVjb3VudBgBIAEoBBoaCglEaXNjYXJkZWQSDQoFY291bnQYASABKARCBwoFZXZlbnQyiwgKBVF1ZXVlEkEKBFB1c2gSGy5zeW5vZC5xdWV1ZS52MS5QdXNoUmVxdWVzdBocLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXNwb25zZRI+CgNQb3ASGi5zeW5vZC5xdWV1ZS52MS5Qb3BSZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuUG9wUmVzcG9uc2USSgoHUmVjZWl2ZRIeLnN5bm9kLnF1ZXVlLnYxLlJlY2VpdmVSZXF1ZXN0Gh8uc3lub2QucXVldWUudjEuUmVjZWl2ZVJlc3BvbnNlEk0KCFdpdGhkcmF3Eh8uc3lub2QucXVldWUudjEuV2l0aGRyYXdSZXF1ZXN0GiAuc3lub2QucXVldWUudjEuV2l0aGRyYXdSZXNwb25zZRJWCgtBY2tub3dsZWRnZRIiLnN5bm9kLnF1ZXVlLnYxLkFja25vd2xlZGdlUmVxdWVzdBojLnN5bm9kLnF1ZXVlLnYxLkFja25vd2xlZGdlUmVzcG9uc2USRwoGUmVqZWN0Eh0uc3lub2QucXVldWUudjEuUmVqZWN0UmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLlJlamVjdFJlc3BvbnNlEkcKBkV4dGVuZBIdLnN5bm9kLnF1ZXVlLnYxLkV4dGVuZFJlcXVlc3QaHi5zeW5vZC5xdWV1ZS52MS5FeHRlbmRSZXNwb25zZRJBCgRMaXN0Ehsuc3lub2QucXVldWUudjEuTGlzdFJlcXVlc3QaHC5zeW5vZC5xdWV1ZS52MS5MaXN0UmVzcG9uc2USPgoDTGVuEhouc3lub2QucXVldWUudjEuTGVuUmVxdWVzdBobLnN5bm9kLnF1ZXVlLnYxLkxlblJlc3BvbnNlEkoKB1JlZHJpdmUSHi5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlUmVxdWVzdBofLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXNwb25zZRJECgVDbGVhchIcLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVxdWVzdBodLnN5bm9kLnF1ZXVlLnYxLkNsZWFyUmVzcG9uc2USSQoETW92ZRIfLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVxdWVzdBogLnN5bm9kLnByaW1pdGl2ZS52MS5Nb3ZlUmVzcG9uc2USUgoHVmVyc2lvbhIiLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVxdWVzdBojLnN5bm9kLnByaW1pdGl2ZS52MS5WZXJzaW9uUmVzcG9uc2USRgoFV2F0Y2gSHC5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlcXVlc3QaHS5zeW5vZC5xdWV1ZS52MS5XYXRjaFJlc3BvbnNlMAFiBnByb3RvMw", [file_synod_primitive_v1_reference]);
+  fileDesc("ChpzeW5vZC9xdWV1ZS92MS9xdWV1ZS5wcm90bxIOc3lub2QucXVldWUudjEiSgoHT3B0aW9ucxIPCgdtYXhfbGVuGAEgASgEEhYKDmRlZmF1bHRfdHRsX21zGAIgASgEEhYKDm1heF9kZWxpdmVyaWVzGAMgASgNIr0BCgtQdXNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg4KBnZhbHVlcxgCIAMoDBINCgVmcm9udBgDIAEoCBIQCghwcmlvcml0eRgEIAEoDRIVCghkZWxheV9tcxgFIAEoBEgAiAEBEhMKBnR0bF9tcxgGIAEoBEgBiAEBQgsKCV9kZWxheV9tc0IJCgdfdHRsX21zIh0KDFB1c2hSZXNwb25zZRINCgVyZWFkeRgBIAEoBCJkCgpQb3BSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDQoFY291bnQYAiABKAQSDAoEYmFjaxgDIAEoCCIdCgtQb3BSZXNwb25zZRIOCgZ2YWx1ZXMYASADKAwi1QEKDlJlY2VpdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEgoKcmVxdWVzdF9pZBgCIAEoCRINCgVjb3VudBgDIAEoBBIVCg12aXNpYmlsaXR5X21zGAQgASgEEhgKC21heF93YWl0X21zGAUgASgESACIAQESFgoObWF4X2RlbGl2ZXJpZXMYBiABKA0SDAoEYmFjaxgHIAEoCEIOCgxfbWF4X3dhaXRfbXMiXwoPUmVjZWl2ZVJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRIPCgd3YWl0aW5nGAIgASgIEhAKCHBvc2l0aW9uGAMgASgEImcKB01lc3NhZ2USDwoHcmVjZWlwdBgBIAEoBBINCgV2YWx1ZRgCIAEoDBISCgpkZWxpdmVyaWVzGAMgASgNEhAKCHByaW9yaXR5GAQgASgNEhYKDmRlYWRfbGV0dGVyX2lkGAUgASgEInQKD1dpdGhkcmF3UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSEgoKc2Vzc2lvbl9pZBgDIAEoBCInChBXaXRoZHJhd1Jlc3BvbnNlEhMKC3dhc193YWl0aW5nGAEgASgIImEKEkFja25vd2xlZGdlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHJlY2VpcHRzGAIgAygEIisKE0Fja25vd2xlZGdlUmVzcG9uc2USFAoMYWNrbm93bGVkZ2VkGAEgASgEIoABCg1SZWplY3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIcmVjZWlwdHMYAiADKAQSFQoIZGVsYXlfbXMYAyABKARIAIgBAUILCglfZGVsYXlfbXMiIgoOUmVqZWN0UmVzcG9uc2USEAoIcmVqZWN0ZWQYASABKAQicgoNRXh0ZW5kUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB3JlY2VpcHQYAiABKAQSFQoNdmlzaWJpbGl0eV9tcxgDIAEoBCIQCg5FeHRlbmRSZXNwb25zZSJ0CgtMaXN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEgwKBGRlYWQYAiABKAgSDQoFYWZ0ZXIYAyABKAwSDQoFbGltaXQYBCABKA0iRwoMTGlzdFJlc3BvbnNlEikKCG1lc3NhZ2VzGAEgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRIMCgRuZXh0GAIgASgMIkcKCkxlblJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZSJeCgtMZW5SZXNwb25zZRINCgVyZWFkeRgBIAEoBBIPCgdkZWxheWVkGAIgASgEEhAKCHJlY2VpdmVkGAMgASgEEgwKBGRlYWQYBCABKAQSDwoHd2FpdGluZxgFIAEoBCJrCg5SZWRyaXZlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEg8KB2Rpc2NhcmQYAiABKAgSDQoFY291bnQYAyABKAQidwoRUmVkcml2ZU9uZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIPCgdkaXNjYXJkGAIgASgIEhYKDmRlYWRfbGV0dGVyX2lkGAMgASgEIi4KD1JlZHJpdmVSZXNwb25zZRINCgVtb3ZlZBgBIAEoBBIMCgRsZWZ0GAIgASgEIkkKDENsZWFyUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlIiAKDUNsZWFyUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoBCKJAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USFgoOYWZ0ZXJfcG9zaXRpb24YAyABKAQSFwoKcmVxdWVzdF9pZBgEIAEoCUgAiAEBQg0KC19yZXF1ZXN0X2lkIlYKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQSDQoFaW5kZXgYAiABKAQSJAoFZXZlbnQYAyABKAsyFS5zeW5vZC5xdWV1ZS52MS5FdmVudCKqCAoFRXZlbnQSLgoGcHVzaGVkGAEgASgLMhwuc3lub2QucXVldWUudjEuRXZlbnQuUHVzaGVkSAASNAoJZGVsaXZlcmVkGAIgASgLMh8uc3lub2QucXVldWUudjEuRXZlbnQuRGVsaXZlcmVkSAASLwoHZ2F2ZV91cBgDIAEoCzIcLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkdhdmVVcEgAEjAKB2NsZWFyZWQYBCABKAsyHS5zeW5vZC5xdWV1ZS52MS5FdmVudC5DbGVhcmVkSAASMAoHZXhwaXJlZBgFIAEoCzIdLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LkV4cGlyZWRIABIuCgZwb3BwZWQYBiABKAsyHC5zeW5vZC5xdWV1ZS52MS5FdmVudC5Qb3BwZWRIABIyCghyZWNlaXZlZBgHIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJlY2VpdmVkSAASOgoMYWNrbm93bGVkZ2VkGAggASgLMiIuc3lub2QucXVldWUudjEuRXZlbnQuQWNrbm93bGVkZ2VkSAASMgoIcmV0dXJuZWQYCSABKAsyHi5zeW5vZC5xdWV1ZS52MS5FdmVudC5SZXR1cm5lZEgAEjcKC2RlbGF5X2VuZGVkGAogASgLMiAuc3lub2QucXVldWUudjEuRXZlbnQuRGVsYXlFbmRlZEgAEjsKDWRlYWRfbGV0dGVyZWQYCyABKAsyIi5zeW5vZC5xdWV1ZS52MS5FdmVudC5EZWFkTGV0dGVyZWRIABIyCghyZWRyaXZlbhgMIAEoCzIeLnN5bm9kLnF1ZXVlLnYxLkV2ZW50LlJlZHJpdmVuSAASNAoJZGlzY2FyZGVkGA0gASgLMh8uc3lub2QucXVldWUudjEuRXZlbnQuRGlzY2FyZGVkSAAaFwoGUHVzaGVkEg0KBWNvdW50GAEgASgEGkoKCURlbGl2ZXJlZBISCgpyZXF1ZXN0X2lkGAEgASgJEikKCG1lc3NhZ2VzGAIgAygLMhcuc3lub2QucXVldWUudjEuTWVzc2FnZRocCgZHYXZlVXASEgoKcmVxdWVzdF9pZBgBIAEoCRoJCgdDbGVhcmVkGgkKB0V4cGlyZWQaFwoGUG9wcGVkEg0KBWNvdW50GAEgASgEGhkKCFJlY2VpdmVkEg0KBWNvdW50GAEgASgEGh0KDEFja25vd2xlZGdlZBINCgVjb3VudBgBIAEoBBoZCghSZXR1cm5lZBINCgVjb3VudBgBIAEoBBoMCgpEZWxheUVuZGVkGh0KDERlYWRMZXR0ZXJlZBINCgVjb3VudBgBIAEoBBoZCghSZWRyaXZlbhINCgVjb3VudBgBIAEoBBoaCglEaXNjYXJkZWQSDQoFY291bnQYASABKARCBwoFZXZlbnQy3QgKBVF1ZXVlEkEKBFB1c2gSGy5zeW5vZC5xdWV1ZS52MS5QdXNoUmVxdWVzdBocLnN5bm9kLnF1ZXVlLnYxLlB1c2hSZXNwb25zZRI+CgNQb3ASGi5zeW5vZC5xdWV1ZS52MS5Qb3BSZXF1ZXN0Ghsuc3lub2QucXVldWUudjEuUG9wUmVzcG9uc2USSgoHUmVjZWl2ZRIeLnN5bm9kLnF1ZXVlLnYxLlJlY2VpdmVSZXF1ZXN0Gh8uc3lub2QucXVldWUudjEuUmVjZWl2ZVJlc3BvbnNlEk0KCFdpdGhkcmF3Eh8uc3lub2QucXVldWUudjEuV2l0aGRyYXdSZXF1ZXN0GiAuc3lub2QucXVldWUudjEuV2l0aGRyYXdSZXNwb25zZRJWCgtBY2tub3dsZWRnZRIiLnN5bm9kLnF1ZXVlLnYxLkFja25vd2xlZGdlUmVxdWVzdBojLnN5bm9kLnF1ZXVlLnYxLkFja25vd2xlZGdlUmVzcG9uc2USRwoGUmVqZWN0Eh0uc3lub2QucXVldWUudjEuUmVqZWN0UmVxdWVzdBoeLnN5bm9kLnF1ZXVlLnYxLlJlamVjdFJlc3BvbnNlEkcKBkV4dGVuZBIdLnN5bm9kLnF1ZXVlLnYxLkV4dGVuZFJlcXVlc3QaHi5zeW5vZC5xdWV1ZS52MS5FeHRlbmRSZXNwb25zZRJBCgRMaXN0Ehsuc3lub2QucXVldWUudjEuTGlzdFJlcXVlc3QaHC5zeW5vZC5xdWV1ZS52MS5MaXN0UmVzcG9uc2USPgoDTGVuEhouc3lub2QucXVldWUudjEuTGVuUmVxdWVzdBobLnN5bm9kLnF1ZXVlLnYxLkxlblJlc3BvbnNlEkoKB1JlZHJpdmUSHi5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlUmVxdWVzdBofLnN5bm9kLnF1ZXVlLnYxLlJlZHJpdmVSZXNwb25zZRJQCgpSZWRyaXZlT25lEiEuc3lub2QucXVldWUudjEuUmVkcml2ZU9uZVJlcXVlc3QaHy5zeW5vZC5xdWV1ZS52MS5SZWRyaXZlUmVzcG9uc2USRAoFQ2xlYXISHC5zeW5vZC5xdWV1ZS52MS5DbGVhclJlcXVlc3QaHS5zeW5vZC5xdWV1ZS52MS5DbGVhclJlc3BvbnNlEkkKBE1vdmUSHy5zeW5vZC5wcmltaXRpdmUudjEuTW92ZVJlcXVlc3QaIC5zeW5vZC5wcmltaXRpdmUudjEuTW92ZVJlc3BvbnNlElIKB1ZlcnNpb24SIi5zeW5vZC5wcmltaXRpdmUudjEuVmVyc2lvblJlcXVlc3QaIy5zeW5vZC5wcmltaXRpdmUudjEuVmVyc2lvblJlc3BvbnNlEkYKBVdhdGNoEhwuc3lub2QucXVldWUudjEuV2F0Y2hSZXF1ZXN0Gh0uc3lub2QucXVldWUudjEuV2F0Y2hSZXNwb25zZTABYgZwcm90bzM", [file_synod_primitive_v1_reference]);
 
 /**
  * Changes apply to later requests. A lower `max_deliveries` also applies to the messages in the queue.
@@ -291,6 +291,13 @@ export type Message = Message$1<"synod.queue.v1.Message"> & {
    * @generated from field: uint32 priority = 4;
    */
   priority: number;
+
+  /**
+   * Only in the list of dead letters: the ID for RedriveOne.
+   *
+   * @generated from field: uint64 dead_letter_id = 5;
+   */
+  deadLetterId: bigint;
 };
 
 /**
@@ -313,6 +320,13 @@ export type WithdrawRequest = Message$1<"synod.queue.v1.WithdrawRequest"> & {
    * @generated from field: string request_id = 2;
    */
   requestId: string;
+
+  /**
+   * The session of the waiting request. 0: the session of this request. Requires feature level 2.
+   *
+   * @generated from field: uint64 session_id = 3;
+   */
+  sessionId: bigint;
 };
 
 /**
@@ -630,6 +644,37 @@ export const RedriveRequestSchema: GenMessage<RedriveRequest> = /*@__PURE__*/
   messageDesc(file_synod_queue_v1_queue, 20);
 
 /**
+ * @generated from message synod.queue.v1.RedriveOneRequest
+ */
+export type RedriveOneRequest = Message$1<"synod.queue.v1.RedriveOneRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * Remove the dead letter instead.
+   *
+   * @generated from field: bool discard = 2;
+   */
+  discard: boolean;
+
+  /**
+   * The ID from the list of dead letters. If it does not exist, nothing is moved.
+   *
+   * @generated from field: uint64 dead_letter_id = 3;
+   */
+  deadLetterId: bigint;
+};
+
+/**
+ * Describes the message synod.queue.v1.RedriveOneRequest.
+ * Use `create(RedriveOneRequestSchema)` to create a new message.
+ */
+export const RedriveOneRequestSchema: GenMessage<RedriveOneRequest> = /*@__PURE__*/
+  messageDesc(file_synod_queue_v1_queue, 21);
+
+/**
  * @generated from message synod.queue.v1.RedriveResponse
  */
 export type RedriveResponse = Message$1<"synod.queue.v1.RedriveResponse"> & {
@@ -653,7 +698,7 @@ export type RedriveResponse = Message$1<"synod.queue.v1.RedriveResponse"> & {
  * Use `create(RedriveResponseSchema)` to create a new message.
  */
 export const RedriveResponseSchema: GenMessage<RedriveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 21);
+  messageDesc(file_synod_queue_v1_queue, 22);
 
 /**
  * @generated from message synod.queue.v1.ClearRequest
@@ -670,7 +715,7 @@ export type ClearRequest = Message$1<"synod.queue.v1.ClearRequest"> & {
  * Use `create(ClearRequestSchema)` to create a new message.
  */
 export const ClearRequestSchema: GenMessage<ClearRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 22);
+  messageDesc(file_synod_queue_v1_queue, 23);
 
 /**
  * @generated from message synod.queue.v1.ClearResponse
@@ -689,7 +734,7 @@ export type ClearResponse = Message$1<"synod.queue.v1.ClearResponse"> & {
  * Use `create(ClearResponseSchema)` to create a new message.
  */
 export const ClearResponseSchema: GenMessage<ClearResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 23);
+  messageDesc(file_synod_queue_v1_queue, 24);
 
 /**
  * @generated from message synod.queue.v1.WatchRequest
@@ -720,7 +765,7 @@ export type WatchRequest = Message$1<"synod.queue.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 24);
+  messageDesc(file_synod_queue_v1_queue, 25);
 
 /**
  * @generated from message synod.queue.v1.WatchResponse
@@ -753,7 +798,7 @@ export type WatchResponse = Message$1<"synod.queue.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 25);
+  messageDesc(file_synod_queue_v1_queue, 26);
 
 /**
  * @generated from message synod.queue.v1.Event
@@ -848,7 +893,7 @@ export type Event = Message$1<"synod.queue.v1.Event"> & {
  * Use `create(EventSchema)` to create a new message.
  */
 export const EventSchema: GenMessage<Event> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26);
+  messageDesc(file_synod_queue_v1_queue, 27);
 
 /**
  * @generated from message synod.queue.v1.Event.Pushed
@@ -865,7 +910,7 @@ export type Event_Pushed = Message$1<"synod.queue.v1.Event.Pushed"> & {
  * Use `create(Event_PushedSchema)` to create a new message.
  */
 export const Event_PushedSchema: GenMessage<Event_Pushed> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 0);
+  messageDesc(file_synod_queue_v1_queue, 27, 0);
 
 /**
  * A waiting request got messages.
@@ -889,7 +934,7 @@ export type Event_Delivered = Message$1<"synod.queue.v1.Event.Delivered"> & {
  * Use `create(Event_DeliveredSchema)` to create a new message.
  */
 export const Event_DeliveredSchema: GenMessage<Event_Delivered> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 1);
+  messageDesc(file_synod_queue_v1_queue, 27, 1);
 
 /**
  * A waiting request ended without a message.
@@ -908,7 +953,7 @@ export type Event_GaveUp = Message$1<"synod.queue.v1.Event.GaveUp"> & {
  * Use `create(Event_GaveUpSchema)` to create a new message.
  */
 export const Event_GaveUpSchema: GenMessage<Event_GaveUp> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 2);
+  messageDesc(file_synod_queue_v1_queue, 27, 2);
 
 /**
  * All messages were removed.
@@ -923,7 +968,7 @@ export type Event_Cleared = Message$1<"synod.queue.v1.Event.Cleared"> & {
  * Use `create(Event_ClearedSchema)` to create a new message.
  */
 export const Event_ClearedSchema: GenMessage<Event_Cleared> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 3);
+  messageDesc(file_synod_queue_v1_queue, 27, 3);
 
 /**
  * A message was removed after its TTL.
@@ -938,7 +983,7 @@ export type Event_Expired = Message$1<"synod.queue.v1.Event.Expired"> & {
  * Use `create(Event_ExpiredSchema)` to create a new message.
  */
 export const Event_ExpiredSchema: GenMessage<Event_Expired> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 4);
+  messageDesc(file_synod_queue_v1_queue, 27, 4);
 
 /**
  * Ready messages were removed by Pop or Move.
@@ -957,7 +1002,7 @@ export type Event_Popped = Message$1<"synod.queue.v1.Event.Popped"> & {
  * Use `create(Event_PoppedSchema)` to create a new message.
  */
 export const Event_PoppedSchema: GenMessage<Event_Popped> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 5);
+  messageDesc(file_synod_queue_v1_queue, 27, 5);
 
 /**
  * A request got messages without waiting.
@@ -976,7 +1021,7 @@ export type Event_Received = Message$1<"synod.queue.v1.Event.Received"> & {
  * Use `create(Event_ReceivedSchema)` to create a new message.
  */
 export const Event_ReceivedSchema: GenMessage<Event_Received> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 6);
+  messageDesc(file_synod_queue_v1_queue, 27, 6);
 
 /**
  * Received messages were acknowledged and removed.
@@ -995,7 +1040,7 @@ export type Event_Acknowledged = Message$1<"synod.queue.v1.Event.Acknowledged"> 
  * Use `create(Event_AcknowledgedSchema)` to create a new message.
  */
 export const Event_AcknowledgedSchema: GenMessage<Event_Acknowledged> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 7);
+  messageDesc(file_synod_queue_v1_queue, 27, 7);
 
 /**
  * Received messages were rejected, or their visibility timeout ended.
@@ -1014,7 +1059,7 @@ export type Event_Returned = Message$1<"synod.queue.v1.Event.Returned"> & {
  * Use `create(Event_ReturnedSchema)` to create a new message.
  */
 export const Event_ReturnedSchema: GenMessage<Event_Returned> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 8);
+  messageDesc(file_synod_queue_v1_queue, 27, 8);
 
 /**
  * The delay of a message ended.
@@ -1029,7 +1074,7 @@ export type Event_DelayEnded = Message$1<"synod.queue.v1.Event.DelayEnded"> & {
  * Use `create(Event_DelayEndedSchema)` to create a new message.
  */
 export const Event_DelayEndedSchema: GenMessage<Event_DelayEnded> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 9);
+  messageDesc(file_synod_queue_v1_queue, 27, 9);
 
 /**
  * Messages became dead letters.
@@ -1048,7 +1093,7 @@ export type Event_DeadLettered = Message$1<"synod.queue.v1.Event.DeadLettered"> 
  * Use `create(Event_DeadLetteredSchema)` to create a new message.
  */
 export const Event_DeadLetteredSchema: GenMessage<Event_DeadLettered> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 10);
+  messageDesc(file_synod_queue_v1_queue, 27, 10);
 
 /**
  * Dead letters were returned to the queue.
@@ -1067,7 +1112,7 @@ export type Event_Redriven = Message$1<"synod.queue.v1.Event.Redriven"> & {
  * Use `create(Event_RedrivenSchema)` to create a new message.
  */
 export const Event_RedrivenSchema: GenMessage<Event_Redriven> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 11);
+  messageDesc(file_synod_queue_v1_queue, 27, 11);
 
 /**
  * Dead letters were removed.
@@ -1086,7 +1131,7 @@ export type Event_Discarded = Message$1<"synod.queue.v1.Event.Discarded"> & {
  * Use `create(Event_DiscardedSchema)` to create a new message.
  */
 export const Event_DiscardedSchema: GenMessage<Event_Discarded> = /*@__PURE__*/
-  messageDesc(file_synod_queue_v1_queue, 26, 12);
+  messageDesc(file_synod_queue_v1_queue, 27, 12);
 
 /**
  * A queue of byte strings. Its name determines the partition that stores it.
@@ -1129,7 +1174,7 @@ export const Queue: GenService<{
     output: typeof ReceiveResponseSchema;
   },
   /**
-   * Ends a waiting request of the same session. A message that it has already got is delivered again after its visibility
+   * Ends a waiting request of a session. A message that it has already got is delivered again after its visibility
    * timeout.
    *
    * @generated from rpc synod.queue.v1.Queue.Withdraw
@@ -1200,6 +1245,16 @@ export const Queue: GenService<{
     output: typeof RedriveResponseSchema;
   },
   /**
+   * As Redrive, for one dead letter. Requires feature level 2.
+   *
+   * @generated from rpc synod.queue.v1.Queue.RedriveOne
+   */
+  redriveOne: {
+    methodKind: "unary";
+    input: typeof RedriveOneRequestSchema;
+    output: typeof RedriveResponseSchema;
+  },
+  /**
    * Removes all messages.
    *
    * @generated from rpc synod.queue.v1.Queue.Clear
@@ -1210,7 +1265,7 @@ export const Queue: GenService<{
     output: typeof ClearResponseSchema;
   },
   /**
-   * Moves a ready message to another queue, atomically. It keeps its priority and its TTL.
+   * Moves a ready message to another queue. It keeps its priority and its TTL.
    *
    * @generated from rpc synod.queue.v1.Queue.Move
    */

@@ -12,7 +12,7 @@ import type { Message as Message$1 } from "@bufbuild/protobuf";
  * Describes the file synod/stream/v1/stream.proto.
  */
 export const file_synod_stream_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChxzeW5vZC9zdHJlYW0vdjEvc3RyZWFtLnByb3RvEg9zeW5vZC5zdHJlYW0udjEijAIKB09wdGlvbnMSEAoIc3ViamVjdHMYASADKAkSLQoJcmV0ZW50aW9uGAIgASgOMhouc3lub2Quc3RyZWFtLnYxLlJldGVudGlvbhIUCgxtYXhfbWVzc2FnZXMYAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEEiAKGG1heF9tZXNzYWdlc19wZXJfc3ViamVjdBgFIAEoBBISCgptYXhfYWdlX21zGAYgASgEEhkKEW1heF9tZXNzYWdlX2J5dGVzGAcgASgEEhUKDW1heF9jb25zdW1lcnMYCCABKAQSEgoKcmVqZWN0X25ldxgJIAEoCBIbChNkdXBsaWNhdGVfd2luZG93X21zGAogASgEIiUKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIngKB01lc3NhZ2USDwoHc3ViamVjdBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcuc3lub2Quc3RyZWFtLnYxLkhlYWRlchIPCgdwYXlsb2FkGAMgASgMEhAKCHNlcXVlbmNlGAQgASgEEg8KB3RpbWVfbXMYBSABKAQisAEKDlB1Ymxpc2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USLQoIbWVzc2FnZXMYAiADKAsyGy5zeW5vZC5zdHJlYW0udjEuTmV3TWVzc2FnZRIeChFleHBlY3RlZF9zZXF1ZW5jZRgDIAEoBEgAiAEBQhQKEl9leHBlY3RlZF9zZXF1ZW5jZSKyAQoKTmV3TWVzc2FnZRIPCgdzdWJqZWN0GAEgASgJEigKB2hlYWRlcnMYAiADKAsyFy5zeW5vZC5zdHJlYW0udjEuSGVhZGVyEg8KB3BheWxvYWQYAyABKAwSEgoKbWVzc2FnZV9pZBgEIAEoCRImChlleHBlY3RlZF9zdWJqZWN0X3NlcXVlbmNlGAUgASgESACIAQFCHAoaX2V4cGVjdGVkX3N1YmplY3Rfc2VxdWVuY2UiPwoPUHVibGlzaFJlc3BvbnNlEiwKCG1lc3NhZ2VzGAEgAygLMhouc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hlZCIwCglQdWJsaXNoZWQSEAoIc2VxdWVuY2UYASABKAQSEQoJZHVwbGljYXRlGAIgASgIImoKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghzZXF1ZW5jZRgCIAEoBBIPCgdzdWJqZWN0GAMgASgJIjgKC0dldFJlc3BvbnNlEikKB21lc3NhZ2UYASABKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZSJ5CgtMaXN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHNlcXVlbmNlGAIgASgEEg4KBmZpbHRlchgDIAEoCRINCgVsaW1pdBgEIAEoDSJRCgxMaXN0UmVzcG9uc2USKgoIbWVzc2FnZXMYASADKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZRIVCg1uZXh0X3NlcXVlbmNlGAIgASgEIkgKC0luZm9SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UigwEKDEluZm9SZXNwb25zZRIQCghtZXNzYWdlcxgBIAEoBBINCgVieXRlcxgCIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgDIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAQgASgEEhAKCHN1YmplY3RzGAUgASgEEhEKCWNvbnN1bWVycxgGIAEoBCJcCg1SZW1vdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIc2VxdWVuY2UYAiABKAQiIQoOUmVtb3ZlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCCKXAQoMUHVyZ2VSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDgoGZmlsdGVyGAIgASgJEhcKD2JlZm9yZV9zZXF1ZW5jZRgDIAEoBBIMCgRrZWVwGAQgASgEEhUKDWZyb21fc2VxdWVuY2UYBSABKAQiUAoNUHVyZ2VSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEEhUKDWZyb21fc2VxdWVuY2UYAiABKAQSFwoPYmVmb3JlX3NlcXVlbmNlGAMgASgEIs4CCg9Db25zdW1lck9wdGlvbnMSDwoHZmlsdGVycxgBIAMoCRI3Cg5hY2tub3dsZWRnbWVudBgCIAEoDjIfLnN5bm9kLnN0cmVhbS52MS5BY2tub3dsZWRnbWVudBIYCg5zdGFydF9zZXF1ZW5jZRgDIAEoBEgAEhcKDXN0YXJ0X3RpbWVfbXMYBCABKARIABIqCghzdGFydF9hdBgFIAEoDjIWLnN5bm9kLnN0cmVhbS52MS5TdGFydEgAEh4KFmFja25vd2xlZGdtZW50X3dhaXRfbXMYBiABKAQSEgoKYmFja29mZl9tcxgHIAMoBBIWCg5tYXhfZGVsaXZlcmllcxgIIAEoDRITCgttYXhfcGVuZGluZxgJIAEoDRIYCgtpbmFjdGl2ZV9tcxgKIAEoBEgBiAEBQgcKBXN0YXJ0Qg4KDF9pbmFjdGl2ZV9tcyKTAQoVQ3JlYXRlQ29uc3VtZXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCRIxCgdvcHRpb25zGAMgASgLMiAuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyT3B0aW9ucyIpChZDcmVhdGVDb25zdW1lclJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgiYAoVRGVsZXRlQ29uc3VtZXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCSIpChZEZWxldGVDb25zdW1lclJlc3BvbnNlEg8KB2RlbGV0ZWQYASABKAgiYAoUTGlzdENvbnN1bWVyc1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRINCgVhZnRlchgCIAEoCSJTChVMaXN0Q29uc3VtZXJzUmVzcG9uc2USLAoJY29uc3VtZXJzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyEgwKBG1vcmUYAiABKAgihAEKCENvbnN1bWVyEgwKBG5hbWUYASABKAkSMQoHb3B0aW9ucxgCIAEoCzIgLnN5bm9kLnN0cmVhbS52MS5Db25zdW1lck9wdGlvbnMSFQoNbmV4dF9zZXF1ZW5jZRgDIAEoBBIPCgdwZW5kaW5nGAQgASgEEg8KB3dhaXRpbmcYBSABKAQiqAEKDEZldGNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSEAoIY29uc3VtZXIYAyABKAkSDQoFY291bnQYBCABKAQSGAoLbWF4X3dhaXRfbXMYBSABKARIAIgBAUIOCgxfbWF4X3dhaXRfbXMiYQoNRmV0Y2hSZXNwb25zZRItCgpkZWxpdmVyaWVzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5Eg8KB3dhaXRpbmcYAiABKAgSEAoIcG9zaXRpb24YAyABKAQiWgoIRGVsaXZlcnkSDwoHcmVjZWlwdBgBIAEoDBIpCgdtZXNzYWdlGAIgASgLMhguc3lub2Quc3RyZWFtLnYxLk1lc3NhZ2USEgoKZGVsaXZlcmllcxgDIAEoDSJgCg9XaXRoZHJhd1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRISCgpyZXF1ZXN0X2lkGAIgASgJIicKEFdpdGhkcmF3UmVzcG9uc2USEwoLd2FzX3dhaXRpbmcYASABKAgigwEKEkFja25vd2xlZGdlUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHJlY2VpcHRzGAMgAygMEg4KBmZhaWxlZBgEIAEoCCIrChNBY2tub3dsZWRnZVJlc3BvbnNlEhQKDGFja25vd2xlZGdlZBgBIAEoBCKSAQoNUmVqZWN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHJlY2VpcHRzGAMgAygMEhUKCGRlbGF5X21zGAQgASgESACIAQFCCwoJX2RlbGF5X21zIiIKDlJlamVjdFJlc3BvbnNlEhAKCHJlamVjdGVkGAEgASgEIm4KDUV4dGVuZFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghyZWNlaXB0cxgDIAMoDCIiCg5FeHRlbmRSZXNwb25zZRIQCghyZWNlaXB0cxgBIAMoDCKJAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USFgoOYWZ0ZXJfcG9zaXRpb24YAyABKAQSFwoKcmVxdWVzdF9pZBgEIAEoCUgAiAEBQg0KC19yZXF1ZXN0X2lkIlcKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQSDQoFaW5kZXgYAiABKAQSJQoFZXZlbnQYAyABKAsyFi5zeW5vZC5zdHJlYW0udjEuRXZlbnQixQUKBUV2ZW50EjMKCGFwcGVuZGVkGAEgASgLMh8uc3lub2Quc3RyZWFtLnYxLkV2ZW50LkFwcGVuZGVkSAASNQoJZGVsaXZlcmVkGAIgASgLMiAuc3lub2Quc3RyZWFtLnYxLkV2ZW50LkRlbGl2ZXJlZEgAEjAKB2dhdmVfdXAYAyABKAsyHS5zeW5vZC5zdHJlYW0udjEuRXZlbnQuR2F2ZVVwSAASLwoGZmFpbGVkGAQgASgLMh0uc3lub2Quc3RyZWFtLnYxLkV2ZW50LkZhaWxlZEgAEjEKB2RlbGV0ZWQYBSABKAsyHi5zeW5vZC5zdHJlYW0udjEuRXZlbnQuRGVsZXRlZEgAEjEKB3JlbW92ZWQYBiABKAsyHi5zeW5vZC5zdHJlYW0udjEuRXZlbnQuUmVtb3ZlZEgAEi8KBnB1cmdlZBgHIAEoCzIdLnN5bm9kLnN0cmVhbS52MS5FdmVudC5QdXJnZWRIABowCghBcHBlbmRlZBINCgVjb3VudBgBIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAIgASgEGk4KCURlbGl2ZXJlZBISCgpyZXF1ZXN0X2lkGAEgASgJEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5zeW5vZC5zdHJlYW0udjEuRGVsaXZlcnkaHAoGR2F2ZVVwEhIKCnJlcXVlc3RfaWQYASABKAkaLAoGRmFpbGVkEhAKCGNvbnN1bWVyGAEgASgJEhAKCHNlcXVlbmNlGAIgASgEGgkKB0RlbGV0ZWQaGwoHUmVtb3ZlZBIQCghzZXF1ZW5jZRgBIAEoBBpXCgZQdXJnZWQSDQoFY291bnQYASABKAQSDgoGZmlsdGVyGAIgASgJEhUKDWZyb21fc2VxdWVuY2UYAyABKAQSFwoPYmVmb3JlX3NlcXVlbmNlGAQgASgEQgcKBWV2ZW50KlMKCVJldGVudGlvbhIUChBSRVRFTlRJT05fTElNSVRTEAASFgoSUkVURU5USU9OX0lOVEVSRVNUEAESGAoUUkVURU5USU9OX1dPUktfUVVFVUUQAipeCg5BY2tub3dsZWRnbWVudBIbChdBQ0tOT1dMRURHTUVOVF9FWFBMSUNJVBAAEhYKEkFDS05PV0xFREdNRU5UX0FMTBABEhcKE0FDS05PV0xFREdNRU5UX05PTkUQAipTCgVTdGFydBIPCgtTVEFSVF9GSVJTVBAAEg0KCVNUQVJUX05FVxABEhoKFlNUQVJUX0xBU1RfUEVSX1NVQkpFQ1QQAhIOCgpTVEFSVF9MQVNUEAMyrgkKBlN0cmVhbRJMCgdQdWJsaXNoEh8uc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hSZXF1ZXN0GiAuc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hSZXNwb25zZRJACgNHZXQSGy5zeW5vZC5zdHJlYW0udjEuR2V0UmVxdWVzdBocLnN5bm9kLnN0cmVhbS52MS5HZXRSZXNwb25zZRJDCgRMaXN0Ehwuc3lub2Quc3RyZWFtLnYxLkxpc3RSZXF1ZXN0Gh0uc3lub2Quc3RyZWFtLnYxLkxpc3RSZXNwb25zZRJDCgRJbmZvEhwuc3lub2Quc3RyZWFtLnYxLkluZm9SZXF1ZXN0Gh0uc3lub2Quc3RyZWFtLnYxLkluZm9SZXNwb25zZRJJCgZSZW1vdmUSHi5zeW5vZC5zdHJlYW0udjEuUmVtb3ZlUmVxdWVzdBofLnN5bm9kLnN0cmVhbS52MS5SZW1vdmVSZXNwb25zZRJGCgVQdXJnZRIdLnN5bm9kLnN0cmVhbS52MS5QdXJnZVJlcXVlc3QaHi5zeW5vZC5zdHJlYW0udjEuUHVyZ2VSZXNwb25zZRJhCg5DcmVhdGVDb25zdW1lchImLnN5bm9kLnN0cmVhbS52MS5DcmVhdGVDb25zdW1lclJlcXVlc3QaJy5zeW5vZC5zdHJlYW0udjEuQ3JlYXRlQ29uc3VtZXJSZXNwb25zZRJhCg5EZWxldGVDb25zdW1lchImLnN5bm9kLnN0cmVhbS52MS5EZWxldGVDb25zdW1lclJlcXVlc3QaJy5zeW5vZC5zdHJlYW0udjEuRGVsZXRlQ29uc3VtZXJSZXNwb25zZRJeCg1MaXN0Q29uc3VtZXJzEiUuc3lub2Quc3RyZWFtLnYxLkxpc3RDb25zdW1lcnNSZXF1ZXN0GiYuc3lub2Quc3RyZWFtLnYxLkxpc3RDb25zdW1lcnNSZXNwb25zZRJGCgVGZXRjaBIdLnN5bm9kLnN0cmVhbS52MS5GZXRjaFJlcXVlc3QaHi5zeW5vZC5zdHJlYW0udjEuRmV0Y2hSZXNwb25zZRJPCghXaXRoZHJhdxIgLnN5bm9kLnN0cmVhbS52MS5XaXRoZHJhd1JlcXVlc3QaIS5zeW5vZC5zdHJlYW0udjEuV2l0aGRyYXdSZXNwb25zZRJYCgtBY2tub3dsZWRnZRIjLnN5bm9kLnN0cmVhbS52MS5BY2tub3dsZWRnZVJlcXVlc3QaJC5zeW5vZC5zdHJlYW0udjEuQWNrbm93bGVkZ2VSZXNwb25zZRJJCgZSZWplY3QSHi5zeW5vZC5zdHJlYW0udjEuUmVqZWN0UmVxdWVzdBofLnN5bm9kLnN0cmVhbS52MS5SZWplY3RSZXNwb25zZRJJCgZFeHRlbmQSHi5zeW5vZC5zdHJlYW0udjEuRXh0ZW5kUmVxdWVzdBofLnN5bm9kLnN0cmVhbS52MS5FeHRlbmRSZXNwb25zZRJICgVXYXRjaBIdLnN5bm9kLnN0cmVhbS52MS5XYXRjaFJlcXVlc3QaHi5zeW5vZC5zdHJlYW0udjEuV2F0Y2hSZXNwb25zZTABYgZwcm90bzM", [file_synod_primitive_v1_reference]);
+  fileDesc("ChxzeW5vZC9zdHJlYW0vdjEvc3RyZWFtLnByb3RvEg9zeW5vZC5zdHJlYW0udjEijAIKB09wdGlvbnMSEAoIc3ViamVjdHMYASADKAkSLQoJcmV0ZW50aW9uGAIgASgOMhouc3lub2Quc3RyZWFtLnYxLlJldGVudGlvbhIUCgxtYXhfbWVzc2FnZXMYAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEEiAKGG1heF9tZXNzYWdlc19wZXJfc3ViamVjdBgFIAEoBBISCgptYXhfYWdlX21zGAYgASgEEhkKEW1heF9tZXNzYWdlX2J5dGVzGAcgASgEEhUKDW1heF9jb25zdW1lcnMYCCABKAQSEgoKcmVqZWN0X25ldxgJIAEoCBIbChNkdXBsaWNhdGVfd2luZG93X21zGAogASgEIiUKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIngKB01lc3NhZ2USDwoHc3ViamVjdBgBIAEoCRIoCgdoZWFkZXJzGAIgAygLMhcuc3lub2Quc3RyZWFtLnYxLkhlYWRlchIPCgdwYXlsb2FkGAMgASgMEhAKCHNlcXVlbmNlGAQgASgEEg8KB3RpbWVfbXMYBSABKAQisAEKDlB1Ymxpc2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USLQoIbWVzc2FnZXMYAiADKAsyGy5zeW5vZC5zdHJlYW0udjEuTmV3TWVzc2FnZRIeChFleHBlY3RlZF9zZXF1ZW5jZRgDIAEoBEgAiAEBQhQKEl9leHBlY3RlZF9zZXF1ZW5jZSKyAQoKTmV3TWVzc2FnZRIPCgdzdWJqZWN0GAEgASgJEigKB2hlYWRlcnMYAiADKAsyFy5zeW5vZC5zdHJlYW0udjEuSGVhZGVyEg8KB3BheWxvYWQYAyABKAwSEgoKbWVzc2FnZV9pZBgEIAEoCRImChlleHBlY3RlZF9zdWJqZWN0X3NlcXVlbmNlGAUgASgESACIAQFCHAoaX2V4cGVjdGVkX3N1YmplY3Rfc2VxdWVuY2UiPwoPUHVibGlzaFJlc3BvbnNlEiwKCG1lc3NhZ2VzGAEgAygLMhouc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hlZCIwCglQdWJsaXNoZWQSEAoIc2VxdWVuY2UYASABKAQSEQoJZHVwbGljYXRlGAIgASgIImoKCkdldFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghzZXF1ZW5jZRgCIAEoBBIPCgdzdWJqZWN0GAMgASgJIjgKC0dldFJlc3BvbnNlEikKB21lc3NhZ2UYASABKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZSJ5CgtMaXN0UmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCHNlcXVlbmNlGAIgASgEEg4KBmZpbHRlchgDIAEoCRINCgVsaW1pdBgEIAEoDSJRCgxMaXN0UmVzcG9uc2USKgoIbWVzc2FnZXMYASADKAsyGC5zeW5vZC5zdHJlYW0udjEuTWVzc2FnZRIVCg1uZXh0X3NlcXVlbmNlGAIgASgEIkgKC0luZm9SZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2UigwEKDEluZm9SZXNwb25zZRIQCghtZXNzYWdlcxgBIAEoBBINCgVieXRlcxgCIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgDIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAQgASgEEhAKCHN1YmplY3RzGAUgASgEEhEKCWNvbnN1bWVycxgGIAEoBCJcCg1SZW1vdmVSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIc2VxdWVuY2UYAiABKAQiIQoOUmVtb3ZlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCCKXAQoMUHVyZ2VSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDgoGZmlsdGVyGAIgASgJEhcKD2JlZm9yZV9zZXF1ZW5jZRgDIAEoBBIMCgRrZWVwGAQgASgEEhUKDWZyb21fc2VxdWVuY2UYBSABKAQiUAoNUHVyZ2VSZXNwb25zZRIPCgdyZW1vdmVkGAEgASgEEhUKDWZyb21fc2VxdWVuY2UYAiABKAQSFwoPYmVmb3JlX3NlcXVlbmNlGAMgASgEIs4CCg9Db25zdW1lck9wdGlvbnMSDwoHZmlsdGVycxgBIAMoCRI3Cg5hY2tub3dsZWRnbWVudBgCIAEoDjIfLnN5bm9kLnN0cmVhbS52MS5BY2tub3dsZWRnbWVudBIYCg5zdGFydF9zZXF1ZW5jZRgDIAEoBEgAEhcKDXN0YXJ0X3RpbWVfbXMYBCABKARIABIqCghzdGFydF9hdBgFIAEoDjIWLnN5bm9kLnN0cmVhbS52MS5TdGFydEgAEh4KFmFja25vd2xlZGdtZW50X3dhaXRfbXMYBiABKAQSEgoKYmFja29mZl9tcxgHIAMoBBIWCg5tYXhfZGVsaXZlcmllcxgIIAEoDRITCgttYXhfcGVuZGluZxgJIAEoDRIYCgtpbmFjdGl2ZV9tcxgKIAEoBEgBiAEBQgcKBXN0YXJ0Qg4KDF9pbmFjdGl2ZV9tcyKTAQoVQ3JlYXRlQ29uc3VtZXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCRIxCgdvcHRpb25zGAMgASgLMiAuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyT3B0aW9ucyIpChZDcmVhdGVDb25zdW1lclJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgiYAoVRGVsZXRlQ29uc3VtZXJSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USDAoEbmFtZRgCIAEoCSIpChZEZWxldGVDb25zdW1lclJlc3BvbnNlEg8KB2RlbGV0ZWQYASABKAgiYAoUTGlzdENvbnN1bWVyc1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRINCgVhZnRlchgCIAEoCSJTChVMaXN0Q29uc3VtZXJzUmVzcG9uc2USLAoJY29uc3VtZXJzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkNvbnN1bWVyEgwKBG1vcmUYAiABKAgihAEKCENvbnN1bWVyEgwKBG5hbWUYASABKAkSMQoHb3B0aW9ucxgCIAEoCzIgLnN5bm9kLnN0cmVhbS52MS5Db25zdW1lck9wdGlvbnMSFQoNbmV4dF9zZXF1ZW5jZRgDIAEoBBIPCgdwZW5kaW5nGAQgASgEEg8KB3dhaXRpbmcYBSABKAQiqAEKDEZldGNoUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhIKCnJlcXVlc3RfaWQYAiABKAkSEAoIY29uc3VtZXIYAyABKAkSDQoFY291bnQYBCABKAQSGAoLbWF4X3dhaXRfbXMYBSABKARIAIgBAUIOCgxfbWF4X3dhaXRfbXMiYQoNRmV0Y2hSZXNwb25zZRItCgpkZWxpdmVyaWVzGAEgAygLMhkuc3lub2Quc3RyZWFtLnYxLkRlbGl2ZXJ5Eg8KB3dhaXRpbmcYAiABKAgSEAoIcG9zaXRpb24YAyABKAQiWgoIRGVsaXZlcnkSDwoHcmVjZWlwdBgBIAEoDBIpCgdtZXNzYWdlGAIgASgLMhguc3lub2Quc3RyZWFtLnYxLk1lc3NhZ2USEgoKZGVsaXZlcmllcxgDIAEoDSJ0Cg9XaXRoZHJhd1JlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRISCgpyZXF1ZXN0X2lkGAIgASgJEhIKCnNlc3Npb25faWQYAyABKAQiJwoQV2l0aGRyYXdSZXNwb25zZRITCgt3YXNfd2FpdGluZxgBIAEoCCKDAQoSQWNrbm93bGVkZ2VSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIcmVjZWlwdHMYAyADKAwSDgoGZmFpbGVkGAQgASgIIisKE0Fja25vd2xlZGdlUmVzcG9uc2USFAoMYWNrbm93bGVkZ2VkGAEgASgEIpIBCg1SZWplY3RSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIcmVjZWlwdHMYAyADKAwSFQoIZGVsYXlfbXMYBCABKARIAIgBAUILCglfZGVsYXlfbXMiIgoOUmVqZWN0UmVzcG9uc2USEAoIcmVqZWN0ZWQYASABKAQibgoNRXh0ZW5kUmVxdWVzdBI5CglwcmltaXRpdmUYASABKAsyJi5zeW5vZC5wcmltaXRpdmUudjEuUHJpbWl0aXZlUmVmZXJlbmNlEhAKCGNvbnN1bWVyGAIgASgJEhAKCHJlY2VpcHRzGAMgAygMIiIKDkV4dGVuZFJlc3BvbnNlEhAKCHJlY2VpcHRzGAEgAygMIm8KDkJhY2tsb2dSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USEAoIY29uc3VtZXIYAiABKAkSEAoIc2VxdWVuY2UYAyABKAQiOgoPQmFja2xvZ1Jlc3BvbnNlEhAKCG1lc3NhZ2VzGAEgASgEEhUKDW5leHRfc2VxdWVuY2UYAiABKAQicgoRTGlzdEZhaWxlZFJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghzZXF1ZW5jZRgDIAEoBCJYChJMaXN0RmFpbGVkUmVzcG9uc2USKwoIbWVzc2FnZXMYASADKAsyGS5zeW5vZC5zdHJlYW0udjEuRGVsaXZlcnkSFQoNbmV4dF9zZXF1ZW5jZRgCIAEoBCKAAQoOUmVkcml2ZVJlcXVlc3QSOQoJcHJpbWl0aXZlGAEgASgLMiYuc3lub2QucHJpbWl0aXZlLnYxLlByaW1pdGl2ZVJlZmVyZW5jZRIQCghjb25zdW1lchgCIAEoCRIQCghzZXF1ZW5jZRgDIAEoBBIPCgdkaXNjYXJkGAQgASgIIiAKD1JlZHJpdmVSZXNwb25zZRINCgVmb3VuZBgBIAEoCCKJAQoMV2F0Y2hSZXF1ZXN0EjkKCXByaW1pdGl2ZRgBIAEoCzImLnN5bm9kLnByaW1pdGl2ZS52MS5QcmltaXRpdmVSZWZlcmVuY2USFgoOYWZ0ZXJfcG9zaXRpb24YAyABKAQSFwoKcmVxdWVzdF9pZBgEIAEoCUgAiAEBQg0KC19yZXF1ZXN0X2lkIlcKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQSDQoFaW5kZXgYAiABKAQSJQoFZXZlbnQYAyABKAsyFi5zeW5vZC5zdHJlYW0udjEuRXZlbnQixQUKBUV2ZW50EjMKCGFwcGVuZGVkGAEgASgLMh8uc3lub2Quc3RyZWFtLnYxLkV2ZW50LkFwcGVuZGVkSAASNQoJZGVsaXZlcmVkGAIgASgLMiAuc3lub2Quc3RyZWFtLnYxLkV2ZW50LkRlbGl2ZXJlZEgAEjAKB2dhdmVfdXAYAyABKAsyHS5zeW5vZC5zdHJlYW0udjEuRXZlbnQuR2F2ZVVwSAASLwoGZmFpbGVkGAQgASgLMh0uc3lub2Quc3RyZWFtLnYxLkV2ZW50LkZhaWxlZEgAEjEKB2RlbGV0ZWQYBSABKAsyHi5zeW5vZC5zdHJlYW0udjEuRXZlbnQuRGVsZXRlZEgAEjEKB3JlbW92ZWQYBiABKAsyHi5zeW5vZC5zdHJlYW0udjEuRXZlbnQuUmVtb3ZlZEgAEi8KBnB1cmdlZBgHIAEoCzIdLnN5bm9kLnN0cmVhbS52MS5FdmVudC5QdXJnZWRIABowCghBcHBlbmRlZBINCgVjb3VudBgBIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAIgASgEGk4KCURlbGl2ZXJlZBISCgpyZXF1ZXN0X2lkGAEgASgJEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5zeW5vZC5zdHJlYW0udjEuRGVsaXZlcnkaHAoGR2F2ZVVwEhIKCnJlcXVlc3RfaWQYASABKAkaLAoGRmFpbGVkEhAKCGNvbnN1bWVyGAEgASgJEhAKCHNlcXVlbmNlGAIgASgEGgkKB0RlbGV0ZWQaGwoHUmVtb3ZlZBIQCghzZXF1ZW5jZRgBIAEoBBpXCgZQdXJnZWQSDQoFY291bnQYASABKAQSDgoGZmlsdGVyGAIgASgJEhUKDWZyb21fc2VxdWVuY2UYAyABKAQSFwoPYmVmb3JlX3NlcXVlbmNlGAQgASgEQgcKBWV2ZW50KlMKCVJldGVudGlvbhIUChBSRVRFTlRJT05fTElNSVRTEAASFgoSUkVURU5USU9OX0lOVEVSRVNUEAESGAoUUkVURU5USU9OX1dPUktfUVVFVUUQAipeCg5BY2tub3dsZWRnbWVudBIbChdBQ0tOT1dMRURHTUVOVF9FWFBMSUNJVBAAEhYKEkFDS05PV0xFREdNRU5UX0FMTBABEhcKE0FDS05PV0xFREdNRU5UX05PTkUQAipTCgVTdGFydBIPCgtTVEFSVF9GSVJTVBAAEg0KCVNUQVJUX05FVxABEhoKFlNUQVJUX0xBU1RfUEVSX1NVQkpFQ1QQAhIOCgpTVEFSVF9MQVNUEAMyoQsKBlN0cmVhbRJMCgdQdWJsaXNoEh8uc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hSZXF1ZXN0GiAuc3lub2Quc3RyZWFtLnYxLlB1Ymxpc2hSZXNwb25zZRJACgNHZXQSGy5zeW5vZC5zdHJlYW0udjEuR2V0UmVxdWVzdBocLnN5bm9kLnN0cmVhbS52MS5HZXRSZXNwb25zZRJDCgRMaXN0Ehwuc3lub2Quc3RyZWFtLnYxLkxpc3RSZXF1ZXN0Gh0uc3lub2Quc3RyZWFtLnYxLkxpc3RSZXNwb25zZRJDCgRJbmZvEhwuc3lub2Quc3RyZWFtLnYxLkluZm9SZXF1ZXN0Gh0uc3lub2Quc3RyZWFtLnYxLkluZm9SZXNwb25zZRJJCgZSZW1vdmUSHi5zeW5vZC5zdHJlYW0udjEuUmVtb3ZlUmVxdWVzdBofLnN5bm9kLnN0cmVhbS52MS5SZW1vdmVSZXNwb25zZRJGCgVQdXJnZRIdLnN5bm9kLnN0cmVhbS52MS5QdXJnZVJlcXVlc3QaHi5zeW5vZC5zdHJlYW0udjEuUHVyZ2VSZXNwb25zZRJhCg5DcmVhdGVDb25zdW1lchImLnN5bm9kLnN0cmVhbS52MS5DcmVhdGVDb25zdW1lclJlcXVlc3QaJy5zeW5vZC5zdHJlYW0udjEuQ3JlYXRlQ29uc3VtZXJSZXNwb25zZRJhCg5EZWxldGVDb25zdW1lchImLnN5bm9kLnN0cmVhbS52MS5EZWxldGVDb25zdW1lclJlcXVlc3QaJy5zeW5vZC5zdHJlYW0udjEuRGVsZXRlQ29uc3VtZXJSZXNwb25zZRJeCg1MaXN0Q29uc3VtZXJzEiUuc3lub2Quc3RyZWFtLnYxLkxpc3RDb25zdW1lcnNSZXF1ZXN0GiYuc3lub2Quc3RyZWFtLnYxLkxpc3RDb25zdW1lcnNSZXNwb25zZRJGCgVGZXRjaBIdLnN5bm9kLnN0cmVhbS52MS5GZXRjaFJlcXVlc3QaHi5zeW5vZC5zdHJlYW0udjEuRmV0Y2hSZXNwb25zZRJPCghXaXRoZHJhdxIgLnN5bm9kLnN0cmVhbS52MS5XaXRoZHJhd1JlcXVlc3QaIS5zeW5vZC5zdHJlYW0udjEuV2l0aGRyYXdSZXNwb25zZRJYCgtBY2tub3dsZWRnZRIjLnN5bm9kLnN0cmVhbS52MS5BY2tub3dsZWRnZVJlcXVlc3QaJC5zeW5vZC5zdHJlYW0udjEuQWNrbm93bGVkZ2VSZXNwb25zZRJJCgZSZWplY3QSHi5zeW5vZC5zdHJlYW0udjEuUmVqZWN0UmVxdWVzdBofLnN5bm9kLnN0cmVhbS52MS5SZWplY3RSZXNwb25zZRJJCgZFeHRlbmQSHi5zeW5vZC5zdHJlYW0udjEuRXh0ZW5kUmVxdWVzdBofLnN5bm9kLnN0cmVhbS52MS5FeHRlbmRSZXNwb25zZRJMCgdCYWNrbG9nEh8uc3lub2Quc3RyZWFtLnYxLkJhY2tsb2dSZXF1ZXN0GiAuc3lub2Quc3RyZWFtLnYxLkJhY2tsb2dSZXNwb25zZRJVCgpMaXN0RmFpbGVkEiIuc3lub2Quc3RyZWFtLnYxLkxpc3RGYWlsZWRSZXF1ZXN0GiMuc3lub2Quc3RyZWFtLnYxLkxpc3RGYWlsZWRSZXNwb25zZRJMCgdSZWRyaXZlEh8uc3lub2Quc3RyZWFtLnYxLlJlZHJpdmVSZXF1ZXN0GiAuc3lub2Quc3RyZWFtLnYxLlJlZHJpdmVSZXNwb25zZRJICgVXYXRjaBIdLnN5bm9kLnN0cmVhbS52MS5XYXRjaFJlcXVlc3QaHi5zeW5vZC5zdHJlYW0udjEuV2F0Y2hSZXNwb25zZTABYgZwcm90bzM", [file_synod_primitive_v1_reference]);
 
 /**
  * Limits of 0 mean: no limit.
@@ -964,6 +964,13 @@ export type WithdrawRequest = Message$1<"synod.stream.v1.WithdrawRequest"> & {
    * @generated from field: string request_id = 2;
    */
   requestId: string;
+
+  /**
+   * The session of the waiting request. 0: the session of this request. Requires feature level 2.
+   *
+   * @generated from field: uint64 session_id = 3;
+   */
+  sessionId: bigint;
 };
 
 /**
@@ -1143,6 +1150,171 @@ export const ExtendResponseSchema: GenMessage<ExtendResponse> = /*@__PURE__*/
   messageDesc(file_synod_stream_v1_stream, 35);
 
 /**
+ * @generated from message synod.stream.v1.BacklogRequest
+ */
+export type BacklogRequest = Message$1<"synod.stream.v1.BacklogRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string consumer = 2;
+   */
+  consumer: string;
+
+  /**
+   * Count from this sequence number on, or from the position of the consumer if that is later.
+   *
+   * @generated from field: uint64 sequence = 3;
+   */
+  sequence: bigint;
+};
+
+/**
+ * Describes the message synod.stream.v1.BacklogRequest.
+ * Use `create(BacklogRequestSchema)` to create a new message.
+ */
+export const BacklogRequestSchema: GenMessage<BacklogRequest> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 36);
+
+/**
+ * @generated from message synod.stream.v1.BacklogResponse
+ */
+export type BacklogResponse = Message$1<"synod.stream.v1.BacklogResponse"> & {
+  /**
+   * Number of messages in this page that the consumer will deliver.
+   *
+   * @generated from field: uint64 messages = 1;
+   */
+  messages: bigint;
+
+  /**
+   * Where the next page starts. 0 after the last page.
+   *
+   * @generated from field: uint64 next_sequence = 2;
+   */
+  nextSequence: bigint;
+};
+
+/**
+ * Describes the message synod.stream.v1.BacklogResponse.
+ * Use `create(BacklogResponseSchema)` to create a new message.
+ */
+export const BacklogResponseSchema: GenMessage<BacklogResponse> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 37);
+
+/**
+ * @generated from message synod.stream.v1.ListFailedRequest
+ */
+export type ListFailedRequest = Message$1<"synod.stream.v1.ListFailedRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string consumer = 2;
+   */
+  consumer: string;
+
+  /**
+   * Return messages from this sequence number on.
+   *
+   * @generated from field: uint64 sequence = 3;
+   */
+  sequence: bigint;
+};
+
+/**
+ * Describes the message synod.stream.v1.ListFailedRequest.
+ * Use `create(ListFailedRequestSchema)` to create a new message.
+ */
+export const ListFailedRequestSchema: GenMessage<ListFailedRequest> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 38);
+
+/**
+ * @generated from message synod.stream.v1.ListFailedResponse
+ */
+export type ListFailedResponse = Message$1<"synod.stream.v1.ListFailedResponse"> & {
+  /**
+   * The messages in the order of the stream, without receipts.
+   *
+   * @generated from field: repeated synod.stream.v1.Delivery messages = 1;
+   */
+  messages: Delivery[];
+
+  /**
+   * Where the next page starts. 0 after the last page. Pages can be empty, and end after 1 MiB.
+   *
+   * @generated from field: uint64 next_sequence = 2;
+   */
+  nextSequence: bigint;
+};
+
+/**
+ * Describes the message synod.stream.v1.ListFailedResponse.
+ * Use `create(ListFailedResponseSchema)` to create a new message.
+ */
+export const ListFailedResponseSchema: GenMessage<ListFailedResponse> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 39);
+
+/**
+ * @generated from message synod.stream.v1.RedriveRequest
+ */
+export type RedriveRequest = Message$1<"synod.stream.v1.RedriveRequest"> & {
+  /**
+   * @generated from field: synod.primitive.v1.PrimitiveReference primitive = 1;
+   */
+  primitive?: PrimitiveReference;
+
+  /**
+   * @generated from field: string consumer = 2;
+   */
+  consumer: string;
+
+  /**
+   * The sequence number of the failed message. Its count of deliveries starts again.
+   *
+   * @generated from field: uint64 sequence = 3;
+   */
+  sequence: bigint;
+
+  /**
+   * Treat the message as acknowledged instead.
+   *
+   * @generated from field: bool discard = 4;
+   */
+  discard: boolean;
+};
+
+/**
+ * Describes the message synod.stream.v1.RedriveRequest.
+ * Use `create(RedriveRequestSchema)` to create a new message.
+ */
+export const RedriveRequestSchema: GenMessage<RedriveRequest> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 40);
+
+/**
+ * @generated from message synod.stream.v1.RedriveResponse
+ */
+export type RedriveResponse = Message$1<"synod.stream.v1.RedriveResponse"> & {
+  /**
+   * False if the message is not among the failed ones.
+   *
+   * @generated from field: bool found = 1;
+   */
+  found: boolean;
+};
+
+/**
+ * Describes the message synod.stream.v1.RedriveResponse.
+ * Use `create(RedriveResponseSchema)` to create a new message.
+ */
+export const RedriveResponseSchema: GenMessage<RedriveResponse> = /*@__PURE__*/
+  messageDesc(file_synod_stream_v1_stream, 41);
+
+/**
  * @generated from message synod.stream.v1.WatchRequest
  */
 export type WatchRequest = Message$1<"synod.stream.v1.WatchRequest"> & {
@@ -1171,7 +1343,7 @@ export type WatchRequest = Message$1<"synod.stream.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 36);
+  messageDesc(file_synod_stream_v1_stream, 42);
 
 /**
  * @generated from message synod.stream.v1.WatchResponse
@@ -1204,7 +1376,7 @@ export type WatchResponse = Message$1<"synod.stream.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 37);
+  messageDesc(file_synod_stream_v1_stream, 43);
 
 /**
  * @generated from message synod.stream.v1.Event
@@ -1263,7 +1435,7 @@ export type Event = Message$1<"synod.stream.v1.Event"> & {
  * Use `create(EventSchema)` to create a new message.
  */
 export const EventSchema: GenMessage<Event> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38);
+  messageDesc(file_synod_stream_v1_stream, 44);
 
 /**
  * Messages were published.
@@ -1287,7 +1459,7 @@ export type Event_Appended = Message$1<"synod.stream.v1.Event.Appended"> & {
  * Use `create(Event_AppendedSchema)` to create a new message.
  */
 export const Event_AppendedSchema: GenMessage<Event_Appended> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 0);
+  messageDesc(file_synod_stream_v1_stream, 44, 0);
 
 /**
  * A waiting request got messages.
@@ -1311,7 +1483,7 @@ export type Event_Delivered = Message$1<"synod.stream.v1.Event.Delivered"> & {
  * Use `create(Event_DeliveredSchema)` to create a new message.
  */
 export const Event_DeliveredSchema: GenMessage<Event_Delivered> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 1);
+  messageDesc(file_synod_stream_v1_stream, 44, 1);
 
 /**
  * A waiting request ended without a message.
@@ -1330,7 +1502,7 @@ export type Event_GaveUp = Message$1<"synod.stream.v1.Event.GaveUp"> & {
  * Use `create(Event_GaveUpSchema)` to create a new message.
  */
 export const Event_GaveUpSchema: GenMessage<Event_GaveUp> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 2);
+  messageDesc(file_synod_stream_v1_stream, 44, 2);
 
 /**
  * A message is not delivered again: it was delivered too often, or a client could not process it.
@@ -1354,7 +1526,7 @@ export type Event_Failed = Message$1<"synod.stream.v1.Event.Failed"> & {
  * Use `create(Event_FailedSchema)` to create a new message.
  */
 export const Event_FailedSchema: GenMessage<Event_Failed> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 3);
+  messageDesc(file_synod_stream_v1_stream, 44, 3);
 
 /**
  * The stream was deleted.
@@ -1369,7 +1541,7 @@ export type Event_Deleted = Message$1<"synod.stream.v1.Event.Deleted"> & {
  * Use `create(Event_DeletedSchema)` to create a new message.
  */
 export const Event_DeletedSchema: GenMessage<Event_Deleted> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 4);
+  messageDesc(file_synod_stream_v1_stream, 44, 4);
 
 /**
  * Remove has removed a message. No event reports the messages that a limit or the retention removes.
@@ -1388,7 +1560,7 @@ export type Event_Removed = Message$1<"synod.stream.v1.Event.Removed"> & {
  * Use `create(Event_RemovedSchema)` to create a new message.
  */
 export const Event_RemovedSchema: GenMessage<Event_Removed> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 5);
+  messageDesc(file_synod_stream_v1_stream, 44, 5);
 
 /**
  * One Purge request has removed messages: all that match the filter, from `from_sequence` on and before `before_sequence`.
@@ -1424,7 +1596,7 @@ export type Event_Purged = Message$1<"synod.stream.v1.Event.Purged"> & {
  * Use `create(Event_PurgedSchema)` to create a new message.
  */
 export const Event_PurgedSchema: GenMessage<Event_Purged> = /*@__PURE__*/
-  messageDesc(file_synod_stream_v1_stream, 38, 6);
+  messageDesc(file_synod_stream_v1_stream, 44, 6);
 
 /**
  * When a message is removed before it exceeds a limit.
@@ -1648,7 +1820,7 @@ export const Stream: GenService<{
     output: typeof FetchResponseSchema;
   },
   /**
-   * Ends a waiting request of the same session. A message that it has already got is delivered again after the acknowledgment
+   * Ends a waiting request of a session. A message that it has already got is delivered again after the acknowledgment
    * wait.
    *
    * @generated from rpc synod.stream.v1.Stream.Withdraw
@@ -1687,6 +1859,38 @@ export const Stream: GenService<{
     methodKind: "unary";
     input: typeof ExtendRequestSchema;
     output: typeof ExtendResponseSchema;
+  },
+  /**
+   * Counts the messages that a consumer has not delivered yet, page by page. Returns NOT_FOUND if the consumer does not exist.
+   *
+   * @generated from rpc synod.stream.v1.Stream.Backlog
+   */
+  backlog: {
+    methodKind: "unary";
+    input: typeof BacklogRequestSchema;
+    output: typeof BacklogResponseSchema;
+  },
+  /**
+   * Returns the failed messages of a consumer page by page, if the stream still has them. A consumer remembers up to 10,000
+   * failures, from feature level 2 on. Returns NOT_FOUND if the consumer does not exist.
+   *
+   * @generated from rpc synod.stream.v1.Stream.ListFailed
+   */
+  listFailed: {
+    methodKind: "unary";
+    input: typeof ListFailedRequestSchema;
+    output: typeof ListFailedResponseSchema;
+  },
+  /**
+   * Lets a consumer deliver a failed message again, or forgets the failure. Returns RESOURCE_EXHAUSTED if the consumer has its
+   * maximum of pending messages. Requires feature level 2.
+   *
+   * @generated from rpc synod.stream.v1.Stream.Redrive
+   */
+  redrive: {
+    methodKind: "unary";
+    input: typeof RedriveRequestSchema;
+    output: typeof RedriveResponseSchema;
   },
   /**
    * Streams changes. The first message has no event: it acknowledges the watch.
