@@ -103,7 +103,7 @@ func (e *Election) Campaign(ctx context.Context, candidate string, options ...Op
 }
 
 func (l *Leadership) enter(o *operation, candidate string) (Term, error) {
-	request, sent := &electionpb.EnterRequest{Primitive: o.ref, Candidate: candidate}, time.Now()
+	request, sent := &electionpb.EnterRequest{Primitive: o.ref, Candidate: candidate}, leaseNow()
 	response := send[electionpb.EnterResponse](o, call{method: "Enter", request: request, writes: true, sessions: l.sessions})
 	if o.err != nil {
 		return Term{}, o.err

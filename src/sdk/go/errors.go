@@ -1,6 +1,7 @@
 package synod
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -141,7 +142,7 @@ func statusError(err error, trailer metadata.MD, address string) *Error {
 	s := status.Convert(err)
 	switch s.Code() {
 	case codes.Unimplemented:
-		return errorf(ErrNotSupported, "%q does not serve the request: %s", address, s.Message())
+		return errorf(ErrNotSupported, "%q does not serve the request: %s", address, cmp.Or(s.Message(), "unknown method"))
 	case codes.Unauthenticated:
 		return errorf(ErrUnauthenticated, "%s", s.Message())
 	case codes.PermissionDenied:

@@ -229,6 +229,7 @@ func TestConnectNamesWrongSettings(t *testing.T) {
 		{synod.WithAddresses(), synod.ErrInvalid, "empty"},
 		{synod.WithAddresses("no address"), synod.ErrInvalid, "no address"},
 		{synod.WithAddresses(group.Controller), synod.ErrNotSupported, "WithController"},
+		{synod.WithAddresses(group.Controller), synod.ErrNotSupported, "request: unknown method;"},
 		{synod.WithController("no address"), synod.ErrInvalid, "no address"},
 		{synod.WithController("https://" + group.Controller), synod.ErrInvalid, "SYNOD_CONTROLLER_CA"},
 		{synod.WithCA([]byte("rubbish")), synod.ErrInvalid, "PEM"},
@@ -243,4 +244,16 @@ func TestConnectNamesWrongSettings(t *testing.T) {
 	_, err := synod.Connect(t.Context(), synod.WithAddresses(silent.address), synod.WithTimeout(time.Second))
 	expect.Is(err, synod.ErrTimeout)
 	expect.True(strings.Contains(err.Error(), silent.address), err)
+}
+
+// It is not parallel, because all clients share the clock.
+func TestLockIsLostAfterTheHostWasSuspended(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := t.Context(), group.Client(t)
+	before := expect.Must(client.Lock("before").Acquire(ctx, synod.LeaseTime(time.Hour)))
+	synod.Suspend(time.Hour)
+	expect.Is(before.Err(), synod.ErrNotHeld)
+	after := expect.Must(client.Lock("after").Acquire(ctx, synod.LeaseTime(time.Hour)))
+	left := time.Until(after.Expiry())
+	expect.True(after.Held() && left > 30*time.Minute && left < time.Hour, left)
 }

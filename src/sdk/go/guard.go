@@ -91,7 +91,7 @@ type acquisition struct {
 func (a *acquisition) call(c call, maxWait **uint64) call {
 	c.writes, c.alone, c.waitUntil = true, true, a.waitUntil
 	c.prepare = func() {
-		if a.sent = time.Now(); a.has(optWait) {
+		if a.sent = leaseNow(); a.has(optWait) {
 			*maxWait = pointer(millis(time.Until(a.waitUntil)))
 		}
 	}

@@ -18,7 +18,7 @@ type Lease struct {
 
 // GrantLease creates a lease that ends a time after its last renewal. Options: [ManualRenewal].
 func (k *Keyspace[V]) GrantLease(ctx context.Context, ttl time.Duration, options ...Option) (*Lease, error) {
-	o, sent := k.beginWrite(ctx, options, optManualRenewal), time.Now()
+	o, sent := k.beginWrite(ctx, options, optManualRenewal), leaseNow()
 	request := &keyspacepb.GrantLeaseRequest{Primitive: o.ref, TtlMs: o.millis("the TTL", ttl)}
 	l := &Lease{keyspace: &k.handle, id: write[keyspacepb.GrantLeaseResponse](o, "GrantLease", request).Id}
 	if o.err != nil {

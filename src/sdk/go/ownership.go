@@ -14,7 +14,7 @@ const defaultLeaseTime = 15 * time.Second
 var errReleased = errorf(ErrNotHeld, "the program has released it")
 
 // ownership is a lock, leadership or lease as its holder sees it. It is safe until 90 % of the lease after the last
-// confirmed request was sent, by the monotonic clock. A loss is final.
+// confirmed request was sent, by leaseNow. A loss is final.
 type ownership struct {
 	client *Client
 	what   string // For messages, such as `lock "deploy"`.
@@ -35,12 +35,12 @@ func safeUntil(sent time.Time, lease time.Duration) time.Time { return sent.Add(
 
 // untilRenewal returns the time until a third of the lease has passed.
 func (h *ownership) untilRenewal(deadline time.Time) time.Duration {
-	return time.Until(deadline) - (h.lease - h.lease/10 - h.lease/3)
+	return deadline.Sub(leaseNow()) - (h.lease - h.lease/10 - h.lease/3)
 }
 
 // renewal returns a call that restarts the lease, and records the time of each attempt.
 func (h *ownership) renewal(c call, sent *time.Time) call {
-	c.alone, c.prepare = true, func() { *sent = time.Now() }
+	c.alone, c.prepare = true, func() { *sent = leaseNow() }
 	// There must be time for another node before the deadline.
 	c.patience = min(max(h.lease/5, 100*time.Millisecond), patience)
 	return c
@@ -59,7 +59,7 @@ func (h *ownership) start(ctx context.Context, deadline time.Time) error {
 	defer h.mu.Unlock()
 	h.ctx, h.end = context.WithCancelCause(context.Background())
 	h.lost, h.deadline = make(chan struct{}), deadline
-	h.timer = time.AfterFunc(time.Until(deadline), func() { h.Held() })
+	h.timer = time.AfterFunc(deadline.Sub(leaseNow()), func() { h.Held() })
 	return nil
 }
 
@@ -70,7 +70,7 @@ func (h *ownership) keep(giveUp func(ctx context.Context, closed bool)) {
 		defer context.AfterFunc(h.client.open, func() { h.finish(closed) })()
 		for pause := time.Duration(0); h.Held(); pause = h.lease / 20 {
 			select {
-			case <-time.After(max(h.untilRenewal(h.Expiry()), pause)):
+			case <-time.After(max(h.untilRenewal(h.Expiry().Add(suspended())), pause)):
 				// Renew records a loss. Other failures can pass before the deadline.
 				_ = h.Renew(h.ctx)
 			case <-h.ctx.Done():
@@ -117,7 +117,7 @@ func (h *ownership) finishLocked(cause *Error) {
 }
 
 func (h *ownership) checkClock() {
-	if h.ctx.Err() == nil && !time.Now().Before(h.deadline) {
+	if h.ctx.Err() == nil && !leaseNow().Before(h.deadline) {
 		h.finishLocked(errorf(ErrNotHeld, "%s was lost: its lease was not renewed in time", h.what))
 	}
 }
@@ -138,7 +138,7 @@ func (h *ownership) Err() error {
 func (h *ownership) Expiry() time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.deadline
+	return h.deadline.Add(-suspended())
 }
 
 // Lost returns a channel that is closed when the ownership is lost, before another client can get it through the end
@@ -179,7 +179,7 @@ func (h *ownership) Renew(ctx context.Context) error {
 	}
 	if deadline := safeUntil(sent, h.lease); err == nil && deadline.After(h.deadline) {
 		h.deadline = deadline
-		h.timer.Reset(time.Until(deadline))
+		h.timer.Reset(deadline.Sub(leaseNow()))
 	}
 	return err
 }

@@ -1,6 +1,8 @@
 // Locks, semaphores, elections and leases, against the real server.
 
 import assert from "node:assert/strict";
+import { test } from "node:test";
+import { withSuspensions } from "#internal/protocol/waiting.js";
 import { equal, fails, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
@@ -141,4 +143,20 @@ scenario("candidates lead in turn", async (client) => {
   await election.evict("c");
   await c.lost;
   equal(await election.get(), { term: 0n, leader: undefined, queue: [] });
+});
+
+test("the clock of leases counts a suspension of the host, and no step of the wall clock", () => {
+  const host = { awake: 1000, wall: 50_000, uptime: 1000 };
+  const now = withSuspensions(
+    () => host.awake,
+    () => host.wall,
+    () => host.uptime,
+  );
+  assert.equal(now(), 1000);
+  Object.assign(host, { wall: 110_000, uptime: 61_000 });
+  assert.equal(now(), 61_000);
+  for (const wall of [900_000, 0]) {
+    host.wall = wall;
+    assert.equal(now(), 61_000);
+  }
 });

@@ -1,11 +1,30 @@
 // Clocks, timers and abort signals.
 
+import os from "node:os";
 import { Failure } from "./failure.js";
 
-/** Milliseconds of a monotonic clock that all threads share. */
-export function now(): number {
-  return Number(process.hrtime.bigint() / 1000n) / 1000;
+/** A smaller step of the wall clock is its rounding. */
+const STEP_MS = 5;
+
+/**
+ * Returns the clock `awake` plus the time for which the host was suspended, which `uptime` includes. That is slow to
+ * read, so only a step of the clock `wall` causes it. All are in milliseconds.
+ */
+export function withSuspensions(awake: () => number, wall: () => number, uptime: () => number): () => number {
+  let [suspended, lead] = [0, -Infinity];
+  return () => {
+    const time = awake();
+    const current = wall() - time;
+    if (Math.abs(current - lead) > STEP_MS) [suspended, lead] = [Math.max(suspended, uptime() - awake()), current];
+    return time + suspended;
+  };
 }
+
+const monotonic = (): number => Number(process.hrtime.bigint() / 1000n) / 1000;
+
+/** Milliseconds of a monotonic clock that all threads share. On Linux, it also runs while the host is suspended. */
+export const now =
+  process.platform === "linux" ? withSuspensions(monotonic, Date.now, () => os.uptime() * 1000) : monotonic;
 
 /** Work in flight that can be stopped. */
 export interface Pending<T> {
