@@ -169,7 +169,9 @@ fn known_fields(descriptors: &FileDescriptorSet) -> (String, String) {
         }
     }
     let methods = descriptors.file.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
-    let inputs = methods.map(|method| method.input_type()).filter(|input| with_reference.contains(input));
+    let inputs = methods
+        .map(|method| method.input_type())
+        .filter(|input| with_reference.contains(input) || input.starts_with(".synod.group."));
     let requests: BTreeSet<_> =
         inputs.filter_map(|input| Some((input.strip_prefix('.')?.rsplit_once('.')?, id(input)))).collect();
     (format!("&{:?}", Vec::from_iter(fields)), format!("&{:?}", Vec::from_iter(requests)))

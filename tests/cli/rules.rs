@@ -15,10 +15,9 @@ async fn values_pass_through_pipes_unchanged() {
     let synod = Synod::start(1, 1).await;
     let value = "{\n\t\"job\": \"\x1b[31m\\n\"\n}";
     synod.line("stream create-consumer stream c").await;
-    let verbs: [(&str, &[&str]); 8] = [
+    let verbs: [(&str, &[&str]); 7] = [
         ("value put value -", &["value get value"]),
         ("map transaction map put k -", &["map get map k", "map transaction map get k"]),
-        ("hash set hash k f=-", &["hash get hash k f"]),
         ("multimap add multimap k -", &["multimap sample multimap k"]),
         ("list append list -", &["list get list 0", "list move list other"]),
         ("queue push queue -", &["queue move queue moved", "queue pop moved"]),
@@ -31,6 +30,11 @@ async fn values_pass_through_pipes_unchanged() {
             assert_eq!(synod.line(read).await, format!("{value}\n"), "{read}");
         }
     }
+    synod.run(&["hash", "set", "hash", "k", &format!("f={value}"), "g=-"]).await;
+    assert_eq!(synod.line("hash get hash k f").await, format!("{value}\n"));
+    assert_eq!(synod.line("hash get hash k g").await, "-\n");
+    synod.run(&["queue", "push", "lines", "a\nb", "c"]).await;
+    assert_eq!(synod.line("queue receive lines --max 2").await, "a\\nb\nc\n");
     assert_eq!(synod.line("stream follow stream --from 1 --limit 1 --null").await, format!("{value}\0"));
     assert_eq!(synod.run_with_input(&words("queue push queue - -"), b"once").await.code, 2);
     for (format, expected) in

@@ -411,15 +411,18 @@ fn client_routes(
     // Everyone can use the services below. They contain no data.
     let mut routes = RoutesBuilder::from(authenticated);
     routes.add_service(health);
-    let reflection = || {
+    let reflection = |own: &str| {
         let builder = reflection::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
         // The descriptors also have the services of other ports.
-        let others = ["synod.group.v1.Group", "synod.session.v1.Session", "grpc.health.v1.Health"];
-        SERVICE_NAMES.into_iter().chain(others).fold(builder, reflection::Builder::with_service_name)
+        let others = ["synod.group.v1.Group", "synod.session.v1.Session", "grpc.health.v1.Health", own];
+        others.into_iter().chain(SERVICE_NAMES).fold(builder, reflection::Builder::with_service_name)
     };
-    match (reflection().build_v1(), reflection().build_v1alpha()) {
+    match (
+        reflection("grpc.reflection.v1.ServerReflection").build_v1(),
+        reflection("grpc.reflection.v1alpha.ServerReflection").build_v1alpha(),
+    ) {
         (Ok(v1), Ok(v1alpha)) => drop(routes.add_service(v1).add_service(v1alpha)),
         _ => tracing::error!("gRPC reflection is disabled: cannot read the service descriptors"),
     }

@@ -58,8 +58,11 @@ impl<Response, Request: Name + Default> Decoder for ServerCodec<Response, Reques
     }
 }
 
-/// Checks and decodes a request.
-pub(crate) fn decode<Request: Name + Default>(encoded: Bytes) -> Result<Request, Status> {
+/// Checks and decodes the request of a call.
+///
+/// # Errors
+/// If it has too many fields or unknown ones, or an invalid encoding.
+pub fn decode<Request: Name + Default>(encoded: Bytes) -> Result<Request, Status> {
     known_fields::check(Request::PACKAGE, Request::NAME, &encoded).map_err(rejected)?;
     let request = decode_request(encoded).map_err(rejected)?;
     // gRPC specifies this code for messages that cannot be decoded.

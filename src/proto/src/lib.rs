@@ -31,6 +31,8 @@ mod status_details;
 
 #[cfg(feature = "grpc")]
 pub use by_name::{ByName, EncodedCall};
+#[cfg(feature = "grpc")]
+pub use codec::decode as decode_call;
 pub use convert::ERROR_METADATA;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
 

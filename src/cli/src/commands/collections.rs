@@ -80,10 +80,7 @@ impl Part {
 #[derive(clap::Args)]
 #[group(skip)]
 pub(super) struct Route {
-    /// Name of the destination. It must belong to the same partition as the source.
-    ///
-    /// The hash of a name determines its partition. If the partitions differ, nothing is moved: use another name, or a group
-    /// with one partition.
+    /// Name of the destination.
     pub(super) destination: String,
     /// Take the last value instead of the first.
     #[arg(long)]

@@ -159,7 +159,7 @@ struct Key {
 fn assignment(text: &str) -> Result<(String, Vec<u8>), String> {
     let parts = text.split_once('=').filter(|(name, _)| !name.is_empty());
     let (name, value) = parts.ok_or_else(|| "use FIELD=VALUE".to_owned())?;
-    Ok((name.to_owned(), input::bytes_or_input(value.into())?))
+    Ok((name.to_owned(), value.into()))
 }
 
 /// A field, for output.

@@ -68,12 +68,16 @@ impl Show {
         shown: Shown<'_, impl Serialize>,
     ) -> Result<Vec<u8>, Failure> {
         let Shown { prefix, value, record, is_one_of_many } = shown;
-        let is_for_script = printing.is_text() && !self.encoding.base64 && !stdout().is_terminal();
+        // With a receipt or several values, each has one line.
+        let is_alone = !is_one_of_many && prefix.is_empty();
+        let is_for_script =
+            is_alone && printing.is_text() && !self.encoding.base64 && !stdout().is_terminal();
         if self.raw || self.null || is_for_script {
             let end = (!self.raw).then_some(if self.null { b'\0' } else { b'\n' });
             if is_one_of_many && end.is_some_and(|end| value.contains(&end)) {
                 static WARNING: Once = Once::new();
-                let warning = "warning: a value contains the byte that separates values: use -o json, --null or --base64";
+                let warning =
+                    "warning: a value contains the byte that separates values: use -o json or --base64";
                 WARNING.call_once(|| progress::notice(warning));
             }
             return Ok([prefix.as_bytes(), value, end.as_slice()].concat());

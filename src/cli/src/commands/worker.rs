@@ -104,7 +104,7 @@ struct Pool<'a> {
 impl Worker {
     /// Processes messages until a signal. `timeout` is the shortest time for which a message stays with this worker.
     pub(super) async fn run(&self, source: &Source, timeout: Duration) -> Result<(), Failure> {
-        let mut stop = Stop::new()?;
+        let mut stop = Stop::with_output().await?;
         let pool = Pool {
             worker: self,
             source,
@@ -117,7 +117,8 @@ impl Worker {
         let (sender, received) = mpsc::unbounded();
         let process = received.for_each_concurrent(None, |(message, permit)| pool.process(message, permit));
         let signals = async {
-            stop.requested().await;
+            // After the output was closed, every command that prints would fail.
+            let _ = stop.or_closed(pending::<Result<(), Failure>>()).await;
             pool.enter(Phase::Finishing);
             if pool.commands.available_permits() < self.concurrency.into() {
                 notice(&format!(

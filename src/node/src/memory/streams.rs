@@ -13,19 +13,18 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
 use http_body::Frame;
 use http_body_util::StreamBody;
-use prost::Message;
-use synod_proto::decode_request;
+use prost::{Message, Name};
+use synod_proto::decode_call;
 use tonic::{Request, Response, Status};
 
 use super::requests::HEADER_BYTES;
 use crate::config::FRAME_BYTES_MAX;
-use crate::service::status;
 
 /// The requests of a call. They end after an error.
 pub(crate) type Requests<Q> = BoxStream<'static, Result<Q, Status>>;
 
 /// The requests in the body of a call.
-pub(crate) fn requests<Q: Message + Default + 'static>(request: http::Request<Body>) -> Request<Requests<Q>> {
+pub(crate) fn requests<Q: Name + Default + 'static>(request: http::Request<Body>) -> Request<Requests<Q>> {
     Request::from_http(request).map(|body| {
         let input = Input { body: body.into_data_stream(), rest: Bytes::new() };
         stream::try_unfold(input, |mut input| async { Ok(input.message().await?.map(|it| (it, input))) })
@@ -41,7 +40,7 @@ struct Input {
 }
 
 impl Input {
-    async fn message<Q: Message + Default>(&mut self) -> Result<Option<Q>, Status> {
+    async fn message<Q: Name + Default>(&mut self) -> Result<Option<Q>, Status> {
         let Some(mut header) = self.take(HEADER_BYTES).await? else { return Ok(None) };
         let (is_compressed, bytes) = (header.get_u8() != 0, header.get_u32() as usize);
         if is_compressed {
@@ -53,11 +52,7 @@ impl Input {
             )));
         }
         let encoded = self.take(bytes).await?.ok_or_else(incomplete)?;
-        // gRPC specifies this code for messages that cannot be decoded.
-        decode_request(encoded)
-            .map_err(status)?
-            .map(Some)
-            .map_err(|error| Status::internal(error.to_string()))
+        decode_call(encoded).map(Some)
     }
 
     /// A copy of the next bytes, so that they do not keep the buffer of the connection. `None` at the end of the body.

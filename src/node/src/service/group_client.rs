@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
-use synod_proto::session::v1::{InChosenSession, Reply, Request, reply, request};
+use synod_proto::session::v1::{InChosenSession, Propose, Reply, Request, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::Role;
 use synod_types::{Error, ErrorCode, Random as _};
@@ -186,7 +186,10 @@ impl GroupClient {
                 Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if passes(&error) => error,
                 Ok(reply) => {
                     learns.into_iter().for_each(|leader| self.host.forwarder.note_leader(leader));
-                    let Some(reply::Body::Error(error)) = reply.body else { return Ok(reply) };
+                    let Some(reply::Body::Error(mut error)) = reply.body else { return Ok(reply) };
+                    // Without a session, the result says nothing about earlier attempts.
+                    error.is_final &= !is_uncertain
+                        || !matches!(body, request::Body::Propose(Propose { session_id: 0, .. }));
                     return Err(after_attempts(error, is_uncertain));
                 }
                 Err(error) => error.into(),
@@ -212,9 +215,14 @@ impl GroupClient {
         Err(no_answer().into())
     }
 
+    /// The last known leader of a partition that this node does not host.
+    pub(crate) fn remote_leader(&self, partition: u32) -> Option<String> {
+        self.host.forwarder.leader(&self.group, partition)
+    }
+
     /// The node to ask for a partition that this node does not host, if there is no hint.
     fn address_of(&self, partition: u32, attempt: u32) -> String {
-        let known = (attempt == 0).then(|| self.host.forwarder.leader(&self.group, partition)).flatten();
+        let known = (attempt == 0).then(|| self.remote_leader(partition)).flatten();
         known.unwrap_or_else(|| {
             // By chance, because failed hints can take every other attempt.
             let addresses = &self.host.config().partition_addresses;

@@ -194,7 +194,7 @@ async fn whole_map_is_listed_watched_counted_and_cleared() {
         .unwrap()
         .into_inner()
         .removed;
-    assert_eq!((of_first, group.clear(whole("m", Kind::Map)).await.unwrap().into_inner().removed), (4, 4));
+    assert_eq!((of_first, group.clear(whole("m", Kind::Map)).await.unwrap().into_inner().removed), (5, 3));
     assert_eq!(code(&group.len(whole("m", Kind::Queue)).await.unwrap_err()), ErrorCode::Invalid);
     for (existed, primitives) in [(true, 1), (false, 0)] {
         let pages =
@@ -218,6 +218,22 @@ async fn map_exists_on_all_partitions_if_that_of_its_name_knows_it() {
     GroupClient::new(nodes[1].clone()).configure(create).await.unwrap();
     assert_eq!(code(&maps.get(get).await.unwrap_err()), ErrorCode::NotFound);
     maps.put(put).await.unwrap();
+}
+
+#[tokio::test]
+async fn clear_changes_nothing_if_one_partition_has_ended_its_session() {
+    let (_cluster, nodes) = start().await;
+    let mut group = GroupClient::new(nodes[0].clone());
+    for (sequence, key) in (1..).zip(NAMES) {
+        MapClient::new(nodes[0].clone()).put(in_session(sequence, put(key))).await.unwrap();
+    }
+    let session = 0x019b5d3a_7c00_7d21_8f3e_5a1c9b0e4d27_u128.to_be_bytes().to_vec().into();
+    group.close_session(group::CloseSessionRequest { primitive: named("foo"), session }).await.unwrap();
+    let refused = group.clear(in_session(3, whole("m", Kind::Map))).await.unwrap_err();
+    assert!(
+        code(&refused) == ErrorCode::SessionNotFound && !WireError::from_status(&refused).may_have_happened
+    );
+    assert_eq!(group.len(whole("m", Kind::Map)).await.unwrap().into_inner().len, 2);
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ async fn health_is_not_serving_as_soon_as_shutdown_starts() {
 }
 
 #[tokio::test]
-async fn reflection_describes_every_service() {
+async fn reflection_lists_the_services_of_its_port() {
     let cluster = Cluster::new(1).await;
     let list = MessageRequest::ListServices(String::new());
     let request = ServerReflectionRequest { host: String::new(), message_request: Some(list) };
@@ -69,11 +69,14 @@ async fn reflection_describes_every_service() {
     let Some(MessageResponse::ListServicesResponse(services)) = answer else { panic!("{answer:?}") };
     let names: Vec<_> = services.service.into_iter().map(|ServiceResponse { name }| name).collect();
     let kinds = ["counter.v1.Counter", "value.v1.Value", "map.v1.Map", "set.v1.Set", "lock.v1.Lock"];
-    let others = ["election.v1.Election", "session.v1.Session", "admin.v1.Admin"];
+    let others = ["election.v1.Election", "session.v1.Session", "group.v1.Group"];
     for name in kinds.into_iter().chain(others) {
         assert!(names.contains(&format!("synod.{name}")), "{name} in {names:?}");
     }
     assert!(names.contains(&"grpc.health.v1.Health".to_owned()));
+    for absent in ["admin", "controller", "peer"] {
+        assert!(!names.iter().any(|name| name.contains(absent)), "{absent} in {names:?}");
+    }
 
     let symbol = "synod.map.v1.Map".to_owned();
     let request = v1alpha::ServerReflectionRequest {

@@ -107,6 +107,10 @@ impl Transfers<'_> {
             (self.environment.placement.partition.get(), transaction.unwrap_or_default());
         let found = read(&self.context().view(), transaction)?.filter(|found| found.primitive == primitive);
         let mut response = TransferResponse::default();
+        let source = if let Some(Step::Add(add)) = &step { add.source } else { here };
+        if source.max(transaction.decided_by) >= self.environment.placement.slots.partitions() {
+            return Err(invalid("a step of a move names a partition that does not exist"));
+        }
         match (step, transaction.decided_by == here) {
             (Some(Step::Begin(_)), _) => {
                 let begun = Transaction { decided_by: here, begun_at: self.environment.index.get() };

@@ -69,7 +69,9 @@ impl Samples {
         index: u64,
         random: Random<'_>,
     ) -> Option<Vec<u8>> {
-        let of_kind = operations(message, kind);
+        let mut of_kind = operations(message, kind);
+        // A step of a transfer needs a second partition, which ends it.
+        of_kind.retain(|field| !field.name().ends_with("_transfer"));
         let field = of_kind.get(usize::try_from(random(of_kind.len() as u64)).ok()?)?;
         let mut encoded = Vec::new();
         self.field(field, index, random, &mut encoded);

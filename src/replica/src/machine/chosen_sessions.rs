@@ -79,7 +79,7 @@ pub(super) fn min_time_ms(store: &dyn StateRead, user: u64) -> Result<u64, Fault
 }
 
 /// Whether a session that is not open might have been open before.
-pub(super) fn might_have_ended(store: &dyn StateRead, name: Name) -> Result<bool, Fault> {
+pub(crate) fn might_have_ended(store: &dyn StateRead, name: Name) -> Result<bool, Fault> {
     Ok(Some(name.uuid) <= floor(store, name.user)? || store.get(Table::Meta, &name.key(ENDED))?.is_some())
 }
 

@@ -54,7 +54,9 @@ impl Results {
         // Beyond it, each session can have only one result.
         let state_bytes_max = synod_primitives::state_bytes_with_reserve(limits);
         let max = if store.bytes() < state_bytes_max { limits.session_result_bytes } else { 0 };
-        if bytes < max || sequence.get() == record.floor + 1 {
+        // A write of a chosen session can have two commands.
+        let next = record.floor + if record.uuid.is_empty() { 1 } else { 2 };
+        if bytes < max || sequence.get() <= next {
             return Ok(());
         }
         let message = format!(

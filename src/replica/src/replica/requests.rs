@@ -91,13 +91,14 @@ impl Replica {
     /// Admits a request in a chosen session. A keep-alive or close becomes that of the session that has the name now.
     fn admit_chosen(&mut self, client: ClientId, tag: Tag, chosen: InChosenSession) -> Result<(), Error> {
         let session = chosen.session.unwrap_or_default();
-        let is_close = match chosen.request {
+        let (is_close, is_check) = match chosen.request {
             Some(in_chosen_session::Request::Propose(propose)) => {
                 chosen_sessions::check(&session)?;
                 return self.propose_command(client, tag, propose, Some(session));
             }
-            Some(in_chosen_session::Request::KeepAlive(_)) => false,
-            Some(in_chosen_session::Request::Close(_)) => true,
+            Some(in_chosen_session::Request::KeepAlive(_)) => (false, false),
+            Some(in_chosen_session::Request::Check(_)) => (false, true),
+            Some(in_chosen_session::Request::Close(_)) => (true, false),
             None => return self.admit(client, tag, None),
         };
         let name = Name::new(&session.uuid, self.callers.user_of(client).unwrap_or_default())?;
@@ -107,6 +108,10 @@ impl Replica {
         }
         // Without a session, a keep-alive confirms the leadership and then reports that, without a write to the log.
         let session_id = self.machine.chosen_session(name)?.unwrap_or_default().get();
+        if is_check && session_id == 0 && !chosen_sessions::might_have_ended(self.machine.store(), name)? {
+            self.reply(client, tag, reply::Body::Result(Bytes::new()));
+            return Ok(());
+        }
         let body = if is_close && session_id != 0 {
             request::Body::Close(session::Close { session_id })
         } else {

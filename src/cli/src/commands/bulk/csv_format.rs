@@ -138,8 +138,8 @@ impl Rows {
         for cell in &header {
             let content = match columns.iter().position(|column| is_named(cell, &column.name)) {
                 Some(number) => Content::Cell(number),
-                None if skips_others || ASSIGNED.iter().any(|name| is_named(cell, name)) => Content::Skipped,
                 None if is_named(cell, ENCODING) => Content::Encoding,
+                None if skips_others || ASSIGNED.iter().any(|name| is_named(cell, name)) => Content::Skipped,
                 None if is_blank(cell) => Content::Nothing,
                 None => {
                     return Err(format!(

@@ -82,10 +82,10 @@ fn parse(
         let mut next = || words.next().ok_or_else(|| format!("operation {verb:?} is incomplete"));
         let first = next()?;
         transaction = match verb {
-            "put" => transaction.put(first, input::bytes_or_input(next()?.into())?),
+            "put" | "set" => transaction.put(first, input::bytes_or_input(next()?.into())?),
             "insert" => transaction.insert(first, input::bytes_or_input(next()?.into())?),
             "update" => transaction.update(first, input::bytes_or_input(next()?.into())?),
-            "remove" => transaction.remove(first),
+            "remove" | "delete" => transaction.remove(first),
             "get" => transaction.get(first),
             "check" => match version(next()?)? {
                 Version(0) => transaction.check_absent(first),

@@ -34,12 +34,14 @@ impl UnaryService {
         let (id, reference) = (RequestId::of(&request).map_err(status)?, request.get_mut().primitive.take());
         let source = request.target(self, kind, reference)?;
         let request = request.into_inner();
-        let destination = source.sibling(&request.destination).map_err(status)?;
-        if destination.partition == source.partition {
+        // The replica rejects an invalid name.
+        let elsewhere =
+            source.sibling(&request.destination).ok().filter(|it| it.partition != source.partition);
+        let Some(destination) = elsewhere else {
             let command =
                 if kind == PrimitiveKind::List { Operation::ListMove } else { Operation::QueueMove };
             return decoded(self.written(result(self.write_to(&source, id, command(request)).await?)?));
-        }
+        };
         let id = id.for_any_partition().map_err(status)?;
         let (source, destination) = (source.checked().await?, destination.checked().await?);
         let ends = Ends { source, destination, id, failure: Mutex::default() };

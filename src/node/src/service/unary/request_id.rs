@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use synod_proto::group::v1::Call;
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
-use synod_proto::session::v1::{InChosenSession, Propose, request};
+use synod_proto::session::v1::{InChosenSession, KeepAlive, Propose, request};
 use synod_proto::types::v1::ChosenSession;
 use synod_types::{Error, ErrorCode};
 use tonic::Request;
@@ -111,6 +111,15 @@ impl RequestId {
     /// The ID of the command that decides a transaction or move.
     pub(crate) const fn of_decision(self) -> Self {
         if self.has_session() { Self { sequence: self.sequence + 1, ..self } } else { self }
+    }
+
+    /// The request that asks whether a chosen session can still write.
+    pub(crate) fn check(self) -> Option<request::Body> {
+        let Session::Chosen { uuid, timeout_ms } = self.session else { return None };
+        Some(request::Body::InChosenSession(InChosenSession {
+            session: Some(ChosenSession { uuid: Bytes::copy_from_slice(&uuid), timeout_ms }),
+            request: Some(InSession::Check(KeepAlive::default())),
+        }))
     }
 
     /// The request that proposes an encoded command.

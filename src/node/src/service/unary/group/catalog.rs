@@ -31,6 +31,15 @@ fn id_of<T>(request: &Request<T>) -> Result<RequestId, Status> {
     RequestId::of(request).and_then(RequestId::for_any_partition).map_err(status)
 }
 
+/// Fails if a partition has ended the session of a write to all of them. Nothing has changed then, so the client can start a new one.
+async fn check_session(target: &Target, id: RequestId) -> Result<(), Status> {
+    let Some(check) = id.check().filter(|_| target.is_keyed()) else { return Ok(()) };
+    let parts = target.parts().map_err(status)?;
+    try_join_all(parts.iter().map(|part| part.client.call(part.partition, check.clone(), Retry::Always)))
+        .await?;
+    Ok(())
+}
+
 /// The parts of a primitive on other partitions than that of its name.
 fn others(target: &Target) -> Result<Vec<Target>, Status> {
     let mut parts = target.parts().map_err(status)?;
@@ -78,6 +87,9 @@ pub(super) async fn configure(
     let (id, ConfigureRequest { primitive, kind, options }) = (id_of(&request)?, request.get_ref().clone());
     let target = request.target(service, kind_of(kind)?, primitive)?.checked().await?;
     let others = if options.is_some() { others(&target)? } else { Vec::new() };
+    if !others.is_empty() {
+        check_session(&target, id).await?;
+    }
     let create = Write::Create(Create { options, ..target.description() });
     let CreateResponse { created } =
         decode_reply(target.propose(id, create.clone()).await?).map_err(status)?;
@@ -106,6 +118,7 @@ pub(super) async fn delete(
     request: Request<WholeRequest>,
 ) -> Result<DeleteResponse, Status> {
     let (id, target) = (id_of(&request)?, target_of(service, &request)?);
+    check_session(&target, id).await?;
     let delete = async |part: &Target| -> Result<bool, WireError> {
         let reply = part.propose(id, Write::Delete(Delete {})).await?;
         Ok(decode_reply::<primitive::DeleteResponse>(reply)?.deleted)
@@ -149,6 +162,7 @@ pub(super) async fn clear(
     };
     // Fails before any change if the name belongs to another type, or the primitive must exist.
     target.check().await?;
+    check_session(&target, id).await?;
     let parts = target.parts().map_err(status)?;
     let replies = write_all(parts.iter().map(|part| service.write_to(part, id, command.clone()))).await?;
     // All these responses have the same encoding.

@@ -184,11 +184,14 @@ async fn write_all<A>(
     writes: impl IntoIterator<Item = impl Future<Output = Result<A, WireError>>>,
 ) -> Result<Vec<A>, WireError> {
     let results = join_all(writes).await;
+    let has_effect =
+        results.iter().any(|result| result.as_ref().err().is_none_or(|error| error.may_have_happened));
     let is_several = results.len() > 1;
-    results
-        .into_iter()
-        .collect::<Result<_, _>>()
-        .map_err(|error| if is_several { partial(error) } else { error })
+    results.into_iter().collect::<Result<_, _>>().map_err(|error| WireError {
+        may_have_happened: has_effect,
+        is_final: error.is_final && !is_several,
+        ..error
+    })
 }
 
 /// The error of a step after which an operation is incomplete.

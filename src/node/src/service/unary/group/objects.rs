@@ -19,7 +19,7 @@ use tonic::{Request, Status, Streaming};
 use super::{Answers, Whole as _, invalid, read};
 use crate::service::status;
 use crate::service::unary::waiting::{Withdrawal, new_request_id};
-use crate::service::unary::{Target, UnaryService, decode_reply};
+use crate::service::unary::{RequestId, Target, UnaryService, decode_reply};
 
 /// Size of the chunks in which an object is stored.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -54,7 +54,11 @@ pub(super) async fn put(
         }
     }
     let target = target.with_client(target.client.with_new_deadline());
-    let reply = target.propose_idempotent(Write::ObjectsCommit(commit)).await?;
+    // The commit of an empty object uses up no upload, so a repetition could replace a later object.
+    let reply = match commit.chunks {
+        0 => target.propose(RequestId::default(), Write::ObjectsCommit(commit)).await?,
+        _ => target.propose_idempotent(Write::ObjectsCommit(commit)).await?,
+    };
     withdrawal.withdraw = None;
     decode_reply(reply).map_err(status)
 }

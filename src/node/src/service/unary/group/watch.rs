@@ -88,13 +88,17 @@ fn responses(partition: u32, outgoing: Outgoing) -> impl Stream<Item = Result<Wa
     stream::iter(delivered.chain(end))
 }
 
-/// Waits until a partition has no leader that this node can reach.
+/// Waits until a partition has no leader that this node can reach. For a partition on other nodes, any new leader counts: the
+/// previous one serves the watch, and might be cut off.
 pub(super) async fn until_cut_off(parts: Vec<Target>) -> Status {
-    loop {
+    let leaders = || Vec::from_iter(parts.iter().map(|part| part.client.remote_leader(part.partition)));
+    let serving = leaders();
+    while leaders() == serving {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let parts: Vec<_> = parts.iter().map(Target::with_new_deadline).collect();
         if let Err(error) = try_join_all(parts.iter().map(Target::check)).await {
             return WireError { may_have_happened: false, ..error }.into();
         }
     }
+    status(Error::new(ErrorCode::Unavailable, "a partition has a new leader: watch again after the cursor"))
 }

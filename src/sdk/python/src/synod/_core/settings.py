@@ -144,7 +144,7 @@ class Settings:
         ca: Certificates | None,
         namespace: str | None,
         group: str | None,
-        application: str,
+        application: str | None,
         timeout: Duration,
     ) -> "Settings":
         """Checks the arguments, and adds the defaults."""
@@ -165,6 +165,7 @@ class Settings:
         for name, label in (("namespace", namespace), ("group", group)):
             if label and not re.fullmatch(_LABEL, label):
                 raise SynodError(Code.INVALID, f"invalid {name} {label!r}: use up to 63 of a-z, 0-9 and -")
+        application = application if application is not None else _variable("SYNOD_APPLICATION") or "default"
         if not isinstance(application, str) or not 0 < len(application.encode(errors="replace")) < 256:
             raise SynodError(Code.INVALID, "invalid application: use a text of 1 to 255 bytes")
         if not 0.001 <= (limit := seconds("timeout", timeout)) <= 86_400:

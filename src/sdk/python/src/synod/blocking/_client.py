@@ -180,7 +180,7 @@ def connect(
     ca: Certificates | None = None,
     namespace: str | None = None,
     group: str | None = None,
-    application: str = "default",
+    application: str | None = None,
     timeout: Duration = 10,
 ) -> Client:
     """Connects to a group. Without arguments: in a pod to the only group of its namespace, elsewhere to `synod dev`.
