@@ -58,6 +58,8 @@ pub(super) struct Reader<R> {
     state: State,
     /// The entries before this line are skipped, also if they are invalid.
     first_line: u64,
+    /// Neither an option nor a header names the delimiter, and no row has been read.
+    is_delimiter_in_doubt: bool,
 }
 
 impl<R: Read> Reader<R> {
@@ -72,7 +74,8 @@ impl<R: Read> Reader<R> {
         } else {
             State::Start
         };
-        Ok(Self { lines: Lines::new(file)?, layout, columns, state, first_line })
+        let is_delimiter_in_doubt = layout.no_header && layout.delimiter.is_none() && columns.len() > 1;
+        Ok(Self { lines: Lines::new(file)?, layout, columns, state, first_line, is_delimiter_in_doubt })
     }
 
     pub(super) fn next(&mut self) -> Result<Option<Record>, BadLine> {
@@ -112,6 +115,14 @@ impl<R: Read> Reader<R> {
             State::Json => Some(json_format::read(&self.columns, skips_others, text)?),
             State::Csv(rows) => rows.read(&self.columns, text)?,
         };
+        if let Some([first, ..]) = &cells
+            && std::mem::take(&mut self.is_delimiter_in_doubt)
+            && first.iter().any(|byte| b";\t".contains(byte))
+        {
+            return Err(
+                "the row has commas, and also semicolons or tabs: name the delimiter with --delimiter".into(),
+            );
+        }
         let mut of_columns = self.columns.iter().zip(cells.iter().flatten());
         match of_columns.find(|(column, cell)| column.is_text && std::str::from_utf8(cell).is_err()) {
             Some((column, _)) => Err(format!("{:?} must be UTF-8 text", column.name)),
@@ -157,6 +168,16 @@ mod tests {
         let selected = Layout { columns: vec!["id".into(), "mail".into()], ..Layout::default() };
         assert_eq!(entries(selected, "mail,age,id\n1,30,a\n"), expected[..1]);
         assert_eq!(entries(Layout { no_header: true, ..Layout::default() }, "\u{feff}a,1\n"), expected[..1]);
+    }
+
+    #[test]
+    fn decimal_comma_is_not_taken_for_the_delimiter() {
+        let layout = |delimiter| Layout { no_header: true, delimiter, ..Layout::default() };
+        let bad = read_with(layout(None), b"a;1,5\n").unwrap_err();
+        assert!(bad.line == 1 && bad.problem.contains("--delimiter"), "{bad:?}");
+        assert_eq!(entries(layout(Some(b';')), "a;1,5\n"), [["a".into(), "1,5".into(), Bytes::new()]]);
+        assert_eq!(entries(layout(Some(b',')), "a;1,5\n"), [["a;1".into(), "5".into(), Bytes::new()]]);
+        assert_eq!(entries(layout(None), "a,1\nb;c,2\n").len(), 2);
     }
 
     #[test]
