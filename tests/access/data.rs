@@ -10,14 +10,14 @@ use synod_node::Node;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest};
+use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest, RaiseFeatureLevelRequest};
 use synod_proto::map::v1::PutRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello};
 use synod_proto::types::v1::{Error, Member};
-use synod_types::{AccessLevel, ErrorCode, slot_count};
+use synod_types::{AccessLevel, ErrorCode, FeatureLevel, slot_count};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -60,6 +60,15 @@ async fn start(dir: &Path, ca: &Ca) -> Node {
         ..BootstrapRequest::default()
     };
     admin.bootstrap(request).await.unwrap();
+    let raise =
+        RaiseFeatureLevelRequest { group: GROUP.into(), partition: 0, level: FeatureLevel::LATEST.get() };
+    let raised = async {
+        // Fails until the node leads.
+        while admin.raise_feature_level(raise.clone()).await.is_err() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, raised).await.expect("the feature level is raised");
     node
 }
 

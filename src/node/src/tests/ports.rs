@@ -165,8 +165,7 @@ async fn half_open_connections_do_not_block_clients() {
     writer.end(&cluster).await;
 }
 
-/// Calls a method with an arbitrary body. Returns the status if the call failed.
-async fn raw(channel: &Channel, path: &str, body: Vec<u8>) -> Option<Code> {
+async fn post(channel: &Channel, path: &str, body: Vec<u8>) -> http::Response<tonic::body::Body> {
     let request = http::Request::post(path)
         .header("content-type", "application/grpc")
         .header("te", "trailers")
@@ -174,8 +173,24 @@ async fn raw(channel: &Channel, path: &str, body: Vec<u8>) -> Option<Code> {
         .unwrap();
     let mut channel = channel.clone();
     std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
-    let response = timeout(TIMEOUT, channel.call(request)).await.expect("timeout").unwrap();
-    let status = response.headers().get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()));
+    timeout(TIMEOUT, channel.call(request)).await.expect("timeout").unwrap()
+}
+
+fn status_in(headers: &http::HeaderMap) -> Option<Code> {
+    headers.get("grpc-status").map(|status| Code::from_bytes(status.as_bytes()))
+}
+
+/// The status with which a call ends.
+async fn final_status(channel: &Channel, path: &str, body: Vec<u8>) -> Option<Code> {
+    let (head, body) = post(channel, path, body).await.into_parts();
+    let rest = timeout(TIMEOUT, http_body_util::BodyExt::collect(body)).await.expect("timeout").unwrap();
+    status_in(rest.trailers().unwrap_or(&head.headers))
+}
+
+/// Calls a method with an arbitrary body. Returns the status if the call failed.
+async fn raw(channel: &Channel, path: &str, body: Vec<u8>) -> Option<Code> {
+    let response = post(channel, path, body).await;
+    let status = status_in(response.headers());
     if status.is_none() {
         // Read the response, but not an endless stream.
         let rest = axum::body::to_bytes(Body::new(response.into_body()), 1 << 20);
@@ -249,7 +264,7 @@ async fn unary_request_for_a_primitive_is_rejected_if_it_has_an_unknown_field() 
     let channel = cluster.channel(0).await;
     let call = async |path: &str, parts: &[&[u8]]| {
         let body = parts.concat();
-        raw(&channel, path, framed(u32::try_from(body.len()).unwrap(), &body)).await
+        final_status(&channel, path, framed(u32::try_from(body.len()).unwrap(), &body)).await
     };
     let mut client = cluster.counter(0).await;
     assert_eq!(increment(&mut client, "hits").await.unwrap(), 1);
@@ -262,7 +277,11 @@ async fn unary_request_for_a_primitive_is_rejected_if_it_has_an_unknown_field() 
         "in the reference"
     );
     assert_eq!(count(&mut client, "hits").await, 1);
-    assert_eq!(call(path, &[&[0x10, 0], &known]).await, None, "a known field with its default value");
+    assert_eq!(
+        call(path, &[&[0x10, 0], &known]).await,
+        Some(Code::Ok),
+        "a known field with its default value"
+    );
 
     for path in methods() {
         let package = path.split('.').nth(1).unwrap();
