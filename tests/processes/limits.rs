@@ -186,13 +186,13 @@ async fn unread_responses_of_unary_calls_are_limited() {
     let request = || GetRequest { primitive: Some(reference.clone()) };
     let mut calls: FuturesUnordered<_> = (0..200).map(|_| begin_get(channel.clone(), request())).collect();
     let mut unread = Vec::new();
-    while unread.len() < 128 {
+    while unread.len() < 64 {
         unread.extend(calls.next().await);
     }
     let mut other = ValueClient::new(endpoint.connect().await.unwrap()).max_decoding_message_size(2 * bytes);
     let mut late = Request::new(request());
     late.set_timeout(Duration::from_millis(300));
-    other.get(late).await.expect_err("128 MiB are unread");
+    other.get(late).await.expect_err("64 MiB are unread");
     assert_eq!(group.counter("hits").increment(1).await.unwrap(), 1);
 
     drop((unread, calls));
