@@ -230,6 +230,8 @@ impl ClientBuilder {
             settings,
             request_timeout: self.request_timeout,
             connections: Arc::new(Connections::new(Runtime::current())),
+            // Locks need new grants and addresses also while the program blocks.
+            resolver_runtime: controller.is_some().then(Runtime::background).transpose()?,
             #[cfg(any(test, feature = "embedded"))]
             embedded: self.embedded,
         };

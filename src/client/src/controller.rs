@@ -72,7 +72,7 @@ pub struct PrimitiveAddress {
 impl Controller {
     /// A controller at `http://host:port`, or from a pod at `https://synod-controller.NAMESPACE:port`.
     ///
-    /// It connects on first use, on the Tokio runtime of the caller.
+    /// It connects on first use, and works until the Tokio runtime of the caller shuts down.
     ///
     /// # Errors
     /// [`ErrorCode::Invalid`] if the address or the credentials are malformed, or if

@@ -68,6 +68,8 @@ pub(crate) struct Environment {
     pub(crate) settings: Settings,
     pub(crate) request_timeout: Duration,
     pub(crate) connections: Arc<Connections>,
+    /// Runs the calls of the resolver, if the runtime of the connections does not.
+    pub(crate) resolver_runtime: Option<Runtime>,
     #[cfg(any(test, feature = "embedded"))]
     pub(crate) embedded: Option<Arc<crate::embedded::Embedded>>,
 }
@@ -84,7 +86,7 @@ impl Shared {
             resolve_with_retry(&*resolver, namespace, name, environment.request_timeout).await?;
         let first = Arc::new(first);
         let (sender, topology) = watch::channel(first.clone());
-        let runtime = environment.connections.runtime();
+        let runtime = environment.resolver_runtime.as_ref().unwrap_or(environment.connections.runtime());
         let (namespace, name) = (first.namespace.clone(), first.name.clone());
         let grants = Grants::start(runtime, resolver.clone(), namespace, name);
         runtime.spawn(follow_topology(resolver, changes, sender));

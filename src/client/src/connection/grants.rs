@@ -54,7 +54,7 @@ pub(crate) struct Grants {
 }
 
 impl Grants {
-    /// Starts the task on the runtime of the client. It ends when all clones are dropped.
+    /// Starts the task on `runtime`. It ends when all clones are dropped.
     pub(crate) fn start(
         runtime: &Runtime,
         resolver: Arc<dyn Resolver>,

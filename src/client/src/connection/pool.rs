@@ -34,6 +34,9 @@ const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::fro
 /// - if a CA is given for plain text,
 /// - if no CA is known for TLS.
 pub(crate) fn channel_to_controller(address: &str, ca: Option<ControllerCa>) -> Result<Channel> {
+    // A lock is lost without a valid grant, so the connection must work while the program blocks its own runtime.
+    let background = Runtime::background()?;
+    let _current = background.enter();
     if !address.starts_with("https://") {
         if ca.is_some() {
             let message = format!(
