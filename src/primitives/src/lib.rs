@@ -31,12 +31,14 @@ pub use engine::context::{Environment, Placement, UnfinishedTransaction};
 pub use engine::meter::Meter;
 pub use engine::query::query;
 pub use engine::quota::state_bytes_with_reserve;
-pub use engine::recovery::skip_numbers;
+pub use engine::recovery::{raise_floor, skip_numbers};
+pub use engine::restore::release_all;
 pub use engine::scan::{ScanChunks, scan};
 pub use engine::timers::next_deadline;
 pub use features::cache::{
     CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches,
 };
+pub use features::stages::{Stage, StepObserver, TransactionStep, open_transactions};
 pub use records::keys;
 
 #[cfg(test)]

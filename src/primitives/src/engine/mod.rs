@@ -14,6 +14,7 @@ pub(crate) mod query;
 pub(crate) mod quota;
 pub(crate) mod recovery;
 pub(crate) mod registry;
+pub(crate) mod restore;
 pub(crate) mod scan;
 pub(crate) mod state_machine;
 pub(crate) mod timers;

@@ -6,6 +6,7 @@ pub(crate) mod fences;
 pub(crate) mod moves;
 pub(crate) mod options;
 pub(crate) mod sketch;
+pub(crate) mod stages;
 pub(crate) mod transfers;
 pub(crate) mod versions;
 pub(crate) mod waiting;

@@ -23,15 +23,16 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::{Add, Step};
 use synod_proto::primitive::v1::{Create, FenceGuard, TransferRequest, TransferResponse, Transferred};
 use synod_proto::queue::v1::PushRequest;
-use synod_storage::state::StateStore;
+use synod_storage::state::{Blob, StateStore};
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
 
 use crate::engine::apply::run;
-use crate::engine::context::{Context, Environment, Failure, Outcome, View};
+use crate::engine::context::{Context, Environment, Failure, Outcome, View, decode};
 use crate::engine::registry;
 use crate::engine::state_machine::{encode, not_supported, state_machine};
 use crate::engine::timers::StoredTimer;
 use crate::features::moves::Move;
+use crate::features::stages::{begun_on_partition, parse, subkey};
 use crate::records::keys::Record;
 use crate::{Change, UnfinishedTransaction};
 
@@ -59,8 +60,9 @@ struct Transfer {
     from_back: bool,
 }
 
-fn subkey(Transaction { decided_by, begun_at }: Transaction) -> Vec<u8> {
-    [&decided_by.to_be_bytes()[..], &begun_at.to_be_bytes()].concat()
+/// The partition of the source, if a stored transfer is a ticket that has committed.
+pub(crate) fn committed_source(stored: Blob) -> Outcome<Option<u32>> {
+    Ok(decode::<Transfer>(stored, "transfer")?.source)
 }
 
 fn read(view: &View<'_>, transaction: Transaction) -> Outcome<Option<Transfer>> {
@@ -143,11 +145,7 @@ impl Transfers<'_> {
 
     /// Aborts an open ticket. Returns any other transfer, which its client should have ended.
     pub(crate) fn timer_fired(&mut self, subkey: &[u8]) -> Outcome<Option<UnfinishedTransaction>> {
-        let parsed = subkey.split_first_chunk().and_then(|(partition, index)| {
-            let begun_at = u64::from_be_bytes(index.try_into().ok()?);
-            Some(Transaction { decided_by: u32::from_be_bytes(*partition), begun_at })
-        });
-        let transaction = parsed.ok_or_else(|| Failure::unreadable("timer of a transfer"))?;
+        let transaction = parse(subkey).ok_or_else(|| Failure::unreadable("timer of a transfer"))?;
         match read(&self.context().view(), transaction)? {
             Some(found) if found.source.is_some() || found.value.is_some() => {
                 self.save(transaction, found)?;
@@ -155,6 +153,16 @@ impl Transfers<'_> {
             }
             open => self.remove(transaction, open).map(|()| None),
         }
+    }
+
+    /// Aborts all open tickets.
+    pub(crate) fn abort_open(&mut self) -> Outcome<()> {
+        let begun = begun_on_partition(&self.context().view())?;
+        for transaction in begun {
+            let open = read(&self.context().view(), transaction)?.filter(|ticket| ticket.source.is_none());
+            self.remove(transaction, open)?;
+        }
+        Ok(())
     }
 
     fn take(

@@ -4,7 +4,7 @@
 //! clients send them again. So an entry does at most [`ENTRY_WORK`], and what its last command or timer needs.
 
 use bytes::Bytes;
-use synod_primitives::{self as primitives, Meter};
+use synod_primitives::{self as primitives, Meter, StepObserver};
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{OpenSession, Proposal, Restriction};
 use synod_proto::primitive::v1::Command;
@@ -199,7 +199,7 @@ impl Machine {
     }
 
     /// Closes a session and releases everything bound to it.
-    fn close_session(
+    pub(super) fn close_session(
         &mut self,
         session: SessionId,
         user: u64,
@@ -290,7 +290,11 @@ impl Machine {
         let primitive = PrimitiveId(command.primitive);
         let is_configured = matches!(command.operation, Some(Operation::Create(_) | Operation::Delete(_)));
         let (can_create, records) = (is_configured || command.first_use.is_some(), self.store.len());
+        let observer = StepObserver::before(&*self.store, &environment, &command)?;
         let result = primitives::apply(&mut *self.store, environment, command, &mut self.changes)?;
+        if let Some(observer) = observer {
+            self.steps.extend(observer.after(&*self.store)?);
+        }
         if can_create && self.store.len() > records {
             self.legacy_ids.add(&*self.store, primitive, self.context.applied.position)?;
         }

@@ -70,7 +70,13 @@ fn floor_key(user: u64) -> Vec<u8> {
 }
 
 fn floor(store: &dyn StateRead, user: u64) -> Result<Option<u128>, Fault> {
-    Ok(number(store, &floor_key(user))?.map(u128::from_be_bytes))
+    Ok(number(store, &floor_key(user))?.max(number(store, FLOOR)?).map(u128::from_be_bytes))
+}
+
+/// Keeps all users from starting a session with a UUID from before this time.
+pub(super) fn reject_before(store: &mut dyn StateStore, time_ms: u64) -> Result<(), Fault> {
+    let floor = (u128::from(time_ms) << 80).to_be_bytes().max(number(store, FLOOR)?.unwrap_or_default());
+    store.put(Table::Meta, FLOOR, &[&[FORMAT][..], &floor].concat()).map(drop)
 }
 
 /// The time from which on the UUIDs of a user are above its floor. 0 if it has none.

@@ -22,7 +22,7 @@ const FORMAT: u8 = 1;
 const FIRST_POSITION: Position = Position(1);
 
 /// Assumed maximum rate of commands and changes in a group, per millisecond since its bootstrap.
-const NUMBERS_PER_MS: u64 = 1 << 10;
+pub(super) const NUMBERS_PER_MS: u64 = 1 << 10;
 
 /// Maximum length of an address: a DNS name, a colon and a port.
 pub const ADDRESS_BYTES_MAX: usize = 255 + 6;

@@ -14,6 +14,7 @@
 //! | `Meta` | `session/open/` UUID(16) user(8) | 1, session(8) |
 //! | `Meta` | `session/ended/` UUID(16) user(8) | 1 |
 //! | `Meta` | `session/floor/` user(8) | 1, UUID(16) |
+//! | `Meta` | `session/floor/` | 1, UUID(16): the floor of all users, after a restore |
 //! | `Sessions` | session(8) | 1, `SessionRecord` message |
 //! | `Results` | session(8) sequence(8) | 1, `ResultRecord` message |
 //! | snapshot section 128 | position(8) | 1, `Event` message with the filter key: see [`History`] |
@@ -24,6 +25,7 @@ pub(crate) mod feature_level;
 mod history;
 mod meta;
 pub mod migration;
+mod restore;
 mod results;
 mod sessions;
 pub(crate) mod state_check;
@@ -33,6 +35,7 @@ pub use meta::{
     ADDRESS_BYTES_MAX, Applied, BootstrapConfiguration, Configuration, Members, check_member,
     stored_feature_level,
 };
+pub use restore::AppliedEntry;
 pub use sessions::check_client_name;
 pub(crate) use sessions::check_open;
 
@@ -40,7 +43,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::{Change, Environment, Meter, UnfinishedTransaction};
+use synod_primitives::{Change, Environment, Meter, TransactionStep, UnfinishedTransaction};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash, StateStore};
@@ -81,6 +84,8 @@ pub struct Effects {
     pub closed: Vec<SessionId>,
     /// The transactions that the leader must end.
     pub unfinished: Vec<UnfinishedTransaction>,
+    /// The steps of transactions over several partitions that have taken effect.
+    pub steps: Vec<TransactionStep>,
 }
 
 /// The context of commands, in addition to the store.
@@ -125,6 +130,7 @@ pub struct Machine {
     caches: BTreeSet<PrimitiveId>,
     legacy_ids: LegacyIds,
     changes: Vec<Change>,
+    steps: Vec<TransactionStep>,
     features: Features,
     needs_migration: bool,
     /// The total of the meter when the last entry began.
@@ -175,6 +181,7 @@ impl Machine {
             caches,
             legacy_ids,
             changes: Vec::new(),
+            steps: Vec::new(),
             features,
             needs_migration,
             entry_start: 0,
@@ -310,6 +317,7 @@ impl Machine {
         } else if !entry.data.is_empty() && entry.data != migration::ENTRY {
             let batch = self.features.decode_entry(entry.index, &entry.data)?;
             self.apply_batch(batch, &mut effects)?;
+            effects.steps = std::mem::take(&mut self.steps);
         }
         self.finish(entry.index, entry.term)?;
         Ok(effects)

@@ -1,5 +1,7 @@
 //! Applies committed entries to the state machine in order, and installs snapshots received from other members.
 
+use bytes::Bytes;
+use synod_primitives::TransactionStep;
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};
@@ -7,7 +9,7 @@ use synod_storage::state::{Fault, StateStore};
 use synod_types::{Error, ErrorCode, Monotonic};
 
 use crate::event::Effect;
-use crate::machine::{History, Machine, Outcome};
+use crate::machine::{AppliedEntry, History, Machine, Outcome};
 use crate::replica::Replica;
 use crate::writes::proposals::Waiter;
 
@@ -35,6 +37,25 @@ impl Replica {
             self.fail(error);
         }
         std::mem::take(&mut self.effects)
+    }
+
+    /// Starts or ends recording the applied entries for a backup. While it is on, take them after each flush.
+    pub fn record_entries(&mut self, is_on: bool) {
+        self.recorded = is_on.then(|| self.recorded.take().unwrap_or_default());
+    }
+
+    /// The entries that were applied since the last call. If a snapshot has replaced the state, their indexes have a gap.
+    pub fn take_recorded(&mut self) -> Vec<AppliedEntry> {
+        self.recorded.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    fn record(&mut self, entry: &synod_protocol::Entry, data: &Bytes, steps: Vec<TransactionStep>) {
+        // No later release has to replay the entries of a migration.
+        if let Some(recorded) = self.recorded.as_mut().filter(|_| !self.machine.needs_migration())
+            && entry.data != crate::machine::migration::ENTRY
+        {
+            recorded.push(self.machine.describe_applied(entry.kind, data.clone(), steps));
+        }
     }
 
     /// Applies committed entries until this flush has done its work. A change of the members never waits, because the
@@ -87,10 +108,12 @@ impl Replica {
                 let (membership, about) =
                     self.protocol.apply_membership(entry).map_err(|rejected| Fault(rejected.to_string()))?;
                 self.machine.apply_membership(entry, membership, &about)?;
+                self.record(entry, &about, Vec::new());
                 self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
             }
             EntryKind::Normal => {
-                let effects = self.machine.apply(entry)?;
+                let mut effects = self.machine.apply(entry)?;
+                self.record(entry, &entry.data, std::mem::take(&mut effects.steps));
                 self.legacy.redirect_watches(&self.machine, &mut self.watches);
                 if entry.data == crate::machine::migration::ENTRY {
                     self.watches.rebase();

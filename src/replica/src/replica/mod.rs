@@ -23,8 +23,8 @@ use crate::leader::eviction::Uses;
 use crate::leader::expiry::{ActiveClock, CALL_INTERVAL_MAX};
 use crate::leader::wall_time::{Reading, WallClocks};
 use crate::legacy::LegacyClients;
-use crate::machine::Machine;
 use crate::machine::state_check::{StateChecks, StateReport};
+use crate::machine::{AppliedEntry, Machine};
 use crate::reads::Reads;
 use crate::reads::reply_budget::Replies;
 use crate::reads::watches::{Delivery, Watches};
@@ -75,6 +75,8 @@ pub struct Replica {
     /// The snapshots that have arrived since the last flush. The protocol can accept any of them.
     received: Vec<ReceivedSnapshot>,
     checks: StateChecks,
+    /// The applied entries that a backup has not taken yet. `None` without a backup.
+    recorded: Option<Vec<AppliedEntry>>,
     failed: bool,
 }
 
@@ -159,6 +161,7 @@ impl Replica {
             next_overdue_reads: now + options.read_timeout,
             received: Vec::new(),
             checks: StateChecks::new(machine.applied().log_index, machine.state_hash()),
+            recorded: None,
             failed: false,
             machine,
             options,

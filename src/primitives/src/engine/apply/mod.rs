@@ -212,7 +212,7 @@ fn move_value(
 }
 
 /// Removes a primitive from the registry if it was created by its first use and is no longer in use.
-fn remove_unused(
+pub(crate) fn remove_unused(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     primitive: PrimitiveId,

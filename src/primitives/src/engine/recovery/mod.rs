@@ -46,15 +46,32 @@ pub fn skip_numbers(
 
 fn skip_in_all(store: &mut dyn StateStore, environment: Environment<'_>, length: u64) -> Outcome<()> {
     let gap = Gap { floor: stored_floor(&*store)?, length };
-    let keys: Vec<_> = store.keys(Table::Registry, keys::registry_ids()).collect();
-    for key in keys {
+    for (id, kind) in all_primitives(&*store)? {
+        skip(kind, &mut Context::new(store, environment, id, &mut Vec::new()), gap)?;
+    }
+    Ok(raise_floor(store, gap.after(0))?)
+}
+
+/// Raises the floor of the partition to at least this number. The next [`skip_numbers`] advances all counters beyond it.
+///
+/// # Errors
+/// [`Fault`] if the store fails.
+pub fn raise_floor(store: &mut dyn StateStore, floor: u64) -> Result<(), Fault> {
+    expect_no_rejection(stored_floor(&*store).and_then(|before| {
+        let floor = [&[FORMAT][..], &floor.max(before).to_be_bytes()].concat();
+        Ok(store.put(Table::Registry, keys::REGISTRY_FLOOR, &floor).map(drop)?)
+    }))
+}
+
+/// All primitives of the partition, in the order of their IDs.
+pub(crate) fn all_primitives(store: &dyn StateRead) -> Outcome<Vec<(PrimitiveId, PrimitiveKind)>> {
+    let mut all = Vec::new();
+    for key in store.keys(Table::Registry, keys::registry_ids()) {
         let id =
             key.get(1..).and_then(keys::subkey_number).ok_or_else(|| Failure::unreadable("primitive ID"))?;
-        let Some(kind) = registry::kind_of(&*store, PrimitiveId(id))? else { continue };
-        skip(kind, &mut Context::new(store, environment, PrimitiveId(id), &mut Vec::new()), gap)?;
+        all.extend(registry::kind_of(store, PrimitiveId(id))?.map(|kind| (PrimitiveId(id), kind)));
     }
-    let floor = [&[FORMAT][..], &gap.after(0).to_be_bytes()].concat();
-    Ok(store.put(Table::Registry, keys::REGISTRY_FLOOR, &floor).map(drop)?)
+    Ok(all)
 }
 
 /// Advances the counters of one primitive. A type with counters also starts them at the [`floor`].

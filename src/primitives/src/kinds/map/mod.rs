@@ -25,7 +25,7 @@ mod model;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use transaction::fired_after_deletion;
+pub(crate) use transaction::{fired_after_deletion, participants_of};
 
 use std::borrow::Cow;
 

@@ -53,11 +53,13 @@ pub(crate) use timer::fired_after_deletion;
 pub(super) use timer::{Purpose, fired};
 
 use synod_proto::map::v1::{PreparedChange, Transaction, Versioned};
+use synod_storage::state::Blob;
 use synod_types::{ErrorCode, Index, LogTime, PartitionId, Version};
 
 use super::{Reason, Write};
-use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
+use crate::features::stages::{parse, subkey};
 use crate::records::item::Item;
 use crate::records::keys::{Record, Timer};
 use crate::records::purge;
@@ -128,15 +130,9 @@ const fn begun_here(view: &View<'_>, begun_at: u64) -> Transaction {
     Transaction { decided_by: view.environment.placement.partition.get(), begun_at }
 }
 
-fn subkey(Transaction { decided_by, begun_at }: Transaction) -> Vec<u8> {
-    [&decided_by.to_be_bytes()[..], &begun_at.to_be_bytes()].concat()
-}
-
-/// The transaction with this subkey.
-fn parse(subkey: &[u8]) -> Option<Transaction> {
-    let (decided_by, begun_at) = subkey.split_first_chunk()?;
-    let (decided_by, begun_at) = (u32::from_be_bytes(*decided_by), begun_at.try_into().ok()?);
-    Some(Transaction { decided_by, begun_at: u64::from_be_bytes(begun_at) })
+/// The other partitions in a stored decision.
+pub(crate) fn participants_of(decision: Blob) -> Outcome<Vec<u32>> {
+    Ok(decode::<Decision>(decision, "decision")?.participants)
 }
 
 /// Ends a transaction on this partition. Does nothing if it has ended.

@@ -1,0 +1,116 @@
+//! What backups need of the state machine: applied entries that can be replayed, and the start of a new group from a state.
+
+use bytes::Bytes;
+use prost::Message as _;
+use synod_primitives::{self as primitives, TransactionStep};
+use synod_protocol::{EntryKind, Membership};
+use synod_storage::state::StateHash;
+use synod_types::{Error, ErrorCode, FeatureLevel, Index, Position, SessionId};
+
+use super::meta::NUMBERS_PER_MS;
+use super::{
+    Applied, BootstrapConfiguration, Configuration, Effects, GAP, History, Machine, chosen_sessions,
+};
+
+/// The feature level from which new primitives start at the floor of the partition.
+const FLOOR_LEVEL: FeatureLevel = FeatureLevel(2);
+
+/// An entry that was applied. Its replay does not depend on the replication protocol.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct AppliedEntry {
+    /// The data of a normal entry, or the description of the member that a membership entry adds.
+    pub data: Bytes,
+    /// The result of a membership entry.
+    pub membership: Option<Membership>,
+    /// The steps of transactions that the entry has taken.
+    pub steps: Vec<TransactionStep>,
+    /// The progress after the entry.
+    pub applied: Applied,
+    /// The hash of the state after the entry.
+    pub state_hash: StateHash,
+}
+
+impl Machine {
+    /// Describes the entry that was applied last.
+    pub fn describe_applied(
+        &self,
+        kind: EntryKind,
+        data: Bytes,
+        steps: Vec<TransactionStep>,
+    ) -> AppliedEntry {
+        let membership = (kind == EntryKind::Membership).then(|| self.members.membership().clone());
+        AppliedEntry { data, membership, steps, applied: self.applied(), state_hash: self.state_hash() }
+    }
+
+    /// Turns this into the initial state of a partition of a new group. All initial members get the same state.
+    ///
+    /// Sessions, locks and undecided transactions end, and watches cannot resume. All numbers continue above those of the old
+    /// group: above `highest`, the last index or position that it is known to have reached, and above those that it can have issued
+    /// until now. See [`BootstrapConfiguration::write`].
+    ///
+    /// # Errors
+    /// If the new group has other partitions or too little space, or the store fails. Discard the state then.
+    pub fn start_new_group(&mut self, bootstrap: &BootstrapConfiguration, highest: u64) -> Result<(), Error> {
+        self.check_fits(&bootstrap.configuration)?;
+        let (now, old_start) =
+            (bootstrap.configuration.bootstrapped_at, self.configuration().bootstrapped_at);
+        let level = self.configuration().feature_level.max(FLOOR_LEVEL.min(self.features.supported()));
+        self.context.configuration =
+            Configuration { feature_level: level, ..bootstrap.configuration.clone() };
+        self.context.configuration.save(&mut *self.store)?;
+        let applied = &mut self.context.applied;
+        // The old group is ahead of the clock after a restore or a recovery. A later restore must still start above this one.
+        let since_start = now.get().saturating_sub(old_start.get()).saturating_mul(NUMBERS_PER_MS);
+        let highest = highest.max(applied.index.get()).max(applied.position.get());
+        let floor = highest.saturating_add(since_start).max(now.get().saturating_mul(NUMBERS_PER_MS));
+        (applied.index, applied.position) =
+            (Index(floor.saturating_add(GAP)), Position(floor.saturating_add(GAP)));
+        self.history = History::after(applied.position);
+        let environment = self.context.environment(self.context.applied.index, SessionId::default());
+        primitives::release_all(&mut *self.store, environment)?;
+        primitives::raise_floor(&mut *self.store, floor)?;
+        primitives::skip_numbers(&mut *self.store, environment, GAP)?;
+        for (session, _) in self.session_timeouts_ms()? {
+            self.context.applied.index = self.context.applied.index.next();
+            self.entry_start = self.context.meter.total();
+            self.close_session(session, 0, &mut Effects::default())??;
+            self.changes.clear();
+        }
+        // A session that began after this state must not continue as if it still had its locks.
+        chosen_sessions::reject_before(&mut *self.store, now.get())?;
+        let metadata = bootstrap.metadata();
+        for member in &bootstrap.members {
+            let about = member.encode_to_vec().into();
+            self.members.change(&mut *self.store, metadata.membership.clone(), &about)?;
+        }
+        Ok(self.finish(metadata.index, metadata.term)?)
+    }
+
+    fn check_fits(&self, new: &Configuration) -> Result<(), Error> {
+        let (old, bytes) = (&self.configuration().placement, self.store.bytes());
+        let message = if *old != new.placement {
+            let describe = |it: &primitives::Placement| {
+                format!(
+                    "partition {} of {} with {} slots",
+                    it.partition,
+                    it.slots.partitions(),
+                    it.slots.slots()
+                )
+            };
+            format!(
+                "the backup has {}, not {}: use the same number of partitions",
+                describe(old),
+                describe(&new.placement)
+            )
+        } else if bytes > primitives::state_bytes_with_reserve(&new.limits) {
+            format!(
+                "the state in the backup has {bytes} bytes, but the limit is {}: raise limits.stateBytes",
+                new.limits.state_bytes
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorCode::Invalid, message))
+    }
+}
