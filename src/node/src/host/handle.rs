@@ -7,13 +7,15 @@ use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, requ
 use synod_protocol::{Leadership, Message, Role};
 use synod_replica::ClientId;
 use synod_storage::identity::Identity;
-use synod_types::{Error, ErrorCode, LogIndex, MemberId, SlotTable};
+use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, SlotTable};
 use tokio::sync::watch;
 
+use crate::clock::SystemClock;
 use crate::disk::replica_dir::ReplicaDir;
 use crate::host::driver::Summary;
 use crate::host::driver::{Driver, Mail};
 use crate::host::repair::Rebuilds;
+use crate::host::restore::Restoring;
 use crate::net::peers::Address;
 
 /// Maximum length and size of a replica's queue. Client requests beyond it are rejected immediately.
@@ -40,6 +42,7 @@ pub(crate) struct ReplicaHandle {
     /// the same moment as an operator bootstraps.
     pub(crate) lifecycle: Mutex<()>,
     pub(super) rebuilds: Rebuilds,
+    pub(super) restoring: Restoring,
 }
 
 /// The state of a replica, with what is needed to continue from it.
@@ -67,8 +70,19 @@ impl ReplicaHandle {
     ) -> Self {
         let (receiving, lifecycle) = (tokio::sync::Mutex::default(), Mutex::default());
         let (state, receive_error) = (Mutex::new(State::Uninitialized), Mutex::default());
-        let rebuilds = Rebuilds::default();
-        Self { group, partition, dir, state, changed, receiving, receive_error, lifecycle, rebuilds }
+        let (rebuilds, restoring) = (Rebuilds::default(), Restoring::default());
+        Self {
+            group,
+            partition,
+            dir,
+            state,
+            changed,
+            receiving,
+            receive_error,
+            lifecycle,
+            rebuilds,
+            restoring,
+        }
     }
 
     pub(crate) fn group(&self) -> &str {
@@ -247,7 +261,7 @@ impl Running {
             return Err(Error::new(ErrorCode::ResourceExhausted, message));
         }
         let bytes = requests.iter().map(Request::encoded_len).sum();
-        if self.driver.inbox.push_sized(Mail::Requests(client, requests, bytes), bytes) {
+        if self.driver.inbox.push_sized(Mail::Requests(client, requests, bytes, SystemClock.now()), bytes) {
             return Ok(());
         }
         Err(Error::new(ErrorCode::Unavailable, "the replica on this node has stopped: try another node"))

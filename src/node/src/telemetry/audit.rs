@@ -127,6 +127,7 @@ fn reader(operation: &Read) -> Option<&Identity> {
         Read::KeyspaceGetUser(request) => request.identity.as_ref(),
         Read::KeyspaceGetRole(request) => request.identity.as_ref(),
         Read::KeyspaceListUsers(request) => request.identity.as_ref(),
+        Read::KeyspaceExport(request) => request.identity.as_ref(),
         _ => None,
     }
 }
@@ -141,7 +142,7 @@ fn shortened(key: &str) -> String {
 }
 
 /// The name of the variant of an enum. Its `Debug` output begins with the name.
-fn variant(operation: &impl fmt::Debug) -> String {
+pub(super) fn variant(operation: &impl fmt::Debug) -> String {
     struct Name(String);
     impl fmt::Write for Name {
         fn write_str(&mut self, text: &str) -> fmt::Result {

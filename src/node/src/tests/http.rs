@@ -9,8 +9,9 @@ use tokio::net::TcpStream;
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 39] = [
+const NAMES: [&str; 47] = [
     "synod_node_build",
+    "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
     "synod_node_connections_refused",
     "synod_node_handshake_failures",
@@ -24,17 +25,24 @@ const NAMES: [&str; 39] = [
     "synod_node_resident_memory_bytes",
     "synod_replica_applied_index",
     "synod_replica_applied_log_index",
+    "synod_replica_backlog_messages",
     "synod_replica_clients",
     "synod_replica_commit_seconds",
+    "synod_replica_dead_letters",
+    "synod_replica_disk_available_bytes",
+    "synod_replica_disk_bytes",
+    "synod_replica_election_quorum",
     "synod_replica_errors",
     "synod_replica_event_bytes",
     "synod_replica_events",
     "synod_replica_failed",
+    "synod_replica_has_leader",
     "synod_replica_keys",
     "synod_replica_leader",
     "synod_replica_log_bytes",
     "synod_replica_log_sync_seconds",
     "synod_replica_mailbox_items",
+    "synod_replica_member_ready",
     "synod_replica_object_bytes",
     "synod_replica_queue_length",
     "synod_replica_request_bytes",
@@ -73,6 +81,19 @@ async fn get_from(address: SocketAddr, path: &str) -> Answer {
     Answer { status, head: head.to_owned(), body: body.to_owned() }
 }
 
+/// Waits until the page of the metrics meets a condition.
+pub(super) async fn page_where(node: &Node, condition: impl Fn(&str) -> bool) -> String {
+    let begin = Instant::now();
+    loop {
+        let page = get(node, "/metrics").await.body;
+        if condition(&page) {
+            return page;
+        }
+        assert!(begin.elapsed() < TIMEOUT, "{page}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 /// The value of the first line with this prefix.
 fn value(page: &str, start: &str) -> f64 {
     let line = page.lines().find(|line| line.starts_with(start));
@@ -92,6 +113,7 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     client.get(GetRequest { primitive: Some(missing) }).await.unwrap_err();
     let request = synod_proto::admin::v1::SnapshotRequest { group: GROUP.into(), partition: 0 };
     cluster.admin(leader).await.snapshot(request).await.unwrap();
+    page_where(&cluster.nodes[&leader], |page| page.contains("synod_replica_dead_letters{")).await;
     let answer = get(&cluster.nodes[&leader], "/metrics").await;
     assert_eq!(answer.status, 200);
     let kind = "content-type: application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -132,6 +154,31 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     assert_eq!(of("synod_replica_snapshot_seconds_count"), 1.0);
     assert_eq!(value(&page, "synod_node_peer_connections "), 2.0);
     assert!(value(&page, "synod_node_resident_memory_bytes ") > 1e6);
+}
+
+#[tokio::test]
+async fn leader_reports_its_members_until_it_loses_the_quorum() {
+    let mut cluster = Cluster::of_partitions(3, 1).await;
+    let leader = cluster.leader().await;
+    let ready = |page: &str, value: char| {
+        let members = page.lines().filter(|line| line.starts_with("synod_replica_member_ready{"));
+        members.filter(|line| line.ends_with(value)).count()
+    };
+    let has_disk = |page: &str| page.contains("synod_replica_disk_bytes{");
+    let page = page_where(&cluster.nodes[&leader], |page| ready(page, '1') == 3 && has_disk(page)).await;
+    assert_eq!(value(&page, "synod_replica_election_quorum{"), 2.0);
+    let available = value(&page, "synod_replica_disk_available_bytes{");
+    assert!(0.0 < available && available <= value(&page, "synod_replica_disk_bytes{"));
+
+    drop(cluster.nodes.remove(&((leader + 1) % 3)));
+    page_where(&cluster.nodes[&leader], |page| (ready(page, '1'), ready(page, '0')) == (2, 1)).await;
+    drop(cluster.nodes.remove(&((leader + 2) % 3)));
+    page_where(&cluster.nodes[&leader], |page| {
+        let is_of_leader =
+            page.contains("synod_replica_member_ready") || page.contains("synod_replica_backlog");
+        value(page, "synod_replica_has_leader{") == 0.0 && !is_of_leader
+    })
+    .await;
 }
 
 #[tokio::test]
