@@ -1,4 +1,5 @@
-//! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately.
+//! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately,
+//! except that an image with the tag `broken` never starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,6 +117,10 @@ impl Reconciler<'_> {
         }
         if pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running") {
             return Ok(true);
+        }
+        let images = pod.spec.iter().flat_map(|spec| &spec.containers).filter_map(|it| it.image.as_ref());
+        if images.into_iter().any(|image| image.ends_with(":broken")) {
+            return Ok(false);
         }
         let address = self.context.members.start(&node).to_string();
         let status = json!({

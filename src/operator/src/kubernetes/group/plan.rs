@@ -36,6 +36,8 @@ pub(super) enum Rollout {
     Nothing,
     /// The update must wait. The reason is for users.
     Wait(String),
+    /// The update waits for the canary of another group. The reason is for users.
+    Held(String),
     /// Replace this pod.
     Replace {
         /// Ordinal of the pod.
@@ -52,6 +54,13 @@ pub(super) enum Rollout {
         /// The reason, for users.
         reason: String,
     },
+}
+
+impl Rollout {
+    /// Whether no update is in progress in this group.
+    pub(super) const fn is_idle(&self) -> bool {
+        matches!(self, Self::Nothing | Self::Held(_))
+    }
 }
 
 /// State of a pod for a rolling update.
