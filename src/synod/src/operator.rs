@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 
 use anyhow::Context as _;
-use synod_operator::kubernetes::{self, AccessMode, ControllerTls, Settings};
+use synod_api::PullPolicy;
+use synod_operator::kubernetes::{self, AccessMode, ClusterSettings, ControllerTls, Options, Settings};
 use tokio::signal::unix::SignalKind;
 
 use synod_signals::SignalReceiver;
@@ -19,13 +20,16 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAMESPACE", env = "SYNOD_OPERATOR_NAMESPACE")]
     namespace: String,
 
-    /// Namespace whose groups and primitives are managed [default: all namespaces].
-    #[arg(long, value_name = "NAMESPACE", env = "SYNOD_WATCHED_NAMESPACE")]
+    /// Namespaces whose groups and primitives are managed, separated by commas [default: all namespaces].
+    #[arg(long, value_name = "NAMESPACE", env = "SYNOD_WATCHED_NAMESPACE", value_parser = namespaces)]
     watched_namespace: Option<String>,
 
     /// Container image for replicas of groups that do not set an image.
     #[arg(long, value_name = "IMAGE", env = "SYNOD_IMAGE")]
     image: String,
+
+    #[command(flatten)]
+    cluster: Cluster,
 
     /// Listen address of the controller service, at which clients look up groups.
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_CONTROLLER_LISTEN", default_value = "[::]:5679")]
@@ -50,9 +54,70 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ADDRESS", env = "SYNOD_HEALTH_LISTEN", default_value = "[::]:9090")]
     health_listen: SocketAddr,
 
+    /// Listen address of the web console [default: disabled].
+    ///
+    /// The console has the access control of the controller service, but no TLS. Use 127.0.0.1:5676 with `kubectl port-forward`, or
+    /// another address behind a proxy with TLS.
+    #[arg(long, value_name = "ADDRESS", env = "SYNOD_CONSOLE_LISTEN")]
+    console_listen: Option<SocketAddr>,
+
     /// Maximum number of objects of each type that are reconciled at the same time, 1 to 1024.
     #[arg(long, value_name = "NUMBER", env = "SYNOD_CONCURRENCY", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=1_024))]
     concurrency: u16,
+}
+
+/// The options that differ between clusters.
+#[derive(clap::Args)]
+struct Cluster {
+    /// Pull policy of the image for replicas: Always, IfNotPresent or Never [default: that of Kubernetes].
+    #[arg(long, value_name = "POLICY", env = "SYNOD_IMAGE_PULL_POLICY", value_parser = pull_policy)]
+    image_pull_policy: Option<PullPolicy>,
+
+    /// Pull secrets for replicas of groups that set none, separated by commas. They must be in the namespace of each group.
+    #[arg(long, value_name = "NAMES", env = "SYNOD_IMAGE_PULL_SECRETS", value_delimiter = ',')]
+    image_pull_secrets: Vec<String>,
+
+    /// Give replicas no user and group IDs, because OpenShift assigns them.
+    #[arg(long, env = "SYNOD_OPENSHIFT")]
+    openshift: bool,
+
+    /// DNS domain of the cluster, for the names in certificates [default: cluster.local].
+    #[arg(long, value_name = "DOMAIN", env = "SYNOD_CLUSTER_DOMAIN", value_parser = dns_name)]
+    cluster_domain: Option<String>,
+
+    /// Additional DNS names in the certificate of the controller service, separated by commas.
+    #[arg(long, value_name = "NAMES", env = "SYNOD_CONTROLLER_DNS_NAMES", value_delimiter = ',', value_parser = dns_name)]
+    controller_dns_names: Vec<String>,
+}
+
+impl Cluster {
+    fn settings(self) -> ClusterSettings {
+        let mut settings = ClusterSettings::default();
+        settings.image_pull_policy = self.image_pull_policy;
+        settings.image_pull_secrets = self.image_pull_secrets;
+        settings.image_pull_secrets.retain(|name| !name.is_empty());
+        settings.assigns_user_ids = self.openshift;
+        settings.domain = self.cluster_domain;
+        settings.controller_dns_names = self.controller_dns_names;
+        settings
+    }
+}
+
+fn pull_policy(text: &str) -> Result<PullPolicy, &'static str> {
+    let policies = [PullPolicy::Always, PullPolicy::IfNotPresent, PullPolicy::Never];
+    policies.into_iter().find(|policy| policy.as_str() == text).ok_or("use Always, IfNotPresent or Never")
+}
+
+fn namespaces(list: &str) -> Result<String, synod_types::Error> {
+    if !list.is_empty() {
+        list.split(',').try_for_each(|name| synod_types::check_label("namespace", name))?;
+    }
+    Ok(list.to_owned())
+}
+
+fn dns_name(name: &str) -> Result<String, synod_types::Error> {
+    name.split('.').try_for_each(|label| synod_types::check_label("part of the DNS name", label))?;
+    Ok(name.to_owned())
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -82,13 +147,18 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         namespace,
         watched_namespace,
         image,
+        cluster,
         controller_listen,
         controller_tls,
         access,
         atomix_2019_controller_listen,
         health_listen,
+        console_listen,
         concurrency,
     } = arguments;
+    let mut options = Options::default();
+    options.cluster = cluster.settings();
+    options.console_listen = console_listen;
     let settings = Settings {
         identity: name,
         lease_namespace: namespace,
@@ -118,6 +188,6 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 () = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
             }
         };
-        Ok(kubernetes::run(settings, Box::pin(stop)).await?)
+        Ok(kubernetes::run_with(settings, options, Box::pin(stop)).await?)
     })
 }

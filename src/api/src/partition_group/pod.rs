@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{
     TopologySpreadConstraint,
 };
 use kube::KubeSchema;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{
@@ -23,7 +24,17 @@ pub struct PodSpec {
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
 
-    /// Secrets for pulling the image. At most 8.
+    /// When the kubelet pulls the image: `Always`, `IfNotPresent` or `Never`. Defaults to the policy of the operator for its image, and
+    /// to that of Kubernetes for others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_pull_policy: Option<PullPolicy>,
+
+    /// Log level of the replicas: `Error`, `Warn`, `Info`, `Debug` or `Trace`. It does not affect the audit log. Replicas restart when
+    /// this changes. Defaults to Info.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_level: Option<LogLevel>,
+
+    /// Secrets for pulling the image, in the namespace of the group. At most 8. Defaults to the names that the operator uses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<LocalObjectReference>,
@@ -89,7 +100,60 @@ pub struct PodSpec {
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,
 
-    /// Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`.
+    /// Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`. With the
+    /// chart value `openshift`, it has no user and group IDs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security_context: Option<PodSecurityContext>,
+}
+
+/// When the kubelet pulls an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum PullPolicy {
+    /// At each start of a container.
+    Always,
+    /// If the Kubernetes node does not have it.
+    IfNotPresent,
+    /// Never.
+    Never,
+}
+
+impl PullPolicy {
+    /// The value in a pod.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Always => "Always",
+            Self::IfNotPresent => "IfNotPresent",
+            Self::Never => "Never",
+        }
+    }
+}
+
+/// The least severe messages that replicas log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum LogLevel {
+    /// Errors.
+    Error,
+    /// Warnings.
+    Warn,
+    /// Normal events.
+    Info,
+    /// Details of Synod, but not of its libraries.
+    Debug,
+    /// All details of Synod.
+    Trace,
+}
+
+impl LogLevel {
+    /// The value of the option `--log` of a node. Each one keeps the audit log.
+    pub const fn filter(self) -> &'static str {
+        match self {
+            Self::Error => "error,synod::audit=info",
+            Self::Warn => "warn,synod::audit=info",
+            Self::Info => "info",
+            Self::Debug => "info,synod=debug",
+            Self::Trace => "info,synod=trace",
+        }
+    }
 }

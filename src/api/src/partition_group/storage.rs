@@ -1,12 +1,14 @@
 //! `spec.storage`: the volumes of the replicas.
 
+use std::collections::BTreeMap;
+
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{
-    restored_group_is_immutable, restored_group_is_uid, size_has_minimum, size_is_quantity,
-    storage_class_is_immutable,
+    annotations_are_not_reserved, labels_are_not_reserved, restored_group_is_immutable,
+    restored_group_is_uid, size_has_minimum, size_is_quantity, storage_class_is_immutable,
 };
 
 /// Volumes of the replicas.
@@ -25,6 +27,20 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
+
+    /// Additional labels of the volume claims. At most 32. The operator adds them after a claim is created. The prefixes
+    /// `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    #[x_kube(validation = labels_are_not_reserved())]
+    pub labels: BTreeMap<String, String>,
+
+    /// Additional annotations of the volume claims. At most 32. The operator adds them after a claim is created. The prefix
+    /// `synod.dev/` is reserved for the operator.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    #[x_kube(validation = annotations_are_not_reserved())]
+    pub annotations: BTreeMap<String, String>,
 
     /// Whether to keep the volumes when the group is deleted. `Retain`: keep them with all data. `Delete`: delete them.
     /// Defaults to Retain.
@@ -50,6 +66,8 @@ impl Default for StorageSpec {
         Self {
             size: default_size(),
             storage_class_name: None,
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
             when_deleted: VolumePolicy::default(),
             when_scaled: VolumePolicy::default(),
             restore_from: None,

@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::difference::contains;
 
 /// Annotation with the hash of the last applied object.
-const APPLIED: &str = "synod.dev/applied";
+pub(super) const APPLIED: &str = "synod.dev/applied";
 
 /// An object could not be read, written or created.
 #[derive(Debug, thiserror::Error)]

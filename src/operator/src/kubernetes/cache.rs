@@ -27,6 +27,7 @@ use tokio::task::JoinSet;
 
 use super::directory::ClusterDirectory;
 use super::group_changes::GroupChanges;
+use super::namespaces::watch_each;
 use super::unreadable::{Unreadable, without_unreadable};
 use super::work_queue::WorkQueue;
 
@@ -100,7 +101,7 @@ impl Cache {
             sets: watches.owned_objects(&groups, &group_store),
             pods: watches.owned_objects(&groups, &group_store),
             claims: watches.owned_objects(&groups, &group_store),
-            limit_ranges: watches.all(watches.api()),
+            limit_ranges: watches.in_namespaces(&watcher::Config::default(), |_, _| {}),
             nodes: watches.all(Api::all(client.clone())),
             groups: group_store,
         })
@@ -207,19 +208,31 @@ fn drop_unused_fields<K: Resource + 'static>(object: &mut K) {
 
 struct Watches<'a> {
     client: &'a Client,
+    /// The managed namespaces, separated by commas.
     namespace: Option<&'a str>,
     tasks: &'a mut JoinSet<()>,
 }
 
 impl Watches<'_> {
-    fn api<K>(&self) -> Api<K>
+    /// Watches the objects of one kind in the managed namespaces.
+    fn in_namespaces<K>(
+        &mut self,
+        config: &watcher::Config,
+        listen: impl FnMut(&Event<K>, &Store<K>) + Send + 'static,
+    ) -> Store<K>
     where
         K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
+        K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
-        match self.namespace {
-            Some(namespace) => Api::namespaced(self.client.clone(), namespace),
-            None => Api::all(self.client.clone()),
-        }
+        let (reader, writer) = reflector::store();
+        let events = watch_each(self.namespace, &reader, |namespace| {
+            let api = match namespace {
+                Some(namespace) => Api::<K>::namespaced(self.client.clone(), namespace),
+                None => Api::all(self.client.clone()),
+            };
+            kube::runtime::watcher(api, config.clone()).default_backoff().boxed()
+        });
+        self.run(reader, writer, events, listen)
     }
 
     /// Watches the custom resources of one kind. One that cannot be decoded does not affect the others.
@@ -233,17 +246,20 @@ impl Watches<'_> {
         K: Clone + Debug + DeserializeOwned + Send + Sync + 'static,
     {
         let (reader, writer) = reflector::store();
-        let (unreadable, store) = (unreadable.clone(), reader.clone());
-        let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
-        let api = match self.namespace {
-            Some(namespace) => Api::<DynamicObject>::namespaced_with(client, namespace, &kind),
-            None => Api::all_with(client, &kind),
-        };
-        let events = kube::runtime::watcher(api, watcher::Config::default());
-        let events = events.default_backoff().filter_map(move |event| {
-            let report = |object| unreadable.push(object);
-            let event = event.map(|event| without_unreadable(event, &store, report)).transpose();
-            futures::future::ready(event)
+        let events = watch_each(self.namespace, &reader, |namespace| {
+            let (unreadable, store) = (unreadable.clone(), reader.clone());
+            let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
+            let api = match namespace {
+                Some(namespace) => Api::<DynamicObject>::namespaced_with(client, namespace, &kind),
+                None => Api::all_with(client, &kind),
+            };
+            let events = kube::runtime::watcher(api, watcher::Config::default());
+            let events = events.default_backoff().filter_map(move |event| {
+                let report = |object| unreadable.push(object);
+                let event = event.map(|event| without_unreadable(event, &store, report)).transpose();
+                futures::future::ready(event)
+            });
+            events.boxed()
         });
         self.run(reader, writer, events, listen)
     }
@@ -293,9 +309,7 @@ impl Watches<'_> {
     {
         let (groups, group_store) = (groups.clone(), group_store.clone());
         let config = watcher::Config::default().labels(labels::GROUP);
-        let events = kube::runtime::watcher(self.api(), config).default_backoff();
-        let (reader, writer) = reflector::store();
-        self.run(reader, writer, events, move |event: &Event<K>, _| match event {
+        self.in_namespaces(&config, move |event: &Event<K>, _| match event {
             Event::Apply(object) | Event::Delete(object) => {
                 let group = object.labels().get(labels::GROUP).zip(object.namespace());
                 if let Some((name, namespace)) = group {

@@ -3,7 +3,7 @@
 //! Two installations can share a cluster if they manage different namespaces. If both managed the same group, they would
 //! undo each other's changes. So an operator becomes active only if no other installation manages its namespaces.
 //!
-//! Each installation has its own [`Lease`], which is annotated with the namespace that it manages. An operator first
+//! Each installation has its own [`Lease`], which is annotated with the namespaces that it manages. An operator first
 //! acquires its own lease and then reads the others. Therefore, of two that start at the same time, at least one sees the
 //! other and releases its lease again.
 
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::backoff::jittered;
 use super::health::Readiness;
 use super::lease::{Candidate, HeldLease, NAME, REQUEST_TIMEOUT, WATCHED_NAMESPACE};
+use super::namespaces::parse;
 
 /// Interval at which an operator checks whether a conflict is resolved.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,7 +32,7 @@ pub(super) struct Installations {
     leases: Api<Lease>,
     /// Namespace of this installation.
     namespace: String,
-    /// The namespace that it manages. `None` for all.
+    /// The namespaces that it manages, separated by commas. `None` for all.
     watched: Option<String>,
     readiness: Readiness,
     /// The last observed version of each lease, and when it was first observed. No time if the lease was already
@@ -128,7 +129,7 @@ impl Installations {
 
 /// Whether two installations manage the same groups. `None` stands for all namespaces.
 fn overlap(one: Option<&String>, other: Option<&String>) -> bool {
-    one.zip(other).is_none_or(|(one, other)| one == other)
+    one.zip(other).is_none_or(|(one, other)| !parse(Some(one)).is_disjoint(&parse(Some(other))))
 }
 
 #[cfg(test)]
@@ -158,6 +159,8 @@ mod tests {
             (Some("shop"), lease("synod-b", "operator-1", "", "1"), &found),
             (Some("shop"), lease("synod-b", "operator-1", "shop", "1"), &found),
             (Some("shop"), lease("synod-b", "operator-1", "bank", "1"), &None),
+            (Some("bank,shop"), lease("synod-b", "operator-1", "shop,zoo", "1"), &found),
+            (Some("bank,shop"), lease("synod-b", "operator-1", "workshop,zoo", "1"), &None),
             (None, lease("synod-b", "", "", "1"), &None),
             (None, lease("synod-a", "operator-1", "", "1"), &None),
         ] {

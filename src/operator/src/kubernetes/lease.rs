@@ -60,7 +60,7 @@ pub(super) struct HeldLease {
 }
 
 impl Candidate {
-    /// `watched_namespace` is the namespace whose groups the operator manages, `None` for all.
+    /// `watched_namespace` has the namespaces whose groups the operator manages, `None` for all.
     pub(super) fn new(
         client: Client,
         namespace: &str,

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use synod_api::PullPolicy;
+
 /// Access control of the controller service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AccessMode {
@@ -21,6 +23,42 @@ pub enum ControllerTls {
     None,
 }
 
+/// What differs between clusters: registry, user IDs and DNS.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ClusterSettings {
+    /// Pull policy of replicas that have the image of the operator. `spec.pod.imagePullPolicy` overrides it.
+    pub image_pull_policy: Option<PullPolicy>,
+    /// Names of the pull secrets of replicas. `spec.pod.imagePullSecrets` overrides them.
+    pub image_pull_secrets: Vec<String>,
+    /// Whether admission assigns the user and group IDs of pods, as on OpenShift.
+    pub assigns_user_ids: bool,
+    /// A DNS domain of the cluster. Certificates have the names of Services in it, and always those in `cluster.local`.
+    pub domain: Option<String>,
+    /// Additional DNS names in the certificate of the controller service.
+    pub controller_dns_names: Vec<String>,
+}
+
+impl ClusterSettings {
+    /// For each name that ends in `.svc`, the name in the domain of the cluster.
+    pub(super) fn in_domain(&self, names: &[String]) -> Vec<String> {
+        let Some(domain) = self.domain.as_deref().filter(|domain| *domain != "cluster.local") else {
+            return Vec::new();
+        };
+        names.iter().filter(|name| name.ends_with(".svc")).map(|name| format!("{name}.{domain}")).collect()
+    }
+}
+
+/// Optional settings of the operator.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// What the operator must know about its cluster.
+    pub cluster: ClusterSettings,
+    /// Listen address of the web console, which has no TLS. `None` disables it.
+    pub console_listen: Option<SocketAddr>,
+}
+
 /// Settings of the operator.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -28,7 +66,7 @@ pub struct Settings {
     pub identity: String,
     /// Namespace of the leader election Lease and of the certificate that the operators share.
     pub lease_namespace: String,
-    /// The only namespace to reconcile. `None` reconciles all namespaces.
+    /// The namespaces to reconcile, separated by commas. `None` reconciles all namespaces.
     pub watched_namespace: Option<String>,
     /// Image of replicas. `spec.pod.image` of a group overrides it.
     pub image: String,

@@ -2,10 +2,15 @@
 
 use synod_types::CONTROLLER_SERVICE;
 
+use super::super::ClusterSettings;
 use super::super::certificates::Subject;
 
 /// The DNS names of the controller service.
-pub(super) struct Names(Vec<String>);
+pub(super) struct Names {
+    required: Vec<String>,
+    /// A certificate without these is valid until it is replaced.
+    additional: Vec<String>,
+}
 
 impl Names {
     /// The names of the Service in a namespace, and `localhost` for port forwarding.
@@ -13,13 +18,20 @@ impl Names {
         let service = format!("{CONTROLLER_SERVICE}.{namespace}");
         let full = format!("{service}.svc.cluster.local");
         let cluster = format!("{service}.svc");
-        Self(vec![service, cluster, full, CONTROLLER_SERVICE.to_owned(), "localhost".to_owned()])
+        let required = vec![service, cluster, full, CONTROLLER_SERVICE.to_owned(), "localhost".to_owned()];
+        Self { required, additional: Vec::new() }
+    }
+
+    /// Adds the names in the domain of the cluster, and those for clients outside of it.
+    pub(super) fn in_cluster(self, cluster: &ClusterSettings) -> Self {
+        let additional = [cluster.in_domain(&self.required), cluster.controller_dns_names.clone()].concat();
+        Self { additional, ..self }
     }
 }
 
 impl Subject for Names {
     fn dns(&self) -> Vec<String> {
-        self.0.clone()
+        [self.required.as_slice(), &self.additional].concat()
     }
 
     fn uris(&self) -> Vec<String> {
@@ -27,7 +39,7 @@ impl Subject for Names {
     }
 
     fn missing(&self, has_dns_name: &dyn Fn(&str) -> bool, _: &[&str]) -> Vec<String> {
-        let missing = self.0.iter().filter(|name| !has_dns_name(name));
+        let missing = self.required.iter().filter(|name| !has_dns_name(name));
         missing.map(|name| format!("the DNS name {name}")).collect()
     }
 }

@@ -13,6 +13,7 @@ use synod_api::labels;
 use synod_types::{CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY};
 use tokio::time::sleep;
 
+use super::super::ClusterSettings;
 use super::super::apply::{ApplyError, ManagedObject};
 use super::super::backoff::jittered;
 use super::super::certificates::{
@@ -66,6 +67,11 @@ impl CertificateRenewal {
             readiness,
             is_active,
         }
+    }
+
+    /// Adds the names that the controller service has in this cluster.
+    pub(in super::super) fn in_cluster(self, cluster: &ClusterSettings) -> Self {
+        Self { names: self.names.in_cluster(cluster), ..self }
     }
 
     /// Checks the certificate periodically.

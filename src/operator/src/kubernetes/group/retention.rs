@@ -93,12 +93,12 @@ pub(super) async fn delete_unneeded(
 }
 
 /// Whether a claim is not one of another group with the same name. Claims without the annotation were created by the user.
-fn has_data_of(claim: &PersistentVolumeClaim, scope: &Scope) -> bool {
+pub(super) fn has_data_of(claim: &PersistentVolumeClaim, scope: &Scope) -> bool {
     claim.annotations().get(labels::DATA_OF).is_none_or(|group| *group == scope.data_of)
 }
 
 /// A claim that has changed or is gone causes another reconciliation.
-fn unless_changed<T>(result: Result<T, kube::Error>) -> Result<(), kube::Error> {
+pub(super) fn unless_changed<T>(result: Result<T, kube::Error>) -> Result<(), kube::Error> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         result => result.map(drop),

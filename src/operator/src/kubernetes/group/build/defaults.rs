@@ -1,0 +1,30 @@
+//! The settings of pods that a group inherits from the operator.
+
+use k8s_openapi::api::core::v1::{LocalObjectReference, PodSecurityContext};
+use synod_api::{PartitionGroupSpec, labels};
+
+use super::super::super::ClusterSettings;
+use super::pods::security;
+
+/// The spec with the settings of the operator for the fields that it does not set. `image` is that of the operator.
+pub(in super::super) fn with_operator_defaults(
+    mut spec: PartitionGroupSpec,
+    image: &str,
+    cluster: &ClusterSettings,
+) -> PartitionGroupSpec {
+    let pod = spec.pod.get_or_insert_default();
+    if pod.image.is_none() {
+        pod.annotations.insert(labels::OPERATOR_IMAGE.to_owned(), image.to_owned());
+        pod.image_pull_policy = pod.image_pull_policy.or(cluster.image_pull_policy);
+    }
+    if pod.image_pull_secrets.is_empty() {
+        let names = cluster.image_pull_secrets.iter();
+        pod.image_pull_secrets = names.map(|name| LocalObjectReference { name: name.clone() }).collect();
+    }
+    if cluster.assigns_user_ids {
+        let without_ids =
+            PodSecurityContext { run_as_user: None, run_as_group: None, fs_group: None, ..security() };
+        pod.security_context.get_or_insert(without_ids);
+    }
+    spec
+}
