@@ -17,6 +17,8 @@ use prometheus_client::registry::{Registry, Unit};
 use synod_api::{PartitionGroup, conditions};
 use tokio::time::Instant;
 
+use super::group_metrics::GroupMetrics;
+
 /// Content type of [`Metrics::page`].
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -46,6 +48,7 @@ pub(super) struct Metrics {
     registry: Mutex<Registry>,
     leader: Gauge,
     groups: Family<Label, Gauge>,
+    of_each_group: GroupMetrics,
     writes: Family<Write, Counter>,
     reconcile_seconds: Family<Kind, Histogram>,
     queue_seconds: Family<Kind, Histogram>,
@@ -64,6 +67,7 @@ impl Metrics {
             registry: Mutex::new(Registry::with_prefix("synod_operator")),
             leader: Gauge::default(),
             groups: Family::default(),
+            of_each_group: GroupMetrics::default(),
             writes: Family::default(),
             reconcile_seconds: Family::new_with_constructor(duration_histogram),
             queue_seconds: Family::new_with_constructor(duration_histogram),
@@ -83,6 +87,7 @@ impl Metrics {
         registry.register("leader", help, self.leader.clone());
         let help = "Groups by their most severe condition";
         registry.register("groups", help, self.groups.clone());
+        self.of_each_group.register(&mut registry);
         let help = "Write requests to the API server by verb and resource";
         registry.register("api_writes", help, self.writes.clone());
         let help = "Duration of a reconciliation";
@@ -127,6 +132,12 @@ impl Metrics {
             let count = groups.iter().filter(|group| state_of(group) == state).count();
             self.groups.get_or_create(&[("state", state)]).set(i64::try_from(count).unwrap_or(i64::MAX));
         }
+        // Without an active operator, the status of a group is out of date.
+        self.of_each_group.set(if self.leader.get() == 1 { &groups } else { &[] });
+        self.encode()
+    }
+
+    fn encode(&self) -> String {
         let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         let mut page = String::new();
         match encode(&mut page, &registry) {
@@ -142,7 +153,10 @@ pub fn sample_metrics() -> String {
     let metrics = Metrics::new();
     metrics.request(&Method::POST, "/api/v1/namespaces/default/pods");
     metrics.controller("PartitionGroup");
-    metrics.page(&kube::runtime::reflector::store().0)
+    metrics.page(&kube::runtime::reflector::store().0);
+    metrics.of_each_group.add_condition("group", "Ready", "True", "Reconciled");
+    metrics.of_each_group.add_partition("group", 0, true);
+    metrics.encode()
 }
 
 fn state_of(group: &PartitionGroup) -> &'static str {
@@ -290,6 +304,26 @@ mod tests {
     }
 
     #[test]
+    fn active_operator_shows_the_current_conditions_and_leaders_of_each_group() {
+        let (metrics, mut lost) = (Metrics::new(), group("a", &[("QuorumLost", "True")]));
+        let phases = ["Serving", "QuorumLost", "Bootstrapping"];
+        let partitions = (0..).zip(phases).map(|(id, phase)| json!({"id": id, "phase": phase, "term": 1}));
+        lost["status"]["partitions"] = partitions.collect();
+        assert!(!page(&metrics, &[lost.clone()]).contains("default/a"));
+        metrics.set_leader(true);
+        let shown = page(&metrics, &[lost]);
+        for line in [
+            r#"group_condition{group="default/a",condition="QuorumLost",status="True",reason="Any"} 1"#,
+            r#"partition_has_leader{group="default/a",partition="0"} 1"#,
+            r#"partition_has_leader{group="default/a",partition="1"} 0"#,
+        ] {
+            assert_line(&shown, &format!("synod_operator_{line}"));
+        }
+        assert!(!shown.contains("partition=\"2\""), "{shown}");
+        assert!(!page(&metrics, &[]).contains("default/a"), "a deleted group");
+    }
+
+    #[test]
     fn request_counts_writes_by_verb_and_resource_and_ignores_reads() {
         let cases = [
             (
@@ -359,10 +393,7 @@ mod tests {
     #[test]
     fn dashboard_uses_only_metrics_that_exist() {
         let dashboard = include_str!("../../../../charts/synod/files/dashboard.json");
-        let metrics = Metrics::new();
-        metrics.controller("PartitionGroup");
-        metrics.request(&Method::DELETE, "/api/v1/namespaces/shop/pods/a");
-        let page = page(&metrics, &[]);
+        let page = sample_metrics();
         let used: BTreeSet<_> = dashboard
             .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
             .filter(|word| word.starts_with("synod_operator_"))
