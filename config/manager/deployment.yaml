@@ -44,6 +44,7 @@ spec:
       containers:
       - name: operator
         image: ghcr.io/synod-dev/synod:0.1.0
+        imagePullPolicy: IfNotPresent
         args: [operator]
         env:
         - name: SYNOD_OPERATOR_NAME
@@ -57,6 +58,11 @@ spec:
         # Default image of the replicas.
         - name: SYNOD_IMAGE
           value: ghcr.io/synod-dev/synod:0.1.0
+        # `synod operator --help` lists the variables for pull secrets, namespaces and DNS names.
+        - name: SYNOD_IMAGE_PULL_POLICY
+          value: IfNotPresent
+        - name: SYNOD_CONSOLE_LISTEN
+          value: 127.0.0.1:5676
         - name: SYNOD_LOG_FORMAT
           value: json
         volumeMounts:

@@ -27,7 +27,7 @@ alice,alice,3,shop
 pub(crate) struct Process(Child);
 
 impl Process {
-    fn start(command: &mut Command, log: &Path) -> Self {
+    pub(crate) fn start(command: &mut Command, log: &Path) -> Self {
         let log = std::fs::File::options().create(true).append(true).open(log).unwrap();
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
@@ -75,6 +75,10 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
+    pub(crate) fn is_listening(&self) -> bool {
+        TcpStream::connect(&self.health).is_ok()
+    }
+
     /// Its metrics: each series with its labels and value.
     pub(crate) fn metrics(&self) -> BTreeMap<String, f64> {
         let mut stream = TcpStream::connect(&self.health).unwrap();
@@ -89,12 +93,15 @@ impl Operator {
 
 /// An API server with the CRDs of Synod and the RBAC rules of the operator.
 pub(crate) struct ControlPlane {
-    _processes: Vec<Process>,
+    /// The API server is the last one.
+    processes: Vec<Process>,
     dir: TempDir,
     port: u16,
+    /// The URLs at which the API server stores its data.
+    store: String,
 }
 
-fn program(name: &str) -> PathBuf {
+pub(crate) fn program(name: &str) -> PathBuf {
     let bin = std::env::var_os("CLUSTER_BIN").expect(
         "CLUSTER_BIN must be the directory with kube-apiserver, etcd and kubectl: run `.ci/run apiserver`",
     );
@@ -102,12 +109,38 @@ fn program(name: &str) -> PathBuf {
 }
 
 /// Free ports below 32768, so that the kernel does not use them for outgoing connections.
-fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
+pub(crate) fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
     static NEXT: AtomicU16 = AtomicU16::new(7_000);
     std::array::from_fn(|_| {
         let mut candidates = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
         candidates.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
     })
+}
+
+/// Starts etcd with the data in `dir/etcd`, and these URLs for clients and peers.
+pub(crate) fn start_etcd(dir: &Path, store: &str, peers: &str) -> Process {
+    let mut etcd = Command::new(program("etcd"));
+    etcd.arg("--data-dir").arg(dir.join("etcd")).args(["--unsafe-no-fsync", "--log-level=warn"]);
+    etcd.args(["--listen-client-urls", store, "--advertise-client-urls", store]);
+    etcd.args(["--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers]);
+    etcd.args(["--initial-cluster", &format!("default={peers}")]);
+    Process::start(&mut etcd, &dir.join("etcd.log"))
+}
+
+fn start_api_server(dir: &Path, port: u16, store: &str) -> Process {
+    let path = |name: &str| dir.join(name);
+    let mut server = Command::new(program("kube-apiserver"));
+    server.args(["--etcd-servers", store, "--secure-port", &port.to_string()]);
+    server.args([
+        "--bind-address=127.0.0.1",
+        "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112",
+        "--authorization-mode=RBAC",
+    ]);
+    server.arg("--cert-dir").arg(path("pki")).arg("--token-auth-file").arg(path("tokens.csv"));
+    server.arg("--service-account-key-file").arg(path("accounts.key"));
+    server.arg("--service-account-signing-key-file").arg(path("accounts.key"));
+    server.arg("--service-account-issuer=https://localhost");
+    Process::start(&mut server, &path("kube-apiserver.log"))
 }
 
 impl ControlPlane {
@@ -118,37 +151,31 @@ impl ControlPlane {
         let path = |name: &str| dir.path().join(name);
         let [store, peers, port] = free_ports();
         let (store, peers) = (format!("http://127.0.0.1:{store}"), format!("http://127.0.0.1:{peers}"));
-        let mut etcd = Command::new(program("etcd"));
-        etcd.arg("--data-dir").arg(path("etcd")).args(["--unsafe-no-fsync", "--log-level=warn"]);
-        etcd.args(["--listen-client-urls", &store, "--advertise-client-urls", &store]);
-        etcd.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
-        etcd.args(["--initial-cluster", &format!("default={peers}")]);
         std::fs::write(path("tokens.csv"), TOKENS).unwrap();
         generate_key(&path("accounts.key"));
-        let mut server = Command::new(program("kube-apiserver"));
-        server.args(["--etcd-servers", &store, "--secure-port", &port.to_string()]);
-        server.args([
-            "--bind-address=127.0.0.1",
-            "--service-cluster-ip-range=10.96.0.0/16,fd00:96::/112",
-            "--authorization-mode=RBAC",
-        ]);
-        server.arg("--cert-dir").arg(path("pki")).arg("--token-auth-file").arg(path("tokens.csv"));
-        server.arg("--service-account-key-file").arg(path("accounts.key"));
-        server.arg("--service-account-signing-key-file").arg(path("accounts.key"));
-        server.arg("--service-account-issuer=https://localhost");
-        let processes = vec![
-            Process::start(&mut etcd, &path("etcd.log")),
-            Process::start(&mut server, &path("kube-apiserver.log")),
-        ];
-        let plane = Self { _processes: processes, dir, port };
+        let processes =
+            vec![start_etcd(dir.path(), &store, &peers), start_api_server(dir.path(), port, &store)];
+        let plane = Self { processes, dir, port, store };
         for user in ["admin", "operator", "alice"] {
             plane.write_kubeconfig(user, user, &format!("https://127.0.0.1:{port}"));
         }
-        plane.eventually("the API server is ready", || {
-            plane.run(&["get", "--raw", "/readyz"], None).status.success()
-        });
+        plane.wait_until_ready();
         plane.prepare();
         plane
+    }
+
+    fn wait_until_ready(&self) {
+        self.eventually("the API server is ready", || {
+            self.run(&["get", "--raw", "/readyz"], None).status.success()
+        });
+    }
+
+    /// Stops the API server, and starts it with another store. `copy` gets the URLs of the old one, and returns the new ones.
+    pub(crate) fn replace_store(&mut self, copy: impl FnOnce(&str) -> String) {
+        self.processes.pop();
+        self.store = copy(&self.store);
+        self.processes = vec![start_api_server(self.dir.path(), self.port, &self.store)];
+        self.wait_until_ready();
     }
 
     fn prepare(&self) {
@@ -209,10 +236,26 @@ impl ControlPlane {
 
     /// Starts an operator with this kubeconfig. The arguments must include the namespace of its lease.
     pub(crate) fn start_operator_at(&self, kubeconfig: &Path, name: &str, arguments: &[&str]) -> Operator {
+        self.launch_operator(kubeconfig, name, arguments, &[])
+    }
+
+    /// Like `start_operator`, with these environment variables.
+    pub(crate) fn start_operator_in(&self, variables: &[(&str, &str)]) -> Operator {
+        self.launch_operator(&self.kubeconfig("operator"), "first", &["--namespace=synod-system"], variables)
+    }
+
+    fn launch_operator(
+        &self,
+        kubeconfig: &Path,
+        name: &str,
+        arguments: &[&str],
+        variables: &[(&str, &str)],
+    ) -> Operator {
         let [port, health] = free_ports();
         let (controller, health) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{health}"));
         let mut operator = Command::new(synod_tests::interface::program());
-        operator.args(["operator", "--name", name, "--image=localhost/synod:test"]);
+        operator.args(["operator", "--name", name]);
+        operator.env("SYNOD_IMAGE", "localhost/synod:test").envs(variables.iter().copied());
         operator.args(["--controller-listen", &controller, "--health-listen", &health]).args(arguments);
         operator.env("KUBECONFIG", kubeconfig);
         let process = Process::start(&mut operator, &self.dir.path().join("operator.log"));

@@ -3,11 +3,15 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: synod-dashboard
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.name" . }}-dashboard
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
     {{- toYaml .Values.dashboard.labels | nindent 4 }}
+  {{- with .Values.dashboard.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 data:
   synod.json: |
     {{- .Files.Get "files/dashboard.json" | nindent 4 }}

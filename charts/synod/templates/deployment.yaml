@@ -1,8 +1,8 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:
@@ -13,7 +13,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- with .Values.podLabels }}
+        {{- with omit (merge (dict) (.Values.podLabels | default dict) (.Values.commonLabels | default dict)) "app.kubernetes.io/name" "app.kubernetes.io/component" }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
         {{- include "synod.selector" . | nindent 8 }}
@@ -22,18 +22,14 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      serviceAccountName: synod-operator
+      serviceAccountName: {{ include "synod.operator" $ }}
       terminationGracePeriodSeconds: 15
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
+        {{- include "synod.podSecurityContext" . | nindent 8 }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
-        - name: {{ . }}
+        - name: {{ . | quote }}
         {{- end }}
       {{- end }}
       {{- with .Values.nodeSelector }}
@@ -49,7 +45,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
+      priorityClassName: {{ . | quote }}
       {{- end }}
       topologySpreadConstraints:
       - maxSkew: 1
@@ -60,6 +56,10 @@ spec:
         labelSelector:
           matchLabels:
             {{- include "synod.selector" . | nindent 12 }}
+      {{- range .Values.topologySpreadConstraints }}
+      {{- $selector := dict "labelSelector" (dict "matchLabels" (include "synod.selector" $ | fromYaml)) }}
+      - {{ hasKey . "labelSelector" | ternary . (merge $selector .) | toJson }}
+      {{- end }}
       volumes:
       # With this token, client commands in this pod authenticate to the operator.
       - name: token
@@ -84,9 +84,27 @@ spec:
               fieldPath: metadata.namespace
         - name: SYNOD_IMAGE
           value: {{ include "synod.image" . }}
-        {{- with .Values.watchedNamespace }}
+        - name: SYNOD_IMAGE_PULL_POLICY
+          value: {{ .Values.image.pullPolicy | default "IfNotPresent" }}
+        {{- with .Values.image.pullSecrets }}
+        - name: SYNOD_IMAGE_PULL_SECRETS
+          value: {{ join "," . | quote }}
+        {{- end }}
+        {{- if .Values.openshift }}
+        - name: SYNOD_OPENSHIFT
+          value: "true"
+        {{- end }}
+        {{- if ne (.Values.clusterDomain | default "cluster.local") "cluster.local" }}
+        - name: SYNOD_CLUSTER_DOMAIN
+          value: {{ .Values.clusterDomain | quote }}
+        {{- end }}
+        {{- with (.Values.controller.external | default dict).dnsNames }}
+        - name: SYNOD_CONTROLLER_DNS_NAMES
+          value: {{ join "," . | quote }}
+        {{- end }}
+        {{- with include "synod.watched" . }}
         - name: SYNOD_WATCHED_NAMESPACE
-          value: {{ . }}
+          value: {{ . | quote }}
         {{- end }}
         {{- if not .Values.controller.tls.enabled }}
         - name: SYNOD_CONTROLLER_TLS
@@ -103,10 +121,17 @@ spec:
         - name: SYNOD_ATOMIX_2019_CONTROLLER_LISTEN
           value: "[::]:5677"
         {{- end }}
+        {{- if dig "console" "enabled" true .Values.AsMap }}
+        - name: SYNOD_CONSOLE_LISTEN
+          value: {{ empty (dig "console" "clients" (list) .Values.AsMap) | ternary "127.0.0.1:5676" "[::]:5676" | quote }}
+        {{- end }}
         - name: SYNOD_LOG
           value: {{ .Values.log | quote }}
         - name: SYNOD_LOG_FORMAT
           value: json
+        {{- with .Values.extraEnv }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         volumeMounts:
         - name: token
           mountPath: /var/run/secrets/synod.dev
@@ -132,7 +157,4 @@ spec:
         resources:
           {{- toYaml .Values.resources | nindent 10 }}
         securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities:
-            drop: [ALL]
+          {{- include "synod.containerSecurityContext" . | nindent 10 }}

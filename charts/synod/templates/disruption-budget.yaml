@@ -1,8 +1,8 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:

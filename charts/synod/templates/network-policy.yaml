@@ -2,8 +2,8 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:
@@ -15,6 +15,12 @@ spec:
   - ports:
     - port: controller
     - port: health
+  {{- with and (dig "console" "enabled" true .Values.AsMap) (dig "console" "clients" (list) .Values.AsMap) }}
+  - ports:
+    - port: 5676
+    from:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- if .Values.atomix2019.enabled }}
   - ports:
     - port: atomix-2019

@@ -3,8 +3,8 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: synod-replicas
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.name" . }}-replicas
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
     {{- with .Values.podMonitor.labels }}
@@ -12,8 +12,8 @@ metadata:
     {{- end }}
 spec:
   namespaceSelector:
-    {{- if .Values.watchedNamespace }}
-    matchNames: [{{ .Values.watchedNamespace }}]
+    {{- with include "synod.watched" . }}
+    matchNames: {{ splitList "," . | toJson }}
     {{- else }}
     any: true
     {{- end }}
@@ -24,4 +24,12 @@ spec:
   podMetricsEndpoints:
   - port: metrics
     interval: {{ .Values.podMonitor.interval }}
+    {{- with .Values.podMonitor.relabelings }}
+    relabelings:
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    {{- with .Values.podMonitor.metricRelabelings }}
+    metricRelabelings:
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}

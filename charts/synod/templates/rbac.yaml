@@ -1,46 +1,59 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount | default dict).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- /* One Role for each managed namespace, or one ClusterRole. */}}
+{{- range $watched := include "synod.watched" . | splitList "," }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
-kind: {{ ternary "Role" "ClusterRole" (ne .Values.watchedNamespace "") }}
+kind: {{ ternary "Role" "ClusterRole" (ne $watched "") }}
 metadata:
-  name: synod-operator-groups
-  {{- with .Values.watchedNamespace }}
-  namespace: {{ . }}
+  name: {{ include "synod.operator" $ }}-groups
+  {{- with $watched }}
+  namespace: {{ . | quote }}
   {{- end }}
   labels:
-    {{- include "synod.labels" . | nindent 4 }}
+    {{- include "synod.labels" $ | nindent 4 }}
 {{- /* The rules are shared with config/rbac. */}}
 rules:
-{{- (.Files.Get "files/cluster-role.yaml" | fromYaml).rules | toYaml | nindent 0 }}
-{{- if .Values.atomix2019.enabled }}
+{{- ($.Files.Get "files/cluster-role.yaml" | fromYaml).rules | toYaml | nindent 0 }}
+{{- if $.Values.openshift }}
+# There, only a user who can delete an object can change its owner, as the operator does for a restored group.
+- {apiGroups: [""], resources: [configmaps, secrets, serviceaccounts, services], verbs: [delete]}
+- {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [delete]}
+- {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [delete]}
+{{- end }}
+{{- if $.Values.atomix2019.enabled }}
 - apiGroups: [synod.dev]
   resources: [partitiongroups]
   verbs: [create, delete]
 {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
-kind: {{ ternary "RoleBinding" "ClusterRoleBinding" (ne .Values.watchedNamespace "") }}
+kind: {{ ternary "RoleBinding" "ClusterRoleBinding" (ne $watched "") }}
 metadata:
-  name: synod-operator-groups
-  {{- with .Values.watchedNamespace }}
-  namespace: {{ . }}
+  name: {{ include "synod.operator" $ }}-groups
+  {{- with $watched }}
+  namespace: {{ . | quote }}
   {{- end }}
   labels:
-    {{- include "synod.labels" . | nindent 4 }}
+    {{- include "synod.labels" $ | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
-  kind: {{ ternary "Role" "ClusterRole" (ne .Values.watchedNamespace "") }}
-  name: synod-operator-groups
+  kind: {{ ternary "Role" "ClusterRole" (ne $watched "") }}
+  name: {{ include "synod.operator" $ }}-groups
 subjects:
 - kind: ServiceAccount
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ $.Release.Namespace | quote }}
+{{- end }}
 {{- $roles := list "installations" }}
 {{- if .Values.access.enabled }}
 {{- $roles = append $roles "access" }}
@@ -51,7 +64,7 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: synod-operator-{{ $role }}-{{ $.Release.Namespace }}
+  name: {{ include "synod.operator" $ }}-{{ $role }}-{{ $.Release.Namespace }}
   labels:
     {{- include "synod.labels" $ | nindent 4 }}
 rules:
@@ -60,17 +73,17 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: synod-operator-{{ $role }}-{{ $.Release.Namespace }}
+  name: {{ include "synod.operator" $ }}-{{ $role }}-{{ $.Release.Namespace }}
   labels:
     {{- include "synod.labels" $ | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: synod-operator-{{ $role }}-{{ $.Release.Namespace }}
+  name: {{ include "synod.operator" $ }}-{{ $role }}-{{ $.Release.Namespace }}
 subjects:
 - kind: ServiceAccount
-  name: synod-operator
-  namespace: {{ $.Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ $.Release.Namespace | quote }}
 {{- end }}
 {{- if .Values.userRoles.install }}
 {{- range splitList "\n---\n" (.Files.Get "files/user-roles.yaml") }}
@@ -85,8 +98,8 @@ subjects:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 rules:
@@ -95,24 +108,24 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: synod-operator
+  name: {{ include "synod.operator" $ }}
 subjects:
 - kind: ServiceAccount
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: synod-connect
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 rules:

@@ -3,8 +3,8 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: synod-operator
-  namespace: {{ .Release.Namespace }}
+  name: {{ include "synod.operator" $ }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
     {{- with .Values.serviceMonitor.labels }}
@@ -12,11 +12,19 @@ metadata:
     {{- end }}
 spec:
   namespaceSelector:
-    matchNames: [{{ .Release.Namespace }}]
+    matchNames: [{{ .Release.Namespace | quote }}]
   selector:
     matchLabels:
       {{- include "synod.selector" . | nindent 6 }}
   endpoints:
   - port: metrics
     interval: {{ .Values.serviceMonitor.interval }}
+    {{- with .Values.serviceMonitor.relabelings }}
+    relabelings:
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    {{- with .Values.serviceMonitor.metricRelabelings }}
+    metricRelabelings:
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 {{- end }}

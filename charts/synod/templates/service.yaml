@@ -2,7 +2,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: synod-controller
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
     app.kubernetes.io/component: operator
@@ -23,7 +23,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: atomix-controller
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:

@@ -1,10 +1,10 @@
 {{- /* `helm test` lists the groups. If test.group is set, it also writes an entry to a map in that group and reads it. */}}
-{{- $namespace := .Values.test.namespace | default .Values.watchedNamespace | default .Release.Namespace }}
+{{- $namespace := .Values.test.namespace | default (include "synod.watched" . | splitList "," | first) | default .Release.Namespace }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: synod-test
-  namespace: {{ $namespace }}
+  namespace: {{ $namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
   annotations:
@@ -16,7 +16,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: synod-test
-  namespace: {{ $namespace }}
+  namespace: {{ $namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
   annotations:
@@ -30,13 +30,13 @@ roleRef:
 subjects:
 - kind: ServiceAccount
   name: synod-test
-  namespace: {{ $namespace }}
+  namespace: {{ $namespace | quote }}
 ---
 apiVersion: v1
 kind: Pod
 metadata:
   name: synod-test
-  namespace: {{ $namespace }}
+  namespace: {{ $namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
   annotations:
@@ -46,15 +46,11 @@ spec:
   restartPolicy: Never
   serviceAccountName: synod-test
   securityContext:
-    runAsNonRoot: true
-    runAsUser: 65532
-    runAsGroup: 65532
-    seccompProfile:
-      type: RuntimeDefault
+    {{- include "synod.podSecurityContext" . | nindent 4 }}
   {{- with .Values.image.pullSecrets }}
   imagePullSecrets:
     {{- range . }}
-    - name: {{ . }}
+    - name: {{ . | quote }}
     {{- end }}
   {{- end }}
   volumes:

@@ -1,0 +1,178 @@
+# Alerts of Synod, as a rule file of Prometheus. The chart creates a PrometheusRule from it.
+groups:
+- name: synod-availability
+  rules:
+  # The replicas that Prometheus cannot scrape, with the labels that they had. The rule reads its own result, so it remembers a
+  # replica for as long as its target exists.
+  - record: synod:replica_down
+    expr: |
+      (last_over_time(synod_replica_failed[5m]) * 0 + 1 or last_over_time(synod:replica_down[5m]))
+      and on (job, instance, pod) up == 0
+  - alert: SynodNoQuorum
+    expr: |
+      group by (group) (
+        synod_operator_group_condition{condition="QuorumLost", status="True"}
+        or (
+          count by (group, partition) (synod_replica_election_quorum) < max by (group, partition) (synod_replica_election_quorum)
+          unless on (group, partition) synod_replica_has_leader == 1
+        )
+      )
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: A partition of {{ $labels.group }} has too few replicas, and serves no requests.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodnoquorum
+  - alert: SynodNoLeader
+    expr: |
+      group by (group, partition) (synod_replica_failed or synod:replica_down or synod_operator_partition_has_leader)
+      unless on (group, partition) (synod_replica_has_leader == 1 or synod_operator_partition_has_leader == 1)
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: Partition {{ $labels.partition }} of {{ $labels.group }} has no leader, and serves no requests.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodnoleader
+  - alert: SynodStatesDiffer
+    expr: |
+      group by (group) (
+        synod_replica_states_differ == 1
+        or synod_operator_group_condition{condition="Degraded", status="True", reason="StatesDiffer"}
+      )
+    labels: {severity: critical}
+    annotations:
+      summary: Replicas of {{ $labels.group }} have different states.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatesdiffer
+  # For each member, so that the restarts of a rolling update do not add up.
+  - alert: SynodMemberDown
+    expr: |
+      max by (group, partition, member) (max_over_time(synod_replica_member_ready[1m])) == 0
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: The member {{ $labels.member }} of partition {{ $labels.partition }} of {{ $labels.group }} is down or lags.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmemberdown
+  - alert: SynodDegraded
+    expr: |
+      group by (group) (
+        synod_operator_group_condition{condition="Degraded", status="True", reason!~"Rolling|Scaling"}
+        or synod_replica_failed == 1
+      )
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The group {{ $labels.group }} tolerates fewer failures than it should, or cannot be changed.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddegraded
+- name: synod-capacity
+  rules:
+  - alert: SynodStateNearLimit
+    expr: |
+      max by (group, partition) (synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0)) > 0.85
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: Partition {{ $labels.partition }} of {{ $labels.group }} uses {{ $value | humanizePercentage }} of its limit.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatenearlimit
+  - alert: SynodDiskNearLimit
+    expr: |
+      max by (group, instance, pod) (1 - synod_replica_disk_available_bytes / (synod_replica_disk_bytes > 0)) > 0.85
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The disk of {{ or $labels.pod $labels.instance }} in {{ $labels.group }} is {{ $value | humanizePercentage }} full.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddisknearlimit
+  - alert: SynodSlowDisk
+    expr: |
+      histogram_quantile(0.99, sum by (group, instance, pod, le) (rate(synod_replica_log_sync_seconds_bucket[5m]))) > 0.25
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: The disk of {{ or $labels.pod $labels.instance }} in {{ $labels.group }} needs more than 250 ms for 1 % of its syncs.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodslowdisk
+  - alert: SynodBacklogGrowing
+    expr: |
+      group by (group, partition, kind) (
+        last_over_time(synod_replica_backlog_messages[2m]) > 1000 and deriv(synod_replica_backlog_messages[15m]) > 0
+      )
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The backlog of the {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} keeps growing.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackloggrowing
+  - alert: SynodDeadLettersGrowing
+    expr: |
+      max by (group, partition, kind) (last_over_time(synod_replica_dead_letters[2m]))
+      > min by (group, partition, kind) (min_over_time(synod_replica_dead_letters[1h]))
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The {{ $labels.kind }}s in partition {{ $labels.partition }} of {{ $labels.group }} have new dead letters.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddeadlettersgrowing
+  - alert: SynodCertificateExpiring
+    expr: |
+      group by (group) (
+        synod_replica_failed
+        and on (job, instance) (synod_node_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+      )
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A certificate of {{ $labels.group }} expires in less than 14 days.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodcertificateexpiring
+# Only the leader reports these values, and a new leader needs a moment to read them.
+- name: synod-backups
+  rules:
+  - alert: SynodBackupLate
+    expr: |
+      group by (group) (
+        time() - max by (group, partition) (max_over_time(synod_backup_window_end_timestamp_seconds[5m])) > 600
+      )
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The backup of {{ $labels.group }} lacks the recent writes.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackuplate
+  - alert: SynodBackupUnverified
+    expr: |
+      time() - max by (group) (max_over_time(synod_backup_last_verification_timestamp_seconds[15m])) > 7 * 86400
+    for: 2d
+    labels: {severity: warning}
+    annotations:
+      summary: The backup of {{ $labels.group }} has no recent verification.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackupunverified
+  - alert: SynodBackupVerificationFailed
+    expr: |
+      max by (group) (max_over_time(synod_backup_verification_failed[5m])) == 1
+    labels: {severity: critical}
+    annotations:
+      summary: The backup of {{ $labels.group }} could not be restored in its last verification.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackupverificationfailed
+- name: synod-operator
+  rules:
+  # Replicas have the label synod_dev_group only on Kubernetes.
+  - alert: SynodOperatorDown
+    expr: |
+      group(synod_operator_leader or synod_replica_failed{synod_dev_group!=""}) unless on () synod_operator_leader == 1
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: No operator of Synod is active.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodoperatordown
+  - alert: SynodGroupNotReady
+    expr: |
+      group by (group) (
+        synod_operator_group_condition{condition=~"Ready|CertificatesReady", status="False", reason!~"Applying|Restoring|Rolling|Scaling"}
+        or synod_operator_group_condition{condition="SpecRejected", status="True"}
+      )
+      unless on (group) synod_operator_group_condition{condition=~"Degraded|QuorumLost", status="True"}
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The group {{ $labels.group }} does not start, or does not match its spec.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodgroupnotready
+  - alert: SynodUpgradeStopped
+    expr: |
+      count(synod_operator_group_condition{condition="Progressing", reason="WaitingForCanary"})
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: The upgrade of {{ $value }} groups waits for its first partition.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodupgradestopped

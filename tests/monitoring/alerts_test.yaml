@@ -1,0 +1,371 @@
+# Unit tests of the alerts, for `promtool test rules`. Each check lists all alerts that fire at its time.
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+tests:
+
+# One of three replicas is left, without an operator.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x20
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x4 0x5 1x9
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 2x20
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 6m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoQuorum", alertstate="firing", severity="critical", group="shop/a"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoLeader", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
+
+# All nodes are down for hours. Then their targets are removed.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x4 stale
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x4 stale
+  - series: 'up{job="synod", instance="n0"}'
+    values: 1x4 0x180 stale
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 6m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoLeader", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 3h
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoLeader", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 187m, exp_samples: []}
+
+# All pods of a partition are gone, so only the operator knows it.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_partition_has_leader{group="shop/a", partition="0"}'
+    values: 1x4 0x10
+  - series: 'synod_operator_group_condition{group="shop/a", condition="QuorumLost", status="True", reason="NoQuorum"}'
+    values: _x5 1x10
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 6m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoQuorum", alertstate="firing", severity="critical", group="shop/a"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodNoLeader", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
+
+# Prometheus cannot reach the replicas of a partition that works.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x4 stale
+  - series: 'up{job="synod", instance="n0"}'
+    values: 1x4 0x30
+  - series: 'synod_operator_partition_has_leader{group="shop/a", partition="0"}'
+    values: 1x35
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 30m, exp_samples: []}
+
+# A group is deleted.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x5 stale
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x4 0 stale
+  - series: 'up{job="synod", instance="n0"}'
+    values: 1x5 stale
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 30m, exp_samples: []}
+
+# States differ.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_states_differ{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0 0 1
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 2m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodStatesDiffer", alertstate="firing", severity="critical", group="shop/a"}'}
+
+# A member is down while the leader changes, and its pod cannot run.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_member_ready{group="shop/a", partition="0", job="synod", instance="n0", member="n2"}'
+    values: 1 0x5 stale
+  - series: 'synod_replica_member_ready{group="shop/a", partition="0", job="synod", instance="n1", member="n2"}'
+    values: _x7 0x40
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Degraded", status="True", reason="PodsBlocked"}'
+    values: _ 1x40
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="PodsBlocked"}'
+    values: _ 1x40
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 13m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodMemberDown", alertstate="firing", severity="warning", group="shop/a", partition="0", member="n2"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 40m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodMemberDown", alertstate="firing", severity="warning", group="shop/a", partition="0", member="n2"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodDegraded", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# A replica has stopped, without an operator.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x20
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 1x20
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 15m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDegraded", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# State and disk fill up. A replica that has not read its limit yet reports 0.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_state_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 80+1x20
+  - series: 'synod_replica_state_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x20
+  - series: 'synod_replica_state_bytes{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 1x20
+  - series: 'synod_replica_state_limit_bytes{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 0x20
+  - series: 'synod_replica_disk_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x20
+  - series: 'synod_replica_disk_available_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 20x5 10x15
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 11m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodStateNearLimit", alertstate="firing", severity="warning", group="shop/a", partition="0"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodDiskNearLimit", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+
+# One disk needs over 400 ms for 10 % of its syncs, and another one for 0.1 %.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_log_sync_seconds_bucket{group="shop/a", partition="0", job="synod", instance="n0", le="0.2048"}'
+    values: 0+900x20
+  - series: 'synod_replica_log_sync_seconds_bucket{group="shop/a", partition="0", job="synod", instance="n0", le="0.4096"}'
+    values: 0+900x20
+  - series: 'synod_replica_log_sync_seconds_bucket{group="shop/a", partition="0", job="synod", instance="n0", le="+Inf"}'
+    values: 0+1000x20
+  - series: 'synod_replica_log_sync_seconds_bucket{group="shop/a", partition="0", job="synod", instance="n1", le="0.2048"}'
+    values: 0+999x20
+  - series: 'synod_replica_log_sync_seconds_bucket{group="shop/a", partition="0", job="synod", instance="n1", le="0.4096"}'
+    values: 0+999x20
+  - series: 'synod_replica_log_sync_seconds_bucket{group="shop/a", partition="0", job="synod", instance="n1", le="+Inf"}'
+    values: 0+1000x20
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 12m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodSlowDisk", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+
+# Queues grow, while streams catch up.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_backlog_messages{group="shop/a", partition="0", job="synod", instance="n0", kind="queue"}'
+    values: 0+200x60
+  - series: 'synod_replica_backlog_messages{group="shop/a", partition="0", job="synod", instance="n0", kind="stream"}'
+    values: 90000-100x60
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 40m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBacklogGrowing", alertstate="firing", severity="warning", group="shop/a", partition="0", kind="queue"}'}
+
+# Queues get dead letters, which are then returned. Those of streams are old.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="queue"}'
+    values: 0x9 3x9 0x9
+  - series: 'synod_replica_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="stream"}'
+    values: 7x30
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 15m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDeadLettersGrowing", alertstate="firing", severity="warning", group="shop/a", partition="0", kind="queue"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+
+# A certificate expires in 10 days, and is renewed. The other node has no TLS.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x30
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 0x30
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x30
+  - series: 'synod_node_certificate_expiry_timestamp_seconds{job="synod", instance="n0"}'
+    values: 864000x19 7776000x10
+  - series: 'synod_node_certificate_expiry_timestamp_seconds{job="synod", instance="n1"}'
+    values: 0x30
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 15m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodCertificateExpiring", alertstate="firing", severity="warning", group="shop/a"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+
+# Uploads continue after a leader change, and stop after 30 minutes.
+- interval: 1m
+  input_series:
+  - series: 'synod_backup_window_end_timestamp_seconds{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0+60x14 0x50
+  - series: 'synod_backup_window_end_timestamp_seconds{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 0x15 960+60x14 1800x40
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 50m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 57m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBackupLate", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# A verification fails.
+- interval: 1m
+  input_series:
+  - series: 'synod_backup_verification_failed{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0 0 1
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 2m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBackupVerificationFailed", alertstate="firing", severity="critical", group="shop/a"}'}
+
+# The last verification becomes too old.
+- interval: 10m
+  input_series:
+  - series: 'synod_backup_last_verification_timestamp_seconds{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: -600000x300
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 48h, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 50h
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBackupUnverified", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# No operator holds the lease.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_leader{pod="a"}'
+    values: 1 0x10
+  - series: 'synod_operator_leader{pod="b"}'
+    values: 0x11
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 6m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodOperatorDown", alertstate="firing", severity="critical"}'}
+
+# All operators are gone.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_leader{pod="a"}'
+    values: 1 stale
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0", synod_dev_group="a"}'
+    values: 0x10
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x10
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 6m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodOperatorDown", alertstate="firing", severity="critical"}'}
+
+# A group does not start.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="VolumesKept"}'
+    values: 1x30
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 30m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodGroupNotReady", alertstate="firing", severity="warning", group="shop/a"}'}
+
+# An upgrade waits for its first partition.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Progressing", status="True", reason="WaitingForCanary"}'
+    values: 1x60
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 59m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 1h
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodUpgradeStopped", alertstate="firing", severity="warning"}'}
+
+# An upgrade of the operator and a slow rolling update: each replica is down or loads for 8 minutes, and the leader changes.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_leader{pod="old"}'
+    values: 1 1 stale
+  - series: 'synod_operator_leader{pod="new"}'
+    values: _ 0 0 0 1x60
+  - series: 'synod_operator_partition_has_leader{group="shop/a", partition="0"}'
+    values: 1 1 stale _ 1x16 0 1x40
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Rolling"}'
+    values: _x5 1x24 stale
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Degraded", status="True", reason="Rolling"}'
+    values: _x5 1x24 stale
+  - series: 'synod_operator_group_condition{group="shop/b", condition="Progressing", status="True", reason="WaitingForCanary"}'
+    values: _x4 1x26 stale
+  - series: 'up{job="synod", instance="n0"}'
+    values: 1x4 0 1x60
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n0", synod_dev_group="a"}'
+    values: 0x4 stale 0x60
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 1x4 stale 0x5 1x8 0 1x40
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 2x4 stale 2x60
+  - series: 'up{job="synod", instance="n1"}'
+    values: 1x12 0 1x60
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n1", synod_dev_group="a"}'
+    values: 0x12 stale 0x60
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 1x12 stale 0x6 0 1x40
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 2x12 stale 2x60
+  - series: 'up{job="synod", instance="n2"}'
+    values: 1x20 0 1x60
+  - series: 'synod_replica_failed{group="shop/a", partition="0", job="synod", instance="n2", synod_dev_group="a"}'
+    values: 0x20 stale 0x60
+  - series: 'synod_replica_has_leader{group="shop/a", partition="0", job="synod", instance="n2"}'
+    values: 1x20 stale 0x5 1x40
+  - series: 'synod_replica_election_quorum{group="shop/a", partition="0", job="synod", instance="n2"}'
+    values: 2x20 stale 2x60
+  - series: 'synod_replica_member_ready{group="shop/a", partition="0", job="synod", instance="n2", member="n0"}'
+    values: 1x4 0x7 1x7 stale
+  - series: 'synod_replica_member_ready{group="shop/a", partition="0", job="synod", instance="n2", member="n1"}'
+    values: 1x12 0x7 stale
+  - series: 'synod_replica_member_ready{group="shop/a", partition="0", job="synod", instance="n0", member="n2"}'
+    values: _x22 0x6 1x40
+  - series: 'synod_replica_dead_letters{group="shop/a", partition="0", job="synod", instance="n2", kind="queue"}'
+    values: 7x20 stale
+  - series: 'synod_replica_dead_letters{group="shop/a", partition="0", job="synod", instance="n0", kind="queue"}'
+    values: _x22 7x40
+  - series: 'synod_backup_window_end_timestamp_seconds{group="shop/a", partition="0", job="synod", instance="n2"}'
+    values: 0+60x20 stale 0x40
+  - series: 'synod_backup_window_end_timestamp_seconds{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x22 1380+60x40
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 1h, exp_samples: []}
