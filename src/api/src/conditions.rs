@@ -1,7 +1,7 @@
 //! Types and reasons of the status conditions.
 //!
 //! Tools wait for condition types, so a type never changes its meaning. A reason is a single word; the message next
-//! to it describes the problem and what to do. [`READY`], [`CERTIFICATES_READY`] and [`ACCESS_CONTROLLED`] should be
+//! to it describes the problem and what to do. [`READY`], [`CERTIFICATES_READY`], [`ACCESS_CONTROLLED`] and [`BACKED_UP`] should be
 //! `True`. [`DEGRADED`], [`QUORUM_LOST`], [`STATE_PRESSURE`] and [`SPEC_REJECTED`] should be `False`. The others are
 //! informational.
 
@@ -24,6 +24,16 @@ pub const ACCESS_CONTROLLED: &str = "AccessControlled";
 pub const STATE_PRESSURE: &str = "StatePressure";
 /// `spec.paused` is true: the operator only renews certificates.
 pub const PAUSED: &str = "Paused";
+/// Every partition uploads its backup, and the latest verification has not failed. Only groups with `spec.backup` have it.
+pub const BACKED_UP: &str = "BackedUp";
+
+/// The parts of the message of [`READY`] by which `synod backup restore` follows a restore.
+pub mod restore {
+    /// Is followed by the progress of a partition, as in `35%`.
+    pub const PROGRESS: &str = "restoring the backup: ";
+    /// Is followed by the cause.
+    pub const FAILED: &str = "cannot restore the backup: ";
+}
 
 /// Reasons of the conditions.
 pub mod reasons {
@@ -43,6 +53,8 @@ pub mod reasons {
     pub const RECOVERING: &str = "Recovering";
     /// A rolling update is replacing pods one at a time.
     pub const ROLLING: &str = "Rolling";
+    /// The update to a new image of the operator waits for another group, which the message names.
+    pub const WAITING_FOR_CANARY: &str = "WaitingForCanary";
     /// Some members do not respond.
     pub const MEMBERS_MISSING: &str = "MembersMissing";
     /// Some pods cannot run. The message names the pod and the cause.
@@ -81,6 +93,18 @@ pub mod reasons {
     pub const OPEN_ACCESS: &str = "OpenAccess";
     /// A certificate is invalid. Replicas keep the last valid one, if they have one.
     pub const CERTIFICATE_REJECTED: &str = "CertificateRejected";
+    /// Partitions are being restored from a backup.
+    pub const RESTORING: &str = "Restoring";
+    /// The backup cannot be restored. The message has the cause.
+    pub const RESTORE_FAILED: &str = "RestoreFailed";
+    /// The backup follows the writes.
+    pub const CURRENT: &str = "Current";
+    /// A partition has not uploaded its first base yet, or has no leader.
+    pub const STARTING: &str = "Starting";
+    /// A partition cannot upload its backup. The message has the cause.
+    pub const UPLOAD_FAILED: &str = "UploadFailed";
+    /// The latest verification of the backup has failed. The message has the cause.
+    pub const VERIFICATION_FAILED: &str = "VerificationFailed";
     /// The group of the primitive does not exist.
     pub const GROUP_NOT_FOUND: &str = "GroupNotFound";
     /// The group of the primitive is not available.

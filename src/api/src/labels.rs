@@ -24,6 +24,9 @@ pub const PROTOCOL: &str = "synod.dev/protocol";
 /// Annotation of a volume claim: `protocol.acceptQuorum` of that group, if it is set.
 pub const ACCEPT_QUORUM: &str = "synod.dev/accept-quorum";
 
+/// Annotation of a pod whose group sets no image: the image of the operator that created its template.
+pub const OPERATOR_IMAGE: &str = "synod.dev/operator-image";
+
 /// The labels of objects that belong to the operator itself.
 pub fn of_operator() -> BTreeMap<String, String> {
     BTreeMap::from(

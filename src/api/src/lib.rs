@@ -32,6 +32,11 @@ pub use partition_group::{
     ProtocolSpec, ProtocolType, REPLICAS_MAX, ReadConfirmation, RecoverySpec, SecuritySpec, StatusSummary,
     StorageSpec, TlsSpec, TlsType, UpdatePolicy, UpdateType, VolumePolicy,
 };
+pub use partition_group::{
+    BackupGap, BackupSpec, BackupStatus, BootstrapSpec, CredentialsSpec, CredentialsType, EncryptionSpec,
+    FromBackupSpec, LATEST, RestoredFrom, StoreSpec, Verification,
+};
+pub use partition_group::{CanaryStatus, LogLevel, PullPolicy, ServiceSpec, ServiceType};
 pub use primitive::*;
 pub use problem::{Location, Problem};
 

@@ -8,6 +8,8 @@
 //! | Secret with the CA certificate and key of the group | `<group>-ca` | `sample-ca` |
 //! | Secret with the TLS certificate of a partition | `<group>-p<partition>-tls` | `sample-p0-tls` |
 //! | Secret with the client certificate of the operator for a group | `<group>-admin-tls` | `sample-admin-tls` |
+//! | Job that verifies the backup | `<group>-verify` | `sample-verify` |
+//! | Secret with the certificate for etcd clients | `<group>-etcd-client-tls` | `sample-etcd-client-tls` |
 //! | pod of a replica | `<group>-p<partition>-<ordinal>` | `sample-p0-2` |
 //! | PersistentVolumeClaim of a replica | `data-<group>-p<partition>-<ordinal>` | `data-sample-p0-2` |
 //!
@@ -60,6 +62,16 @@ pub fn tls_secret(group: &str, partition: PartitionId) -> String {
 /// Name of the Secret with the certificate with which the operator connects to the replicas and signs grants.
 pub fn admin_secret(group: &str) -> String {
     format!("{group}-admin-tls")
+}
+
+/// Name of the Job that verifies the backup of a group.
+pub fn verification_job(group: &str) -> String {
+    format!("{group}-verify")
+}
+
+/// Name of the Secret with the certificate for etcd clients.
+pub fn etcd_client_secret(group: &str) -> String {
+    format!("{group}-etcd-client-tls")
 }
 
 /// Name of the pod of a replica.

@@ -273,6 +273,38 @@
       path: spec.pod.annotations
       message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
 
+- rule: Services and volume claims do not use reserved prefixes
+  accepts:
+    - {spec: {partitions: 1, service: {labels: {team: a}, annotations: {a: b}, partitionAnnotations: {c: d}}}}
+    - {spec: {partitions: 1, storage: {labels: {team: a}, annotations: {a: b}}}}
+  rejects:
+    - spec: {partitions: 1, service: {labels: {synod.dev/group: a}}}
+      path: spec.service.labels
+      message: "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix"
+    - spec: {partitions: 1, service: {annotations: {synod.dev/group: a}}}
+      path: spec.service.annotations
+      message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
+    - spec: {partitions: 1, service: {partitionAnnotations: {synod.dev/group: a}}}
+      path: spec.service.partitionAnnotations
+      message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
+    - spec: {partitions: 1, storage: {labels: {synod.dev/group: a}}}
+      path: spec.storage.labels
+      message: "the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix"
+    - spec: {partitions: 1, storage: {annotations: {synod.dev/group: a}}}
+      path: spec.storage.annotations
+      message: "the annotation prefix synod.dev/ is reserved for the operator: use another prefix"
+
+- rule: additional names of certificates are DNS names
+  accepts:
+    - {spec: {partitions: 1, service: {type: LoadBalancer, dnsNames: [synod.example.com, 1st-lb.internal, synod]}}}
+  rejects:
+    - spec: {partitions: 1, service: {dnsNames: ["https://synod.example.com"]}}
+      path: spec.service.dnsNames
+      message: "each item must be a DNS name: use lowercase letters, digits, dashes and dots, for example synod.example.com"
+    - spec: {partitions: 1, service: {dnsNames: [a.example.com, 192.0.2.1]}}
+      path: spec.service.dnsNames
+      message: "each item must be a DNS name: use lowercase letters, digits, dashes and dots, for example synod.example.com"
+
 - rule: environment variables do not use reserved names
   accepts:
     - {spec: {partitions: 1, pod: {env: [{name: RUST_LOG, value: info}, {name: MY_SYNOD_, value: a}]}}}
@@ -280,6 +312,15 @@
     - spec: {partitions: 1, pod: {env: [{name: RUST_LOG, value: info}, {name: SYNOD_NODE, value: a}]}}
       path: spec.pod.env
       message: "variables that start with SYNOD_ are reserved for the operator: use another name"
+
+- rule: origins of etcd clients have no path
+  accepts:
+    - {spec: {partitions: 1, etcd: {allowedOrigins: []}}}
+    - {spec: {partitions: 1, etcd: {allowedOrigins: ["*", "https://shop.example:8443"]}}}
+  rejects:
+    - spec: {partitions: 1, etcd: {allowedOrigins: ["https://shop.example/"]}}
+      path: spec.etcd.allowedOrigins
+      message: "each origin must be * or a scheme and a host without a path: use for example https://shop.example:8443"
 
 - rule: secretName is set if and only if the type is Secret
   accepts:
@@ -387,3 +428,177 @@
     - spec: {partitions: 1, protocol: {type: Paxos, paxos: {logTailBytes: 2Gi}}}
       path: spec.protocol.paxos.logTailBytes
       message: "the size is out of range: use 0 to 1Gi"
+
+- rule: a store has a URL without credentials
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {secretName: bucket}}}}}
+    - {spec: {partitions: 1, backup: {destination: {url: "gs://bucket", credentials: {secretName: bucket}}}}}
+    - {spec: {partitions: 1, backup: {destination: {url: "az://a/b/", credentials: {secretName: bucket}, account: shop}}}}
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///"}}}}}
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///tmp/.a b/c"}}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://user:password@bucket", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.url
+      message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://user:password@bucket", credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.url
+      message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+    - spec: {partitions: 1, backup: {destination: {url: "file://backups"}}}
+      path: spec.backup.destination.url
+      message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///a/../b"}}}
+      path: spec.backup.destination.url
+      message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+    - spec: {partitions: 1, backup: {destination: {url: "https://host/bucket", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.url
+      message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+
+- rule: only a bucket has an endpoint
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {secretName: bucket}, endpoint: "http://minio:9000"}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {secretName: bucket}, endpoint: "https://user:password@minio"}}}
+      path: spec.backup.destination.endpoint
+      message: 'invalid endpoint: use https://HOST:PORT or http://HOST:PORT, without credentials or a query'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {secretName: bucket}, endpoint: "https://user:password@minio"}}}}
+      path: spec.bootstrap.fromBackup.source.endpoint
+      message: 'invalid endpoint: use https://HOST:PORT or http://HOST:PORT, without credentials or a query'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups", endpoint: "http://a"}}}
+      path: spec.backup.destination.endpoint
+      message: 'a directory has no endpoint: remove it'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups", endpoint: "http://a"}}}}
+      path: spec.bootstrap.fromBackup.source.endpoint
+      message: 'a directory has no endpoint: remove it'
+
+- rule: the credentials of a bucket are explicit
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {type: WorkloadIdentity}}}, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {type: WorkloadIdentity}}}}, pod: {serviceAccountName: backups}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://bucket"}}}
+      path: spec.backup.destination.credentials
+      message: 'credentials are required for a bucket, and not allowed for a directory: for a bucket, set secretName, or type WorkloadIdentity'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket"}}}}
+      path: spec.bootstrap.fromBackup.source.credentials
+      message: 'credentials are required for a bucket, and not allowed for a directory: for a bucket, set secretName, or type WorkloadIdentity'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.credentials
+      message: 'credentials are required for a bucket, and not allowed for a directory: for a bucket, set secretName, or type WorkloadIdentity'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {type: Secret}}}}
+      path: spec.backup.destination.credentials.secretName
+      message: 'secretName is required with type Secret and not allowed with other types: the type is Secret'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {type: Secret}}}}}
+      path: spec.bootstrap.fromBackup.source.credentials.secretName
+      message: 'secretName is required with type Secret and not allowed with other types: the type is Secret'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {type: WorkloadIdentity}}}}
+      path: spec.backup.destination.credentials
+      message: 'WorkloadIdentity needs the ServiceAccount that has the identity: set spec.pod.serviceAccountName'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {type: WorkloadIdentity}}}}}
+      path: spec.bootstrap.fromBackup.source.credentials
+      message: 'WorkloadIdentity needs the ServiceAccount that has the identity: set spec.pod.serviceAccountName'
+
+- rule: only Azure has a storage account
+  accepts:
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "az://a", credentials: {secretName: bucket}, account: shop}}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "az://a", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.account
+      message: 'the storage account is required with az://, and not allowed with other stores'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "az://a", credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.account
+      message: 'the storage account is required with az://, and not allowed with other stores'
+
+- rule: only a directory is on a volume
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///backups", volumeClaimName: backups}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {secretName: bucket}, volumeClaimName: backups}}}
+      path: spec.backup.destination.volumeClaimName
+      message: 'only a directory can be on a volume: remove the claim, or use a URL that starts with file:///'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {secretName: bucket}, volumeClaimName: backups}}}}
+      path: spec.bootstrap.fromBackup.source.volumeClaimName
+      message: 'only a directory can be on a volume: remove the claim, or use a URL that starts with file:///'
+
+- rule: Secrets of backups have valid names
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, encryption: {secretName: "key.v2"}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://bucket/prod", credentials: {secretName: "../key"}}}}
+      path: spec.backup.destination.credentials.secretName
+      message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {secretName: "../key"}}}}}
+      path: spec.bootstrap.fromBackup.source.credentials.secretName
+      message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, encryption: {secretName: "../key"}}}
+      path: spec.backup.encryption.secretName
+      message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, encryption: {secretName: "../key"}}}}
+      path: spec.bootstrap.fromBackup.encryption.secretName
+      message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+
+- rule: durations of backups have a unit
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, baseInterval: "90m", retention: "30d", verifyInterval: "1s"}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, baseInterval: "24"}}
+      path: spec.backup.baseInterval
+      message: '"24" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, retention: "0d"}}
+      path: spec.backup.retention
+      message: '"0d" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///backups"}, verifyInterval: "1w"}}
+      path: spec.backup.verifyInterval
+      message: '"1w" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h'
+
+- rule: a restore has a time with an offset
+  accepts:
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, time: latest}}}}
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, time: "2026-03-01T12:00:00Z"}}}}
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, time: "2026-03-01T12:00:00.25+01:00"}}}}
+  rejects:
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, time: "2026-03-01T12:00:00"}}}
+      path: spec.bootstrap.fromBackup.time
+      message: '"2026-03-01T12:00:00" is not a time: use latest, or a time with its offset, for example 2026-03-01T12:00:00Z'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, time: "2026-13-01T12:00:00Z"}}}
+      path: spec.bootstrap.fromBackup.time
+      message: '"2026-13-01T12:00:00Z" is not a time: use latest, or a time with its offset, for example 2026-03-01T12:00:00Z'
+
+- rule: a restore names a backup in its source
+  accepts:
+    - {spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, id: sample-17}}}}
+  rejects:
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}, id: "../a"}}}
+      path: spec.bootstrap.fromBackup.id
+      message: '"../a" is not the ID of a backup: use one from synod backup list'
+
+- rule: a region and an account are plain names
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "s3://a", region: eu-west-1, credentials: {secretName: bucket}}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", region: "a&b", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.region
+      message: 'invalid name: use letters, digits, dashes and underscores'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", region: "a&b", credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.region
+      message: 'invalid name: use letters, digits, dashes and underscores'
+    - spec: {partitions: 1, backup: {destination: {url: "az://a", account: "a&b", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.account
+      message: 'invalid name: use letters, digits, dashes and underscores'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "az://a", account: "a&b", credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.account
+      message: 'invalid name: use letters, digits, dashes and underscores'
+    - spec: {partitions: 1, backup: {destination: {url: "gs://a", region: eu, credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.region
+      message: 'only s3:// has a region: remove it'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "gs://a", region: eu, credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.region
+      message: 'only s3:// has a region: remove it'
+
+- rule: a restore never overwrites a group
+  accepts:
+    - {old: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}}}}, spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {secretName: bucket}}}}}}
+    - {old: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}}}}, spec: {partitions: 1}}
+  rejects:
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}}}}
+      old: {partitions: 1}
+      path: spec.bootstrap
+      message: 'a restore never overwrites a group: create a group with another name, or delete this one first'

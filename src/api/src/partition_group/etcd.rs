@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use synod_types::{PartitionId, SlotTable};
 
 use super::PartitionGroupSpec;
+use super::rules::origins_have_no_path;
 
 /// The API of etcd v3, on port 2379 of the replicas.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +22,19 @@ pub struct EtcdSpec {
     #[serde(default = "default_history_hours")]
     #[schemars(range(max = 87_600))]
     pub history_hours: u32,
+
+    /// Interval between the progress notifications of a watch without events, in milliseconds. 100 to 86400000. Replicas
+    /// restart when this changes. Defaults to 600000 (10 minutes).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 100, max = 86_400_000))]
+    pub progress_interval_ms: Option<u32>,
+
+    /// Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows
+    /// all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32), inner(length(max = 300)))]
+    #[x_kube(validation = origins_have_no_path())]
+    pub allowed_origins: Option<Vec<String>>,
 }
 
 fn default_keyspace() -> String {

@@ -5,6 +5,10 @@
 )]
 
 mod atomix_2019;
+mod backup;
+mod backup_rules;
+mod backup_status;
+mod canary;
 mod configuration;
 mod etcd;
 mod limits;
@@ -13,18 +17,26 @@ mod protocol;
 mod recovery;
 mod rules;
 mod security;
+mod service;
 mod spec;
 mod status;
 mod storage;
 
 pub use atomix_2019::Atomix2019Spec;
+pub use backup::{
+    BackupSpec, BootstrapSpec, CredentialsSpec, CredentialsType, EncryptionSpec, FromBackupSpec, LATEST,
+    StoreSpec,
+};
+pub use backup_status::{BackupGap, BackupStatus, RestoredFrom, Verification};
+pub use canary::CanaryStatus;
 pub use configuration::Configuration;
 pub use etcd::EtcdSpec;
 pub use limits::LimitsSpec;
-pub use pod::PodSpec;
+pub use pod::{LogLevel, PodSpec, PullPolicy};
 pub use protocol::{ProtocolOptions, ProtocolSpec, ProtocolType, ReadConfirmation};
 pub use recovery::{DataLoss, RecoverySpec};
 pub use security::{AccessType, AuditLevel, NetworkPolicyMode, SecuritySpec, TlsSpec, TlsType};
+pub use service::{ServiceSpec, ServiceType};
 pub use spec::PartitionGroup;
 pub use spec::{
     Durability, MEMBERS_MAX, PARTITIONS_MAX, PartitionGroupSpec, REPLICAS_MAX, UpdatePolicy, UpdateType,

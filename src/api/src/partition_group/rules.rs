@@ -259,10 +259,24 @@ pub(super) fn labels_are_not_reserved() -> Rule {
     )
 }
 
+pub(super) fn names_are_dns_names() -> Rule {
+    rule(
+        "self.all(name, name.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?[.])*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))",
+        "each item must be a DNS name: use lowercase letters, digits, dashes and dots, for example synod.example.com",
+    )
+}
+
 pub(super) fn annotations_are_not_reserved() -> Rule {
     rule(
         "self.all(key, !key.startsWith('synod.dev/'))",
         "the annotation prefix synod.dev/ is reserved for the operator: use another prefix",
+    )
+}
+
+pub(super) fn origins_have_no_path() -> Rule {
+    rule(
+        "self.all(origin, origin == '*' || origin.matches('^[a-z-]+://[^/,$ ]+$'))",
+        "each origin must be * or a scheme and a host without a path: use for example https://shop.example:8443",
     )
 }
 

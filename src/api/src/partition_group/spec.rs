@@ -5,12 +5,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synod_types::FeatureLevel;
 
+use super::backup_rules::{identity_is_named, restore_needs_new_group};
 use super::rules::{
     log_partitions_are_limited, member_count_is_limited, name_is_not_reserved, name_is_valid_service_name,
     name_length_is_valid, partitions_are_immutable, replicas_fit_accept_quorum, voting_replicas_are_odd,
 };
 use super::{Atomix2019Spec, EtcdSpec, LimitsSpec, ProtocolSpec, RecoverySpec, SecuritySpec, StorageSpec};
-use super::{PartitionGroupStatus, PodSpec};
+use super::{BackupSpec, BootstrapSpec, PartitionGroupStatus, PodSpec};
 
 /// Maximum number of partitions in a group. Each partition has a StatefulSet, a PodDisruptionBudget, a ConfigMap and
 /// two Services, so one namespace should not have many more than a thousand. The data format would allow 32768.
@@ -110,7 +111,10 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     validation = voting_replicas_are_odd(),
     validation = replicas_fit_accept_quorum(),
     validation = log_partitions_are_limited(),
-    validation = member_count_is_limited()
+    validation = member_count_is_limited(),
+    validation = identity_is_named("has(self.backup)", "backup.destination"),
+    validation = identity_is_named("has(self.bootstrap)", "bootstrap.fromBackup.source"),
+    validation = restore_needs_new_group()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionGroupSpec {
@@ -141,6 +145,16 @@ pub struct PartitionGroupSpec {
     #[serde(default)]
     pub storage: StorageSpec,
 
+    /// Continuous backup, from which a new group can be restored to any time in a window. Replicas restart when this
+    /// changes, except for `verifyInterval`. Disabled by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSpec>,
+
+    /// The first data of a new group. Cannot be added to an existing group. Can be removed after the group has become ready.
+    /// Defaults to no data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<BootstrapSpec>,
+
     /// Limits of each partition. They can change on a running group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<LimitsSpec>,
@@ -162,6 +176,10 @@ pub struct PartitionGroupSpec {
     /// Settings of the replicas' pods. `synod dev` ignores them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<PodSpec>,
+
+    /// Settings of the Services. `synod dev` ignores them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<super::ServiceSpec>,
 
     /// How the operator applies changes to running pods.
     #[serde(default)]
@@ -213,8 +231,8 @@ pub enum Durability {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UpdatePolicy {
-    /// How pods are replaced after a change. `Rolling`: the operator replaces the pods of a partition one at a time. The
-    /// leader is last and transfers its leadership first. `OnDelete`: a pod is replaced only when you delete it. Defaults
+    /// How pods are replaced after a change. `Rolling`: the operator updates partition 0 first, and replaces the pods of a
+    /// partition one at a time. The leader is last and transfers its leadership first. `OnDelete`: a pod is replaced only when you delete it. Defaults
     /// to Rolling.
     #[serde(rename = "type", default)]
     pub update_type: UpdateType,

@@ -5,9 +5,9 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Configuration;
 use super::rules::LOG_PARTITIONS_MAX;
 use super::spec::{PARTITIONS_MAX, REPLICAS_MAX};
+use super::{BackupStatus, Configuration, RestoredFrom};
 
 /// Maximum number of members that one partition reports. During a replacement, the old and the new member both count.
 pub(super) const MEMBERS_PER_PARTITION_MAX: u32 = 2 * REPLICAS_MAX;
@@ -30,11 +30,16 @@ pub struct PartitionGroupStatus {
     pub adopted_from: Option<String>,
 
     /// Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `CertificatesReady`,
-    /// `AccessControlled`, `SpecRejected` and `Paused`. The message of a condition describes the problem and what to do.
+    /// `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition
+    /// describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_owned()]))]
     pub conditions: Vec<Condition>,
+
+    /// Set in the group that gets a new image of the operator before all others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary: Option<super::CanaryStatus>,
 
     /// Number of members per partition. If partitions differ, the smallest number.
     #[serde(default)]
@@ -76,6 +81,14 @@ pub struct PartitionGroupStatus {
     /// CA certificates with which clients verify the replicas, in PEM. Missing if the group does not use TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_pem: Option<String>,
+
+    /// State of the continuous backup. Missing without `spec.backup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+
+    /// The backup from which the group has started, or is being restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<RestoredFrom>,
 
     /// State of each partition, ordered by ID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
