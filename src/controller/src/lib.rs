@@ -2,6 +2,7 @@
 //!
 //! - [`membership`]: plans the next membership change of a partition with pure functions, and executes it through the
 //!   admin services of the nodes.
+//! - [`backup`]: the settings of nodes for backups, and the restore of a backup into a new group.
 //! - [`service`]: the gRPC service with which clients discover groups.
 //!
 //! Invariants:
@@ -10,6 +11,7 @@
 //!
 //! Out of scope: how nodes are started.
 
+pub mod backup;
 pub mod channel;
 pub mod membership;
 pub mod message;

@@ -7,6 +7,8 @@ use synod_proto::admin::v1::BootstrapRequest;
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, Limits, MemberId, PartitionId, slot_count};
 
+use crate::backup::Restore;
+
 /// The configuration with which a partition is bootstrapped.
 ///
 /// It must be persisted before any member receives it, and must never change for the same partition. Then it is safe
@@ -30,6 +32,9 @@ pub struct BootstrapConfiguration {
     /// With protocol `Paxos`: how many voters store a write before it is acknowledged. `None` for a majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept_quorum: Option<u32>,
+    /// The backup with which the partition starts. `None` if it starts empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
 }
 
 /// A member that is added to a partition.
@@ -65,6 +70,7 @@ impl BootstrapConfiguration {
             limits: in_full(limits),
             bootstrapped_ms,
             accept_quorum: None,
+            restore: None,
         })
     }
 
@@ -73,7 +79,7 @@ impl BootstrapConfiguration {
         self.initial_members.iter().any(|new_member| new_member.id == member)
     }
 
-    pub(super) fn request(&self, group: &str, partition: PartitionId) -> BootstrapRequest {
+    pub(crate) fn request(&self, group: &str, partition: PartitionId) -> BootstrapRequest {
         let limits: Limits = self.limits.clone().resolve();
         BootstrapRequest {
             group: group.to_owned(),

@@ -80,6 +80,9 @@ impl Target<'_> {
         bootstrap_configuration: &BootstrapConfiguration,
     ) -> Result<(), Error> {
         let request = bootstrap_configuration.request(&self.group, self.partition);
+        if let Some(restore) = &bootstrap_configuration.restore {
+            return restore.send(self.nodes, node, request).await.map(drop);
+        }
         match within(REQUEST_TIMEOUT, self.nodes.client(node)?.bootstrap(request)).await {
             // Another process has already executed the same plan.
             Err(error) if error.code() == ErrorCode::AlreadyExists => Ok(()),

@@ -40,6 +40,7 @@ mod tests;
 
 pub use bootstrap_configuration::{BootstrapConfiguration, NewMember};
 pub use carry_out::{carry_out, is_rejection};
+pub(crate) use nodes::within;
 pub use nodes::{AdminChannel, Nodes};
 pub use observation::{Member, Node, Observation, Replica, Role, Running};
 pub use plan::{

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_proto::admin::v1::StatusRequest;
-use synod_proto::admin::v1::StatusResponse;
 use synod_proto::admin::v1::admin_client::AdminClient;
+use synod_proto::admin::v1::{PlanRestoreRequest, RestorePlan, StatusRequest, StatusResponse};
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, ErrorCode};
 use tokio::time::timeout;
@@ -53,13 +52,25 @@ impl AdminChannel {
         within(time_limit, client.status(StatusRequest {})).await
     }
 
+    /// Lets the node select what to restore from its source of backups.
+    ///
+    /// # Errors
+    /// As [`AdminChannel::status`].
+    pub async fn plan_restore(
+        &self,
+        request: PlanRestoreRequest,
+        time_limit: Duration,
+    ) -> Result<RestorePlan, Error> {
+        Ok(within(time_limit, self.client().plan_restore(request)).await?.plan.unwrap_or_default())
+    }
+
     pub(super) fn client(&self) -> AdminClient<Channel> {
         self.0.clone()
     }
 }
 
 /// Waits for the response to a call, with a timeout.
-pub(super) async fn within<T>(
+pub(crate) async fn within<T>(
     time_limit: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Error> {
@@ -95,7 +106,7 @@ impl Nodes {
         self.channels.keys().map(String::as_str)
     }
 
-    pub(super) fn client(&self, name: &str) -> Result<AdminClient<Channel>, Error> {
+    pub(crate) fn client(&self, name: &str) -> Result<AdminClient<Channel>, Error> {
         let channel = self.channels.get(name);
         channel
             .map(AdminChannel::client)

@@ -1,0 +1,11 @@
+//! Backups as the operator and `synod dev` manage them. Nodes do all the work, and only they access the store.
+
+mod check;
+mod restore;
+mod restores;
+pub mod status;
+pub mod variables;
+
+pub use check::check;
+pub use restore::{ABANDONED, Restore};
+pub use restores::{Restores, Restoring, is_failure};

@@ -1,0 +1,138 @@
+//! The steps of restores, and their retries.
+//!
+//! Invariants:
+//! - Only partition 0 decides what to restore. The others wait until the decision is stored.
+//! - A failure is reported until the partition runs, also while the next attempt is in progress.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use synod_api::FromBackupSpec;
+use synod_api::conditions::restore::{FAILED, PROGRESS};
+use synod_proto::admin::v1::RestoreResponse;
+use synod_types::{Error, PartitionId};
+use tokio::time::Instant;
+
+use super::Restore;
+use crate::membership::{Action, NewMember, Nodes, Step};
+
+/// Delay after the first failure. It doubles up to the maximum, because each attempt can download the whole backup.
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(120);
+
+/// Time after which a failure is forgotten, because its group is gone or has started.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(6 * 3_600);
+
+/// What to do about a failed restore.
+const NEXT: &str = "The restore is retried, and the group does not start without it. Correct the store, the Secrets or \
+                    spec.bootstrap.fromBackup";
+
+/// The recent failures of restores. Without them, a restore only retries earlier.
+#[derive(Debug, Default)]
+pub struct Restores(Mutex<HashMap<(String, PartitionId), Failure>>);
+
+#[derive(Clone, Debug)]
+struct Failure {
+    problem: String,
+    at: Instant,
+    delay: Duration,
+}
+
+/// The restore of one partition.
+#[derive(Debug)]
+pub struct Restoring<'a> {
+    restores: &'a Restores,
+    key: (String, PartitionId),
+    group: &'a str,
+    nodes: &'a Nodes,
+}
+
+impl Restores {
+    /// The restore of a partition of a group ("namespace/name"). `revision` identifies the group and its spec: after a
+    /// change, earlier failures do not count.
+    pub fn of<'a>(
+        &'a self,
+        group: &'a str,
+        revision: &str,
+        partition: PartitionId,
+        nodes: &'a Nodes,
+    ) -> Restoring<'a> {
+        Restoring { restores: self, key: (format!("{group} {revision}"), partition), group, nodes }
+    }
+
+    fn failures(&self) -> MutexGuard<'_, HashMap<(String, PartitionId), Failure>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether a step reports a failed restore.
+pub fn is_failure(step: &Step) -> bool {
+    matches!(step, Step::Stuck { problem, .. } if problem.starts_with(FAILED))
+}
+
+impl Restoring<'_> {
+    /// Decides what a group with this number of partitions restores. Without a decision, the partition must not be
+    /// bootstrapped, and [`Self::undecided`] has the reason.
+    pub async fn decide(
+        &self,
+        from: &FromBackupSpec,
+        partitions: u32,
+        members: &[NewMember],
+    ) -> Option<Restore> {
+        let member = members.first().filter(|_| self.key.1 == PartitionId(0) && self.is_due())?;
+        let planned = Restore::plan(self.nodes, &member.node, self.group, from, partitions).await;
+        let restore = planned.inspect_err(|error| self.fail(&member.node, error)).ok()?;
+        self.restores.failures().remove(&self.key);
+        Some(restore)
+    }
+
+    /// The step of a partition that could be bootstrapped if the group had a decision.
+    pub fn undecided(&self) -> Step {
+        self.stuck().unwrap_or_else(|| Step::Wait("reading the backup".to_owned()))
+    }
+
+    /// If `step` bootstraps the partition from a backup: executes it, and returns the step that reports the progress.
+    pub async fn advance(&self, step: &Step) -> Option<Step> {
+        let Step::Act { action: Action::Bootstrap { nodes, bootstrap_configuration }, .. } = step else {
+            return None;
+        };
+        let restore = bootstrap_configuration.restore.as_ref()?;
+        if !self.is_due() {
+            return self.stuck();
+        }
+        let request = bootstrap_configuration.request(self.group, self.key.1);
+        let responses =
+            join_all(nodes.iter().map(|node| restore.send(self.nodes, node, request.clone()))).await;
+        if let Some((node, error)) =
+            nodes.iter().zip(&responses).find_map(|(node, it)| Some((node, it.as_ref().err()?)))
+        {
+            self.fail(node, error);
+        }
+        let percent = responses.iter().flatten().map(percent).min().unwrap_or(0);
+        Some(self.stuck().unwrap_or_else(|| Step::Wait(format!("{PROGRESS}{percent}%"))))
+    }
+
+    fn is_due(&self) -> bool {
+        self.restores.failures().get(&self.key).is_none_or(|failure| failure.at.elapsed() >= failure.delay)
+    }
+
+    fn fail(&self, node: &str, error: &Error) {
+        let mut failures = self.restores.failures();
+        failures.retain(|_, failure| failure.at.elapsed() < FAILURE_LIFETIME);
+        let delay = failures.get(&self.key).map_or(RETRY_MIN, |earlier| RETRY_MAX.min(earlier.delay * 2));
+        let problem = format!("{FAILED}{node}: {}", error.message());
+        failures.insert(self.key.clone(), Failure { problem, at: Instant::now(), delay });
+    }
+
+    fn stuck(&self) -> Option<Step> {
+        let problem = self.restores.failures().get(&self.key)?.problem.clone();
+        Some(Step::Stuck { problem, next: NEXT.to_owned() })
+    }
+}
+
+fn percent(response: &RestoreResponse) -> u64 {
+    let read = response.read_bytes.saturating_mul(100).checked_div(response.total_bytes);
+    if response.is_done { 100 } else { read.unwrap_or(0).min(99) }
+}
