@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - Decisions are pure functions. Each reconciliation takes at most one step per partition.
-//! - The only state between reconciliations are connections and, for seconds, events. So another operator can continue
+//! - The only state between reconciliations are connections, events and failed restores. So another operator can continue
 //!   from the state of the cluster at any time.
 //! - The bootstrap configuration of a partition is stored before any replica receives it.
 //! - An invalid spec changes nothing: the group stays available with its previous configuration.
@@ -16,11 +16,15 @@
 mod access;
 mod act;
 mod adoption;
+mod backup;
 mod bootstrap;
 mod build;
+mod canary;
 mod certificates;
+mod claim_metadata;
 mod events;
 mod fault_tolerance;
+mod from_backup;
 mod generation;
 mod limits;
 mod lookup;
@@ -34,6 +38,7 @@ mod restore;
 mod retention;
 mod state_pressure;
 mod status;
+mod verification;
 mod volumes;
 mod write;
 
@@ -47,22 +52,26 @@ use kube::runtime::controller::Action as Next;
 use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::{PartitionGroup, PartitionGroupStatus, conditions, names};
-use synod_types::{MemberId, PartitionId};
+use synod_api::conditions::{self, reasons};
+use synod_api::{PartitionGroup, PartitionGroupStatus, names};
+use synod_types::{FeatureLevel, MemberId, PartitionId};
 
 use self::act::{Rejected, Task};
 use self::bootstrap::{BootstrapError, BootstrapStore};
 use self::certificates::Certificates;
 pub(super) use self::events::EventCache;
+use self::from_backup::FromBackup;
 use self::lookup::{PartitionObjects, find_objects};
 pub(super) use self::observe::Connections;
 use self::observe::{ObservedPartition, observe};
-use self::plan::{Plan, PlanInputs, Rollout, plan};
+use self::plan::{Plan, PlanInputs, plan};
 use self::status::Report;
 use self::write::Writes;
+use super::ClusterSettings;
 use super::apply::ApplyError;
 use super::backoff::jittered;
 use super::cache::Cache;
+use synod_controller::backup::Restores;
 use synod_controller::membership::{BootstrapConfiguration, Step, register, with_limits};
 
 /// Name of the container that runs Synod. Admission can add others.
@@ -75,7 +84,7 @@ const PEER_PORT: u16 = 5680;
 /// Port of a replica for administrators and the operator.
 pub(super) const ADMIN_PORT: u16 = 5681;
 /// Port of a replica for metrics and health checks.
-const METRICS_PORT: u16 = 9090;
+pub(super) const METRICS_PORT: u16 = 9090;
 /// The port for etcd clients.
 const ETCD_PORT: u16 = 2379;
 /// The port for Atomix clients of 2019.
@@ -95,9 +104,11 @@ pub(super) struct Context {
     pub(super) connections: Connections,
     pub(super) events: EventCache,
     pub(super) verified: Arc<registers::VerifiedGroups>,
+    pub(super) restores: Restores,
     pub(super) recorder: Recorder,
     /// Image of replicas. `spec.pod.image` of a group overrides it.
     pub(super) image: String,
+    pub(super) cluster: ClusterSettings,
     /// Namespace of the operator, from which it connects to replicas.
     pub(super) operator_namespace: String,
 }
@@ -171,8 +182,7 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     let adopted_from = adoption::adopted_from(&context.cache, &scope, &group);
     let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
     let mut objects = find_objects(&context.cache, &group);
-    let problems: Vec<_> = group.validate().iter().map(ToString::to_string).collect();
-    let invalid = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
+    let invalid = spec_problem(&group, &objects);
     let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
         .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
     let mut error = None;
@@ -194,7 +204,9 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     if !is_read_only && error.is_none() {
         error = bootstrap(&context, &scope, &group, &mut objects, &observed).await.err();
     }
-    let plans = plan_all(&scope, &group, &objects, &observed);
+    let mut plans = plan_all(&scope, &group, &objects, &observed);
+    FromBackup::new(&context, &scope, &group).advance(&objects, &observed, &mut plans, is_read_only).await;
+    let canary = canary::order_updates(&context, &scope, &group, &objects, &mut plans);
     let tasks = tasks(&objects, &observed, &plans);
     let writes = Writes {
         context: &context,
@@ -227,10 +239,21 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         pending: changes.pending,
         now: Timestamp::now(),
     };
-    let is_written = write_status(&context, &group, report.status()).await?;
+    let status = PartitionGroupStatus { canary, ..backup::status(&context, &report).await };
+    let is_written = write_status(&context, &group, status).await?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
     let delay = if is_written { delay(changes.acted, &plans) } else { jittered(UNSETTLED) };
     error.map_or(Ok(Next::requeue(delay)), Err)
+}
+
+/// Why the spec cannot be applied.
+fn spec_problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
+    let problems: Vec<_> = group.validate().iter().map(ToString::to_string).collect();
+    let invalid = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
+    invalid
+        .or_else(|| synod_controller::backup::check(&group.spec).map(|problem| problem.to_string()))
+        .or_else(|| backup::missing_claim(&group.spec))
+        .or_else(|| from_backup::problem(group, objects))
 }
 
 /// Certificates also expire while a group is paused or invalid. Such a group only gets no first ones.
@@ -311,7 +334,7 @@ fn forget_lost_configurations(context: &Context, group: &PartitionGroup, observe
 }
 
 fn delay(acted: bool, plans: &[Plan]) -> Duration {
-    let is_settled = |plan: &Plan| plan.step == Step::Nothing && plan.rollout == Rollout::Nothing;
+    let is_settled = |plan: &Plan| plan.step == Step::Nothing && plan.rollout.is_idle();
     match (acted, plans.iter().all(is_settled)) {
         (true, _) => AFTER_STEP,
         (false, false) => jittered(UNSETTLED),
@@ -328,13 +351,18 @@ fn plan_all(
     let update = group.spec.update_policy.update_type;
     let has_unused_data = unused_data(scope, objects, observed).is_some();
     let known = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
+    // A rollback stays possible until all partitions have the new pods.
+    let is_updating = objects.iter().any(|objects| {
+        objects.replicas.iter().any(|replica| plan::pod_state(scope, objects, replica).is_outdated)
+    });
+    let level_max = if is_updating { Some(FeatureLevel::FIRST) } else { group.spec.feature_level_max() };
     let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {
         let is_this = |id: u32| id == objects.id.get();
         let bootstrapped = scope.data_of != scope.uid
             || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
         let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
         let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);
-        let inputs = PlanInputs { update, bootstrapped, survivor, level_max: group.spec.feature_level_max() };
+        let inputs = PlanInputs { update, bootstrapped, survivor, level_max };
         let plan = plan(scope, objects, &observed.observation, inputs);
         if has_unused_data && observed.observation.running().next().is_none() {
             return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
@@ -362,6 +390,7 @@ async fn bootstrap(
         group: &scope.name,
         owner: &owner,
     };
+    let mut restore = from_backup::decided(objects).cloned();
     for ((partition, plan), observed) in objects.iter_mut().zip(plans).zip(observed) {
         let initial_members = match &plan.step {
             Step::Bootstrap { initial_members } => initial_members.clone(),
@@ -370,14 +399,24 @@ async fn bootstrap(
             }
             _ => continue,
         };
+        if restore.is_none() && !initial_members.is_empty() && group.spec.bootstrap.is_some() {
+            restore =
+                FromBackup::new(context, scope, group).decide(partition.id, observed, &initial_members).await;
+            if restore.is_none() {
+                continue;
+            }
+        }
         let bootstrapped_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
         let limits = limits::limits(&group.spec, partition, &observed.observation);
         let bootstrap_configuration = BootstrapConfiguration {
             accept_quorum: group.spec.protocol.accept_quorum,
+            restore: restore.clone(),
             ..BootstrapConfiguration::new(initial_members, group.spec.partitions, &limits, bootstrapped_ms)?
         };
-        partition.bootstrap_configuration =
-            Ok(Some(store.create_or_read(partition.id, &bootstrap_configuration).await?));
+        let stored = store.create_or_read(partition.id, &bootstrap_configuration).await?;
+        // Another operator might have decided first.
+        restore = stored.restore.clone().or(restore);
+        partition.bootstrap_configuration = Ok(Some(stored));
     }
     Ok(())
 }
@@ -438,11 +477,14 @@ async fn write_status(
 fn event_of(condition: Condition) -> Event {
     let should_be_true = matches!(
         condition.type_.as_str(),
-        conditions::READY | conditions::CERTIFICATES_READY | conditions::ACCESS_CONTROLLED
+        conditions::READY
+            | conditions::CERTIFICATES_READY
+            | conditions::ACCESS_CONTROLLED
+            | conditions::BACKED_UP
     );
     let is_problem = should_be_true != (condition.status == "True");
     let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED)
-        || condition.reason == conditions::reasons::APPLYING;
+        || matches!(condition.reason.as_str(), reasons::APPLYING | reasons::RESTORING | reasons::STARTING);
     Event {
         type_: if is_problem && !is_neutral { EventType::Warning } else { EventType::Normal },
         reason: condition.reason,

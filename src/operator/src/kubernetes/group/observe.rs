@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use synod_api::names;
-use synod_proto::admin::v1::{StatusResponse, StoredReplica};
+use synod_proto::admin::v1::{BackupStatus, StatusResponse, StoredReplica};
 use synod_types::PartitionId;
 
 use super::certificates::Certificates;
@@ -37,6 +37,8 @@ pub(super) struct ObservedPartition {
     pub(super) stored: Vec<(u32, StoredReplica)>,
     /// The size of the largest state of a replica.
     pub(super) state_bytes: u64,
+    /// The state of the backup, by the nodes that report one.
+    pub(super) backups: BTreeMap<String, BackupStatus>,
 }
 
 /// Where a pod runs.
@@ -197,6 +199,8 @@ impl ObservedPartition {
             self.nodes.insert(&name, channel);
         }
         if let Some(status) = status {
+            self.backups
+                .extend(status.replicas.iter().find_map(|it| Some((name.clone(), it.backup.clone()?))));
             self.versions.insert(name, status.version);
             self.stored.extend(status.stored_replicas.into_iter().map(|stored| (replica.ordinal, stored)));
             self.state_bytes =

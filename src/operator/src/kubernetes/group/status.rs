@@ -15,9 +15,9 @@ use super::super::condition::merge;
 use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
-use super::plan::{Plan, Rollout};
+use super::plan::Plan;
 use super::pod_problem::pod_problem;
-use super::{Scope, fault_tolerance, generation, registers, replacement};
+use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement};
 use synod_controller::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
@@ -250,7 +250,7 @@ impl Report<'_> {
     /// The reason why the group is not ready: the most severe problem.
     fn reason(&self, partitions: &[PartitionStatus]) -> &'static str {
         let is_any = |phase| partitions.iter().any(|partition| partition.phase == phase);
-        let is_rolling = self.plans.iter().any(|plan| plan.rollout != Rollout::Nothing);
+        let is_rolling = self.plans.iter().any(|plan| !plan.rollout.is_idle());
         let is_scaling = self.plans.iter().any(|plan| matches!(plan.step, Step::Act { .. }));
         let is_lost = |(partition, plan): (&PartitionStatus, &Plan)| {
             partition.phase == PartitionPhase::QuorumLost && matches!(plan.step, Step::Stuck { .. })
@@ -269,7 +269,7 @@ impl Report<'_> {
         } else if !self.problems_of(snapshot_problems).is_empty() {
             reasons::SNAPSHOTS_FAILED
         } else if any_bootstrapping(partitions) {
-            reasons::BOOTSTRAPPING
+            from_backup::reason(&self.group.spec, self.objects, self.plans).unwrap_or(reasons::BOOTSTRAPPING)
         } else if is_any(PartitionPhase::Electing) {
             reasons::NO_LEADER
         } else if is_rolling {

@@ -1,8 +1,11 @@
 //! Stage 5: builds the desired Kubernetes objects of a group. Pure.
 
+mod backup;
+mod defaults;
 mod network;
 mod pods;
 mod requests;
+mod service_settings;
 mod sets;
 mod spread;
 
@@ -21,6 +24,8 @@ use kube::api::ObjectMeta;
 use synod_api::{PartitionGroupSpec, labels, names};
 use synod_types::PartitionId;
 
+pub(super) use self::backup::verification_job;
+pub(super) use self::defaults::with_operator_defaults;
 pub(super) use self::requests::with_default_requests;
 use super::{ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope};
 
@@ -59,6 +64,7 @@ pub(super) fn build(
         services.push(client_service(&scope.name, partition.id, spec));
         services.push(headless_service(&scope.name, partition.id));
     }
+    service_settings::apply(&mut services, &scope.name, spec);
     let policy =
         |partition: &PartitionSize| network::policy(&scope.name, partition.id, spec, operator_namespace);
     DesiredObjects {

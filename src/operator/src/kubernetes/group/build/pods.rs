@@ -44,7 +44,7 @@ pub(super) fn template(
     let container = container(scope, spec, &pod, image, partition);
     let volumes = encrypts(spec).then(|| vec![tls_volume(&scope.name, partition)]);
     let account = pod.service_account_name.clone().unwrap_or_else(|| scope.name.clone());
-    let spec = k8s_openapi::api::core::v1::PodSpec {
+    let mut pod_spec = k8s_openapi::api::core::v1::PodSpec {
         containers: vec![container],
         volumes,
         image_pull_secrets: some(pod.image_pull_secrets),
@@ -64,12 +64,13 @@ pub(super) fn template(
         priority_class_name: pod.priority_class_name,
         ..Default::default()
     };
+    super::backup::add_to_replica(&mut pod_spec, scope, spec);
     let metadata = ObjectMeta {
         labels: Some(labels),
         annotations: Some(pod.annotations).filter(|annotations| !annotations.is_empty()),
         ..ObjectMeta::default()
     };
-    PodTemplateSpec { metadata: Some(metadata), spec: Some(spec) }
+    PodTemplateSpec { metadata: Some(metadata), spec: Some(pod_spec) }
 }
 
 fn some<T>(list: Vec<T>) -> Option<Vec<T>> {
@@ -97,10 +98,16 @@ fn container(
     ports.extend(spec.etcd_of(partition).map(|_| port("etcd", ETCD_PORT)));
     ports.extend(spec.atomix_2019.as_ref().map(|_| port("atomix-2019", ATOMIX_2019_PORT)));
     let mut env = variables(scope, spec, partition);
+    env.extend(pod.log_level.map(|level| EnvVar {
+        name: "SYNOD_LOG".to_owned(),
+        value: Some(level.filter().to_owned()),
+        ..EnvVar::default()
+    }));
     env.extend(pod.env.iter().cloned());
     Container {
         name: CONTAINER.to_owned(),
         image: Some(pod.image.clone().unwrap_or_else(|| image.to_owned())),
+        image_pull_policy: pod.image_pull_policy.map(|policy| policy.as_str().to_owned()),
         args: Some(vec!["node".to_owned()]),
         env: Some(env),
         ports: Some(ports),
@@ -209,6 +216,9 @@ fn variables(scope: &Scope, spec: &PartitionGroupSpec, partition: PartitionId) -
         // The kubelet replaces `$(NAME)` with a variable, and `$$` with `$`.
         variables.push(value("SYNOD_ETCD_KEYSPACE", etcd.keyspace.replace('$', "$$")));
         variables.push(value("SYNOD_ETCD_HISTORY_HOURS", etcd.history_hours.to_string()));
+        let (interval, origins) = (etcd.progress_interval_ms, etcd.allowed_origins.as_ref());
+        variables.extend(interval.map(|ms| value("SYNOD_ETCD_PROGRESS_INTERVAL_MS", ms.to_string())));
+        variables.extend(origins.map(|all| value("SYNOD_ETCD_ALLOWED_ORIGINS", all.join(","))));
     }
     if spec.atomix_2019.is_some() {
         let listen = format!("{partition}=[::]:{ATOMIX_2019_PORT}");
@@ -228,7 +238,7 @@ fn partition_addresses(Scope { name, namespace, .. }: &Scope) -> String {
     )
 }
 
-fn security() -> PodSecurityContext {
+pub(super) fn security() -> PodSecurityContext {
     PodSecurityContext {
         run_as_non_root: Some(true),
         run_as_user: Some(USER),

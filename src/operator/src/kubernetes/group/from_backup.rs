@@ -1,0 +1,125 @@
+//! `spec.bootstrap.fromBackup`: a new group that starts with the data of a backup.
+//!
+//! The decision what to restore is part of each bootstrap configuration. Once it is stored, the restore continues whatever
+//! the spec says. Before that, a spec without the field is invalid. So no partition starts empty.
+
+use futures::future::join_all;
+use synod_api::conditions::reasons;
+use synod_api::{PartitionGroup, PartitionGroupSpec};
+use synod_controller::backup::variables::RESTORE;
+use synod_controller::backup::{ABANDONED, Restore, Restoring, is_failure};
+use synod_controller::membership::{NewMember, Step};
+use synod_types::PartitionId;
+
+use super::lookup::PartitionObjects;
+use super::observe::ObservedPartition;
+use super::plan::{Plan, Rollout, pod_state};
+use super::{Context, Scope};
+
+/// The stored decision.
+pub(super) fn decided(objects: &[PartitionObjects]) -> Option<&Restore> {
+    objects.iter().find_map(|it| it.bootstrap_configuration.as_ref().ok()?.as_ref()?.restore.as_ref())
+}
+
+/// Why the spec is invalid.
+pub(super) fn problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
+    let Some(from) = group.spec.backup_to_restore() else {
+        return is_abandoned(group, objects).then(|| format!("spec.bootstrap: {ABANDONED}"));
+    };
+    let conflict = decided(objects)?.conflict(from)?;
+    Some(format!("spec.bootstrap.fromBackup: {conflict}"))
+}
+
+/// Whether the pods were created for a restore, and no partition has started. An invalid spec does not change the
+/// StatefulSets, so this stays true.
+fn is_abandoned(group: &PartitionGroup, objects: &[PartitionObjects]) -> bool {
+    let mut known = group.status.iter().flat_map(|status| &status.partitions);
+    let pods = objects.iter().filter_map(|it| it.set.as_ref()?.spec.template.spec.as_ref());
+    let mut variables = pods.flat_map(|pod| &pod.containers).flat_map(|it| it.env.iter().flatten());
+    known.all(|partition| partition.bootstrapped_at.is_none())
+        && objects.iter().all(|it| it.bootstrap_configuration == Ok(None))
+        && variables.any(|variable| variable.name.starts_with(RESTORE))
+}
+
+/// The reason of the condition `Ready` while partitions have not started, if the group is restored.
+pub(super) fn reason(
+    spec: &PartitionGroupSpec,
+    objects: &[PartitionObjects],
+    plans: &[Plan],
+) -> Option<&'static str> {
+    let has_failed = plans.iter().any(|plan| is_failure(&plan.step));
+    let reason = if has_failed { reasons::RESTORE_FAILED } else { reasons::RESTORING };
+    (spec.bootstrap.is_some() || decided(objects).is_some()).then_some(reason)
+}
+
+/// The restore of a group, in one reconciliation.
+pub(super) struct FromBackup<'a> {
+    context: &'a Context,
+    scope: &'a Scope,
+    group: &'a PartitionGroup,
+    label: String,
+}
+
+impl<'a> FromBackup<'a> {
+    pub(super) fn new(context: &'a Context, scope: &'a Scope, group: &'a PartitionGroup) -> Self {
+        Self { context, scope, group, label: scope.label() }
+    }
+
+    fn of<'b>(&'b self, partition: PartitionId, observed: &'b ObservedPartition) -> Restoring<'b> {
+        let revision = format!("{} {}", self.scope.uid, self.group.metadata.generation.unwrap_or(0));
+        self.context.restores.of(&self.label, &revision, partition, &observed.nodes)
+    }
+
+    /// Decides what to restore, if this partition can.
+    pub(super) async fn decide(
+        &self,
+        partition: PartitionId,
+        observed: &ObservedPartition,
+        members: &[NewMember],
+    ) -> Option<Restore> {
+        let spec = &self.group.spec;
+        self.of(partition, observed).decide(spec.backup_to_restore()?, spec.partitions, members).await
+    }
+
+    /// Continues the restore, and replaces the plans of its partitions by their progress.
+    pub(super) async fn advance(
+        &self,
+        objects: &[PartitionObjects],
+        observed: &[ObservedPartition],
+        plans: &mut [Plan],
+        is_read_only: bool,
+    ) {
+        if is_read_only || reason(&self.group.spec, objects, plans).is_none() {
+            return;
+        }
+        let partitions = objects.iter().zip(observed).zip(plans);
+        let steps =
+            partitions.map(|((objects, observed), plan)| self.advance_partition(objects, observed, plan));
+        join_all(steps.collect::<Vec<_>>()).await;
+    }
+
+    async fn advance_partition(
+        &self,
+        objects: &PartitionObjects,
+        observed: &ObservedPartition,
+        plan: &mut Plan,
+    ) {
+        let restoring = self.of(objects.id, observed);
+        let step = match &plan.step {
+            Step::Bootstrap { .. } => Some(restoring.undecided()),
+            step => restoring.advance(step).await,
+        };
+        let Some(step) = step else { return };
+        if is_failure(&step) && matches!(plan.rollout, Rollout::Wait(_)) {
+            // The new spec might have the right store or Secret. A pod without data serves nothing.
+            let has_data =
+                |node| observed.observation.node(node).is_some_and(|node| node.running().is_some());
+            let pods: Vec<_> = objects.replicas.iter().map(|it| pod_state(self.scope, objects, it)).collect();
+            if let Some(pod) = pods.iter().find(|pod| pod.is_outdated && !has_data(&pod.node)) {
+                let reason = format!("{} cannot restore and differs from the spec", pod.node);
+                plan.rollout = Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason };
+            }
+        }
+        plan.step = step;
+    }
+}

@@ -1,0 +1,112 @@
+//! Scheduled verifications of a backup. Each is a Job, so it does not take the memory of a replica.
+//!
+//! The last Job stays, with its log, until the next one is due. So it is all the state of the schedule.
+
+use std::time::Duration;
+
+use k8s_openapi::api::batch::v1::{Job, JobCondition};
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{DeleteParams, PostParams, Preconditions};
+use kube::{Api, ResourceExt as _};
+use synod_api::{PartitionGroup, names};
+
+use super::super::apply::api_message;
+use super::lookup::belongs_to;
+use super::{Context, Scope, build, owner};
+
+/// Maximum time until a failed verification is repeated.
+const RETRY: Duration = Duration::from_secs(3_600);
+
+/// A Job that has ended.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Outcome {
+    pub(super) started: Timestamp,
+    pub(super) problem: Option<String>,
+}
+
+/// Starts a verification if one is due and `can_start`. Returns the outcome of the last Job, or why there can be no Job.
+pub(super) async fn schedule(
+    context: &Context,
+    scope: &Scope,
+    group: &PartitionGroup,
+    can_start: bool,
+    now: Timestamp,
+) -> Result<Option<Outcome>, String> {
+    let Some(backup) = &group.spec.backup else { return Ok(None) };
+    let Some(interval) = backup.verify_interval() else { return Ok(None) };
+    let name = names::verification_job(&scope.name);
+    let failed = |error: kube::Error| format!("cannot run the Job \"{name}\": {}", api_message(&error));
+    let api: Api<Job> = Api::namespaced(context.client.clone(), &scope.namespace);
+    let written = match api.get_opt(&name).await.map_err(failed)? {
+        None if can_start => {
+            let ranges = &context.cache.limit_ranges;
+            let ranges = ranges.state_filter(|it| it.metadata.namespace == group.metadata.namespace);
+            let spec = build::with_default_requests(&group.spec, &ranges);
+            let spec = build::with_operator_defaults(spec, &context.image, &context.cluster);
+            let mut job = build::verification_job(scope, &spec, backup, &context.image);
+            job.metadata.owner_references = Some(vec![owner(group)]);
+            api.create(&PostParams::default(), &job).await.map(|_| None)
+        }
+        None => Ok(None),
+        Some(job) if belongs_to(&job, &scope.uid) && !(can_start && is_due(&job, interval, now)) => {
+            Ok(outcome(&job))
+        }
+        // Also that of an earlier group with this name.
+        Some(job) if job.labels().get(synod_api::labels::GROUP) == Some(&scope.name) => {
+            let preconditions = Some(Preconditions { uid: job.uid(), resource_version: None });
+            let deleted =
+                api.delete(&name, &DeleteParams { preconditions, ..DeleteParams::background() }).await;
+            deleted.map(|_| outcome(&job).filter(|_| belongs_to(&job, &scope.uid)))
+        }
+        Some(_) => return Err(format!("the Job \"{name}\" does not belong to this group: delete it")),
+    };
+    match written {
+        // Another operator was faster.
+        Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(None),
+        written => written.map_err(failed),
+    }
+}
+
+fn end(job: &Job) -> Option<&JobCondition> {
+    let mut conditions = job.status.as_ref()?.conditions.iter().flatten();
+    conditions.find(|it| it.status == "True" && matches!(it.type_.as_str(), "Complete" | "Failed"))
+}
+
+fn outcome(job: &Job) -> Option<Outcome> {
+    let end = end(job)?;
+    let problem = (end.type_ == "Failed").then(|| {
+        let cause = end.message.as_deref().unwrap_or("no message");
+        format!("the Job has failed ({cause}): see kubectl logs job/{}", job.name_any())
+    });
+    Some(Outcome { started: job.creation_timestamp()?.0, problem })
+}
+
+/// Whether the next verification is due.
+fn is_due(job: &Job, interval: Duration, now: Timestamp) -> bool {
+    outcome(job).is_some_and(|Outcome { started, problem }| {
+        let interval = if problem.is_some() { interval.min(RETRY) } else { interval };
+        Duration::try_from(now.duration_since(started)).is_ok_and(|age| age >= interval)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn next_job_is_due_after_the_interval_or_an_hour_after_a_failure() {
+        let is_due_after = |type_: &str, hours: i64| {
+            let job = json!({
+                "metadata": {"name": "a", "creationTimestamp": "1970-01-01T00:00:00Z"},
+                "status": {"conditions": [{"type": type_, "status": "True"}]},
+            });
+            let now = Timestamp::from_second(hours * 3_600).unwrap();
+            is_due(&serde_json::from_value(job).unwrap(), Duration::from_secs(86_400), now)
+        };
+        assert_eq!([23, 24].map(|hours| is_due_after("Complete", hours)), [false, true]);
+        assert_eq!([0, 1].map(|hours| is_due_after("Failed", hours)), [false, true]);
+        assert!(!is_due_after("Suspended", 99), "it has not ended");
+    }
+}
