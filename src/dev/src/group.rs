@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use synod_api::{ProtocolType, VolumePolicy};
+use synod_controller::backup::{Restore, Restores};
 use synod_controller::membership::{
     AdminChannel, BootstrapConfiguration, NewMember, Node as SeenNode, Nodes, Observation, Replica, Step,
     can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
@@ -18,6 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 
+use super::backup::Backups;
 use super::console;
 use super::launch::Launch;
 use super::node::{Node, Order, View, forward};
@@ -25,6 +27,7 @@ use super::notices::Notices;
 use super::removed::{dispose, is_redundant};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState, StateFile};
+use super::web_console::Observed;
 
 /// Time to wait before a failed step is planned again.
 const RETRY: Duration = Duration::from_millis(200);
@@ -38,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) state: StateFile,
     pub(crate) catalog: Catalog,
+    pub(crate) observed: Observed,
 }
 
 /// A running group.
@@ -53,6 +57,8 @@ pub(crate) struct Group {
     steps: JoinSet<(PartitionId, Result<(), Error>)>,
     wake: Arc<Notify>,
     notices: Notices,
+    backups: Backups,
+    restores: Restores,
 }
 
 /// A partition of the group.
@@ -89,6 +95,8 @@ impl Group {
             steps: JoinSet::new(),
             wake: Arc::new(Notify::new()),
             notices: Notices::default(),
+            backups: Backups::default(),
+            restores: Restores::default(),
             state,
         };
         for node in group.state.nodes.clone() {
@@ -119,7 +127,7 @@ impl Group {
                 Some(done) = self.steps.join_next() => self.step_done(done),
                 _ = order.changed() => continue,
             }
-            if let Err(error) = self.reconcile().await {
+            if let Err(error) = self.reconcile(order.clone()).await {
                 console::warn(format_args!("group {}: {error:#}", self.label));
                 sleep(RETRY).await;
             }
@@ -129,16 +137,24 @@ impl Group {
     }
 
     /// Updates the observations, and plans and starts the next steps.
-    async fn reconcile(&mut self) -> anyhow::Result<()> {
+    async fn reconcile(&mut self, mut order: watch::Receiver<Order>) -> anyhow::Result<()> {
         let fresh = self.observe();
         self.serve_register()?;
         self.plan(&fresh)?;
         if !self.state.manifest.spec.paused {
+            tokio::select! {
+                restored = self.restore(&fresh) => restored?,
+                _ = order.changed() => return Ok(()),
+            }
             self.act(&fresh);
             self.remove_node().await?;
         }
         let observations = self.partitions.iter().map(|partition| &partition.observation);
         self.notices.feature_level(&self.label, self.state.manifest.spec.feature_level, observations);
+        if self.state.manifest.spec.backup.is_some() {
+            let statuses = self.nodes.values().filter_map(|node| node.view().status);
+            self.backups.observe(&self.shared.settings, &self.state, statuses);
+        }
         let group = self.publish()?;
         self.notices.group(&self.label, &group);
         let steps = self.partitions.iter().map(|partition| (&partition.observation, &partition.step));
@@ -194,13 +210,16 @@ impl Group {
     fn plan(&mut self, fresh: &[PartitionId]) -> anyhow::Result<()> {
         let limits = self.state.manifest.spec.limits();
         let level_max = self.state.manifest.spec.feature_level_max();
+        let restore = self.state.restore();
+        let is_decided = restore.is_some() || self.state.manifest.spec.bootstrap.is_none();
         let mut bootstrapped = Vec::new();
         for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
             let configuration = self.state.bootstrapped.get(&partition.id.get());
             let step = plan_up_to(&partition.observation, configuration, level_max);
             partition.step = with_limits(step, &partition.observation, &limits);
-            if let Step::Bootstrap { initial_members } = &partition.step {
-                bootstrapped.push((partition.id, bootstrap_configuration(&self.state, initial_members)?));
+            if is_decided && let Step::Bootstrap { initial_members } = &partition.step {
+                let configuration = bootstrap_configuration(&self.state, initial_members, restore.cloned())?;
+                bootstrapped.push((partition.id, configuration));
             }
         }
         if bootstrapped.is_empty() || self.state.manifest.spec.paused {
@@ -213,6 +232,33 @@ impl Group {
                 .extend(bootstrapped.into_iter().map(|(id, configuration)| (id.get(), configuration)))
         })?;
         self.plan(&ids)
+    }
+
+    /// Continues a restore, and replaces the steps of its partitions by their progress. The decision what to restore is
+    /// written to `state.yaml` with the first partition.
+    async fn restore(&mut self, fresh: &[PartitionId]) -> anyhow::Result<()> {
+        let mut decided = None;
+        for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
+            let spec = &self.state.manifest.spec;
+            let restoring = self.restores.of(&self.label, "", partition.id, &self.admin);
+            if let (Step::Bootstrap { initial_members }, Some(from)) =
+                (&partition.step, spec.backup_to_restore())
+            {
+                if let Some(restore) = restoring.decide(from, spec.partitions, initial_members).await {
+                    let (group, id, time) = (&self.label, &restore.id, restore.time());
+                    console::info(format_args!("restoring {group} from the backup {id} as of {time}"));
+                    decided = Some((
+                        partition.id,
+                        bootstrap_configuration(&self.state, initial_members, Some(restore))?,
+                    ));
+                }
+                partition.step = restoring.undecided();
+            } else if let Some(step) = restoring.advance(&partition.step).await {
+                (partition.step, partition.observe_after) = (step, Instant::now());
+            }
+        }
+        let Some((id, configuration)) = decided else { return Ok(()) };
+        self.update(|state| state.bootstrapped.extend([(id.get(), configuration)]))
     }
 
     /// Starts the planned steps.
@@ -316,6 +362,8 @@ impl Group {
         }
         let address = |(_, port)| self.shared.settings.address(port);
         group.atomix_2019_endpoints = self.state.atomix_2019_ports().map(address).collect();
+        let statuses = self.nodes.iter().filter_map(|(name, node)| Some((name, node.view().status?)));
+        self.shared.observed.publish(&self.state, &view.partitions, statuses);
         self.shared.catalog.publish(group.clone());
         Ok(group)
     }
@@ -324,6 +372,7 @@ impl Group {
 fn bootstrap_configuration(
     state: &GroupState,
     initial_members: &[NewMember],
+    restore: Option<Restore>,
 ) -> anyhow::Result<BootstrapConfiguration> {
     let spec = &state.manifest.spec;
     let configuration = BootstrapConfiguration::new(
@@ -332,5 +381,5 @@ fn bootstrap_configuration(
         &spec.limits(),
         SystemClock.wall_ms(),
     )?;
-    Ok(BootstrapConfiguration { accept_quorum: spec.protocol.accept_quorum, ..configuration })
+    Ok(BootstrapConfiguration { accept_quorum: spec.protocol.accept_quorum, restore, ..configuration })
 }

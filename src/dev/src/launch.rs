@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::process::{Child, ChildStdin};
 
+use super::backup;
 use super::log::{self, LogCopier};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState};
@@ -22,6 +23,7 @@ const WAL_SEGMENT_BYTES: u64 = 8 << 20;
 pub(crate) struct Launch {
     executable: PathBuf,
     arguments: Vec<OsString>,
+    backup_variables: Vec<(String, String)>,
     log: PathBuf,
     pid: PathBuf,
     /// Prefix of log lines on the terminal, if they are printed.
@@ -53,6 +55,12 @@ impl Launch {
             add("--etcd-listen", listen(node.ports.etcd).into());
             add("--etcd-keyspace", etcd.keyspace.clone().into());
             add("--etcd-history-hours", etcd.history_hours.to_string().into());
+            if let Some(interval) = etcd.progress_interval_ms {
+                add("--etcd-progress-interval-ms", interval.to_string().into());
+            }
+            if let Some(origins) = &etcd.allowed_origins {
+                add("--etcd-allowed-origins", origins.join(",").into());
+            }
             if let Some(dir) = &settings.etcd_tls_dir {
                 add("--etcd-tls-dir", dir.into());
             }
@@ -69,13 +77,14 @@ impl Launch {
         let (namespace, name) = &key;
         let label = settings.verbose.then(|| format!("{namespace}/{name} {}", node.name));
         let (log, pid) = (settings.node_log(&key, &node.name), settings.node_pid(&key, &node.name));
-        Self { executable: settings.executable.clone(), arguments, log, pid, label }
+        let backup_variables = backup::node_variables(settings, group);
+        Self { executable: settings.executable.clone(), arguments, backup_variables, log, pid, label }
     }
 
     /// Starts the process. It exits when this process ends, because its standard input closes. It has its own process
     /// group, so that Ctrl-C in the terminal reaches only the supervisor.
     pub(crate) fn start(&self) -> io::Result<Process> {
-        let mut child = Command::new(&self.executable)
+        let mut child = backup::command(&self.executable, &self.backup_variables)
             .args(&self.arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

@@ -98,14 +98,15 @@ impl Manifests {
     }
 }
 
-/// Returns a problem if the group needs a feature that is available only on Kubernetes.
+/// Returns a problem if the group needs a feature that is available only on Kubernetes, or if its nodes could not start.
 pub(crate) fn unsupported(group: &PartitionGroup) -> Option<Problem> {
     let needs_secret = group.spec.security.tls.tls_type == TlsType::Secret;
-    needs_secret.then(|| {
+    let of_tls = needs_secret.then(|| {
         let message = "`synod dev` has no Secrets and does not use TLS: use type PlainText, or Operator if the same \
                        file is applied to Kubernetes";
         Problem::new("spec.security.tls.type", message)
-    })
+    });
+    of_tls.or_else(|| synod_controller::backup::check(&group.spec))
 }
 
 /// Returns the group of a primitive.

@@ -128,7 +128,16 @@ impl Merged {
     ) -> Result<Vec<Problem>, StartError> {
         let key = key_of(group);
         if let Some(known) = self.state.group(&key) {
-            let problems = group.validate_update(&known.manifest);
+            let mut problems = group.validate_update(&known.manifest);
+            let conflict =
+                known.restore().zip(group.spec.backup_to_restore()).and_then(|(it, from)| it.conflict(from));
+            problems.extend(conflict.map(|conflict| Problem::new("spec.bootstrap.fromBackup", conflict)));
+            if known.manifest.spec.bootstrap.is_some()
+                && group.spec.bootstrap.is_none()
+                && known.restore().is_none()
+            {
+                problems.push(Problem::new("spec.bootstrap", synod_controller::backup::ABANDONED));
+            }
             if !problems.is_empty() {
                 let name = format!("group {}/{} already exists", key.0, key.1);
                 let problems = problems.into_iter().map(|problem| {

@@ -41,11 +41,19 @@ pub struct Arguments {
     #[arg(long, value_name = "MODE")]
     ports: Option<PortChoice>,
 
+    /// Port of the web console. If it is in use, or 0, the console takes a free port [default: see below].
+    #[arg(long, value_name = "PORT")]
+    console_port: Option<u16>,
+
     /// Directory with ca.crt, tls.crt and tls.key for the ports of etcd clients [default: no TLS].
     ///
     /// Client certificates are optional. They must be signed by ca.crt, and their common name is the etcd user.
     #[arg(long, value_name = "DIR")]
     etcd_tls_dir: Option<PathBuf>,
+
+    /// Directory with the Secrets that spec.backup and spec.bootstrap name: a directory for each, with a file for each entry.
+    #[arg(long, value_name = "DIR", default_value = "secrets")]
+    secrets_dir: PathBuf,
 
     /// Bring back a deleted group. `synod dev` prints the directory when it deletes a group.
     #[arg(long, value_name = "DIR")]
@@ -71,6 +79,7 @@ const EXAMPLES: &str = "\
 Ports:
   purpose                 standard     with --port-base B
   controller              5679         B + 1
+  web console             5676         B + 7  (or a free port)
   node N: clients         5678 + 10 N  B + 10 N
   node N: other nodes     5680 + 10 N  B + 10 N + 2
   node N: administrators  5681 + 10 N  B + 10 N + 3
@@ -107,7 +116,10 @@ pub(crate) struct Settings {
     pub(crate) listen: IpAddr,
     /// `None` if no option sets it.
     pub(crate) scheme: Option<Scheme>,
+    pub(crate) console_port: Option<u16>,
     pub(crate) etcd_tls_dir: Option<PathBuf>,
+    /// Absolute path.
+    pub(crate) secrets_dir: PathBuf,
     /// The directory of a deleted group to bring back.
     pub(crate) restore: Option<PathBuf>,
     pub(crate) verbose: bool,
@@ -117,8 +129,18 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn new(arguments: Arguments) -> anyhow::Result<Self> {
-        let Arguments { files, data_dir, listen, port_base, ports, etcd_tls_dir, restore, verbose } =
-            arguments;
+        let Arguments {
+            files,
+            data_dir,
+            listen,
+            port_base,
+            ports,
+            console_port,
+            etcd_tls_dir,
+            secrets_dir,
+            restore,
+            verbose,
+        } = arguments;
         if let Some(dir) = &etcd_tls_dir {
             synod_node::check_gateway_certificates(dir).map_err(|error| anyhow::anyhow!("{error}"))?;
         }
@@ -128,9 +150,21 @@ impl Settings {
         });
         let data_dir = std::path::absolute(&data_dir)
             .with_context(|| format!("invalid path of the data directory: \"{}\"", data_dir.display()))?;
+        let secrets_dir = std::path::absolute(secrets_dir).context("invalid path in --secrets-dir")?;
         let executable = std::env::current_exe().context("cannot find the path of this program")?;
         let scheme = port_base.map(Scheme::From).or(chosen);
-        Ok(Self { files, data_dir, listen, scheme, etcd_tls_dir, restore, verbose, executable })
+        Ok(Self {
+            files,
+            data_dir,
+            listen,
+            scheme,
+            console_port,
+            etcd_tls_dir,
+            secrets_dir,
+            restore,
+            verbose,
+            executable,
+        })
     }
 
     /// Returns the IP address that members and clients use for the nodes.

@@ -14,6 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context as _, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use synod_api::{Configuration, PartitionGroup};
+use synod_controller::backup::Restore;
 use synod_controller::membership::BootstrapConfiguration;
 use synod_controller::service::GroupKey;
 use synod_storage::disk::{RealDisk, replace_file};
@@ -98,6 +99,11 @@ pub(crate) fn key_of(group: &PartitionGroup) -> GroupKey {
 impl GroupState {
     pub(crate) fn key(&self) -> GroupKey {
         key_of(&self.manifest)
+    }
+
+    /// Returns what the group restores, once that is decided.
+    pub(crate) fn restore(&self) -> Option<&Restore> {
+        self.bootstrapped.values().find_map(|configuration| configuration.restore.as_ref())
     }
 
     /// Returns the partitions that serve Atomix clients of 2019, with their ports.
