@@ -48,6 +48,26 @@ pub(crate) fn entries() -> ProgressBar {
     display(None, "{human_pos} entries in {elapsed}")
 }
 
+/// Returns a display of one phase of a command, which passes a number of records.
+pub(crate) fn phase(name: &'static str, records: u64) -> ProgressBar {
+    display(Some(records), "{msg} {bar:30} {human_pos} of {human_len} records, {eta} left").with_message(name)
+}
+
+/// Awaits the future. Without a terminal for the display of its [`phase`], prints messages instead.
+pub(crate) async fn with_phase<T>(phase: &ProgressBar, future: impl Future<Output = T>) -> T {
+    if !phase.is_hidden() {
+        return future.await;
+    }
+    let total = phase.length().unwrap_or_default();
+    with_messages(async || format!("{}: {} of {total} records", phase.message(), phase.position()), future)
+        .await
+}
+
+/// Returns a display of the finished part of a task.
+pub(crate) fn parts(total: u64) -> ProgressBar {
+    display(Some(total), "{bar:30} {percent}% after {elapsed}")
+}
+
 fn display(total: Option<u64>, template: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
     let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new);

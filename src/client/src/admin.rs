@@ -5,12 +5,17 @@
 //!
 //! Most programs do not need this module: the operator and `synod dev` manage the members of a group.
 
+use futures::TryStreamExt as _;
+use futures::stream::BoxStream;
+use synod_proto::GRANT_METADATA;
 use synod_proto::admin::v1 as wire;
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_types::{FeatureLevel, LogIndex, MemberId, PartitionId};
+use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 
 use crate::connection::pool;
+use crate::connection::resolver::Grant;
 use crate::connection::trust::Trust;
 use crate::error::{Error, Result};
 
@@ -188,6 +193,36 @@ impl Admin {
         let request = wire::SnapshotRequest { group: group.to_owned(), partition: partition.get() };
         let done = self.client.clone().snapshot(request).await.map_err(failed)?.into_inner();
         Ok(LogIndex(done.log_index))
+    }
+
+    /// Uploads a new base of a partition to its backup. Returns when the base is stored.
+    ///
+    /// # Errors
+    /// As [`Admin::status`].
+    pub async fn create_backup(&self, replica: ReplicaName<'_>) -> Result<wire::CreateBackupResponse> {
+        let ReplicaName { group, partition } = replica;
+        let request = wire::CreateBackupRequest { group: group.to_owned(), partition: partition.get() };
+        Ok(self.client.clone().create_backup(request).await.map_err(failed)?.into_inner())
+    }
+
+    /// Returns the objects of a backup of a partition, in parts: a base, then all changes until the stream is dropped.
+    /// If the group requires grants, `grant` must allow reading all applications.
+    ///
+    /// # Errors
+    /// As [`Admin::status`].
+    pub async fn export_backup(
+        &self,
+        replica: ReplicaName<'_>,
+        grant: Option<&Grant>,
+    ) -> Result<BoxStream<'static, Result<wire::ExportBackupResponse>>> {
+        let ReplicaName { group, partition } = replica;
+        let request = wire::ExportBackupRequest { group: group.to_owned(), partition: partition.get() };
+        let mut request = tonic::Request::new(request);
+        if let Some(grant) = grant {
+            request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&grant.signed));
+        }
+        let parts = self.client.clone().export_backup(request).await.map_err(failed)?.into_inner();
+        Ok(Box::pin(parts.map_err(failed)))
     }
 }
 

@@ -31,7 +31,8 @@ const LOCAL: [&str; 4] = ["dev", "node", "operator", "completion"];
 const OWN_OPTIONS: [&str; 3] = ["--context", "--kubeconfig", "--operator-namespace"];
 
 /// Variables that describe another controller than that of the cluster.
-const OTHER_CONTROLLER: [&str; 3] = ["SYNOD_CONTROLLER", "SYNOD_CONTROLLER_CA", "SYNOD_CA"];
+const OTHER_CONTROLLER: [&str; 5] =
+    ["SYNOD_CONTROLLER", "SYNOD_CONTROLLER_CA", "SYNOD_CA", "SYNOD_ADDRESSES", "SYNOD_CONFIG"];
 
 /// Use primitives and inspect groups in a Kubernetes cluster.
 ///
@@ -118,6 +119,27 @@ fn own_options_first(mut words: impl Iterator<Item = OsString>) -> Vec<OsString>
 /// Returns whether this process, or one of its parents, was started by the plugin.
 pub(crate) fn has_cluster() -> bool {
     Cluster::of_this_process().is_some()
+}
+
+/// Creates an object in the cluster of the plugin. Fails if it exists.
+pub(crate) async fn create(manifest: &str) -> Result<(), Failure> {
+    let cluster =
+        Cluster::of_this_process().ok_or_else(|| Failure::new(Exit::FAULT, "no cluster is selected"))?;
+    match cluster.run(&["create", "--filename=-"], manifest.as_bytes()).await {
+        Err(failure) if failure.message.contains("AlreadyExists") => {
+            Err(Failure { exit: Exit::CONDITION, ..failure })
+        }
+        created => created.map(drop),
+    }
+}
+
+/// Returns a field of a group in the cluster of the plugin, or an empty string if it is missing. `path` is a JSONPath.
+pub(crate) async fn group_field(namespace: &str, name: &str, path: &str) -> Result<String, Failure> {
+    let cluster =
+        Cluster::of_this_process().ok_or_else(|| Failure::new(Exit::FAULT, "no cluster is selected"))?;
+    let (group, output) =
+        (format!("partitiongroups.synod.dev/{name}"), format!("--output=jsonpath={{{path}}}"));
+    cluster.run(&["get", &group, "--namespace", namespace, &output], &[]).await
 }
 
 /// Directs a client to the cluster of the plugin, if there is one.

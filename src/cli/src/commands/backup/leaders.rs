@@ -1,0 +1,92 @@
+//! Calls to the leaders of all partitions of a group.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use synod_client::admin::{Admin, ReplicaName};
+use synod_client::controller::{Controller, Group};
+use synod_client::resolver::Grant;
+use synod_client::{ErrorCode, PartitionId, Trust};
+use tokio::time::{Instant, sleep};
+
+use crate::exit::{Exit, Failure};
+use crate::target::Target;
+
+/// Time to wait before a leader is looked up again.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// Maximum number of concurrent calls.
+const CONCURRENCY: usize = 8;
+
+/// The leaders of a group.
+pub(super) struct Leaders<'a> {
+    target: &'a Target,
+    group: Group,
+    trust: Trust,
+    /// As "namespace/name".
+    pub(super) name: String,
+}
+
+impl<'a> Leaders<'a> {
+    pub(super) async fn of(target: &'a Target) -> Result<Self, Failure> {
+        let (group, trust) = target.administer().await?;
+        Ok(Self { target, name: format!("{}/{}", group.namespace, group.name), group, trust })
+    }
+
+    pub(super) fn partitions(&self) -> u32 {
+        u32::try_from(self.group.partitions.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the permissions of the user for the data, if the group checks them.
+    pub(super) async fn grant(&self) -> Result<Option<Grant>, Failure> {
+        let Group { namespace, name, requires_grant, .. } = &self.group;
+        let grant =
+            async |controller: &Controller, _: &str| controller.grant(namespace, name, Vec::new()).await;
+        if *requires_grant { self.target.query(grant).await } else { Ok(None) }
+    }
+
+    /// Returns the results in the order of the partitions.
+    pub(super) async fn call<T>(
+        &self,
+        call: impl AsyncFn(&Admin, ReplicaName<'_>) -> synod_client::Result<T>,
+    ) -> Result<Vec<T>, Failure> {
+        let calls = (0..self.partitions()).map(|partition| self.call_one(partition, &call));
+        stream::iter(calls).buffered(CONCURRENCY).try_collect().await
+    }
+
+    /// After a leader change, calls the new leader, until the request timeout has passed since the first failure.
+    async fn call_one<T>(
+        &self,
+        partition: u32,
+        call: &impl AsyncFn(&Admin, ReplicaName<'_>) -> synod_client::Result<T>,
+    ) -> Result<T, Failure> {
+        let replica = ReplicaName { group: &self.name, partition: PartitionId(partition) };
+        let in_partition =
+            |it: Failure| Failure { message: format!("partition {partition}: {}", it.message), ..it };
+        let (mut endpoint, mut deadline) = (leader(&self.group, partition), None);
+        loop {
+            let failure = match &endpoint {
+                Some(endpoint) => match call(&Admin::with_trust(&self.trust, endpoint)?, replica).await {
+                    Ok(response) => return Ok(response),
+                    Err(error) if matches!(error.code(), ErrorCode::NotLeader | ErrorCode::Unavailable) => {
+                        error.into()
+                    }
+                    Err(error) => return Err(in_partition(error.into())),
+                },
+                None => Failure::new(Exit::UNAVAILABLE, "there is no leader").hint("see `synod status`"),
+            };
+            if Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + self.target.timeout()) {
+                return Err(in_partition(failure));
+            }
+            sleep(INTERVAL).await;
+            endpoint = leader(&self.target.describe().await?, partition);
+        }
+    }
+}
+
+/// The address at which the leader of a partition serves administrators.
+fn leader(group: &Group, partition: u32) -> Option<String> {
+    let partition = group.partitions.iter().find(|it| it.id == partition)?;
+    let leader = partition.members.iter().find(|member| member.id == partition.leader && member.id != 0)?;
+    Some(leader.admin_endpoint.clone())
+}

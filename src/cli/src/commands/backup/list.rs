@@ -1,0 +1,156 @@
+//! `synod backup list`.
+
+use indicatif::HumanBytes;
+use serde::Serialize;
+use synod_backup::{BackupWindow, Repository, Summary, common_windows, format_time};
+use synod_client::ErrorCode;
+use synod_client::admin::Role;
+
+use super::blocking;
+use super::leaders::Leaders;
+use super::source::{FROM, Secrets};
+use crate::exit::Failure;
+use crate::output::{Printing, Row};
+use crate::target::Target;
+
+#[derive(clap::Args)]
+pub(super) struct Arguments {
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "SYNOD_BACKUP_URL",
+        hide_env_values = true,
+        help = format!("{FROM} [default: the backup of the group, as its leaders report it]")
+    )]
+    from: Option<String>,
+
+    #[command(flatten)]
+    secrets: Secrets,
+}
+
+/// A backup, for output. Leaders do not report the fields that only a store has.
+#[derive(Serialize)]
+struct Backup {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    group: String,
+    partitions: u32,
+    /// Between two windows is a gap.
+    windows: Vec<Window>,
+    last_base: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encrypted: Option<bool>,
+    verified: Option<String>,
+    verification_problem: Option<String>,
+    problem: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Window {
+    from: String,
+    until: String,
+}
+
+fn windows(windows: &[BackupWindow]) -> Vec<Window> {
+    windows
+        .iter()
+        .map(|it| Window { from: format_time(it.from_ms), until: format_time(it.until_ms) })
+        .collect()
+}
+
+fn time(ms: u64) -> Option<String> {
+    (ms > 0).then(|| format_time(ms))
+}
+
+impl From<Summary> for Backup {
+    fn from(summary: Summary) -> Self {
+        Self {
+            id: Some(summary.id),
+            group: summary.group,
+            partitions: summary.partitions,
+            windows: windows(&summary.windows),
+            last_base: time(summary.last_base_ms),
+            bytes: Some(summary.bytes),
+            encrypted: Some(summary.is_encrypted),
+            verified: time(summary.verified_ms),
+            verification_problem: summary.verification_problem,
+            problem: summary.problem,
+        }
+    }
+}
+
+/// A window of a backup, or a backup that has none.
+#[derive(Serialize)]
+struct WindowRow<'a>(&'a Backup, Option<&'a Window>);
+
+impl Row for WindowRow<'_> {
+    const HEADERS: &'static [&'static str] = &["GROUP", "ID", "FROM", "UNTIL", "SIZE", "VERIFIED", "PROBLEM"];
+
+    fn cells(&self) -> Vec<String> {
+        let Self(backup, window) = self;
+        let verified =
+            backup.verification_problem.as_ref().map(|_| "failed".to_owned()).or(backup.verified.clone());
+        let cells = [
+            Some(backup.group.clone()),
+            backup.id.clone(),
+            window.map(|window| window.from.clone()),
+            window.map(|window| window.until.clone()),
+            backup.bytes.map(|bytes| HumanBytes(bytes).to_string()),
+            verified,
+        ];
+        let problem = backup.problem.clone().or(backup.verification_problem.clone()).unwrap_or_default();
+        cells.into_iter().map(|cell| cell.unwrap_or_else(|| "-".to_owned())).chain([problem]).collect()
+    }
+}
+
+impl Arguments {
+    pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
+        let backups = match self.from.map(|url| self.secrets.location(&url)) {
+            Some(location) => {
+                let summaries = blocking(move || Repository::open(&location)?.list()).await?;
+                summaries.into_iter().map(Backup::from).collect()
+            }
+            None => vec![of_group(target).await?],
+        };
+        let mut rows = Vec::new();
+        for backup in &backups {
+            rows.extend(backup.windows.iter().map(|window| WindowRow(backup, Some(window))));
+            rows.extend(backup.windows.is_empty().then_some(WindowRow(backup, None)));
+        }
+        printing.printer().table(&backups, &rows)
+    }
+}
+
+async fn of_group(target: &Target) -> Result<Backup, Failure> {
+    let leaders = Leaders::of(target).await?;
+    let statuses = leaders.call(async |admin, name| {
+        let status = tokio::time::timeout(target.timeout(), admin.status()).await;
+        let status = status
+            .map_err(|_| synod_types::Error::new(ErrorCode::Timeout, "the leader does not respond"))??;
+        let mut replicas = status.replicas.into_iter().filter(|it| it.role() == Role::Leader);
+        let leader = replicas.find(|it| it.group == name.group && it.partition == name.partition.get());
+        Ok(leader
+            .ok_or_else(|| synod_types::Error::new(ErrorCode::NotLeader, "the leader has changed"))?
+            .backup)
+    });
+    let Some(statuses) = statuses.await?.into_iter().collect::<Option<Vec<_>>>() else {
+        let message = format!("group {} has no continuous backup", leaders.name);
+        return Err(Failure::not_found(message).hint("set spec.backup, or list a store with --from"));
+    };
+    let verified = statuses.iter().max_by_key(|it| it.verified_ms).cloned().unwrap_or_default();
+    let mut problems = statuses.iter().enumerate().filter(|(_, it)| !it.problem.is_empty());
+    Ok(Backup {
+        id: None,
+        partitions: leaders.partitions(),
+        group: leaders.name,
+        windows: windows(&common_windows(&statuses.iter().map(|it| it.windows.clone()).collect::<Vec<_>>())),
+        last_base: statuses.iter().map(|it| it.last_base_ms).min().and_then(time),
+        bytes: None,
+        encrypted: None,
+        verified: time(verified.verified_ms),
+        verification_problem: Some(verified.verification_problem).filter(|problem| !problem.is_empty()),
+        problem: problems.next().map(|(partition, it)| format!("partition {partition}: {}", it.problem)),
+    })
+}

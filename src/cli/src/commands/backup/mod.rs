@@ -1,0 +1,91 @@
+//! `synod backup`.
+
+mod create;
+mod leaders;
+mod list;
+mod restore;
+mod source;
+mod verify;
+
+use indicatif::ProgressBar;
+use synod_backup::Progress;
+
+use crate::exit::{Exit, Failure};
+use crate::output::Printing;
+use crate::progress;
+use crate::target::Target;
+
+/// Create, list, verify and restore backups.
+///
+/// A group with spec.backup uploads all its writes, so that it can be restored to any time in a window. Every group can
+/// be saved to a file.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    printing: Printing,
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(clap::Subcommand)]
+enum Verb {
+    /// Upload a new base to the destination in spec.backup, or save the group to one file.
+    Create(create::Arguments),
+    /// List the backups in a store, or that of the group, with the times to which they can be restored.
+    List(list::Arguments),
+    /// Restore a backup in memory, and compare it with the hashes of the original state.
+    ///
+    /// This needs no running group, and as much memory as one replica. The group reports the result in its status.
+    Verify(verify::Arguments),
+    /// Create a new group from a backup, and wait until it is ready.
+    ///
+    /// The nodes of the new group read the backup, with the Secrets that are named like the directories in --credentials and
+    /// --keys. For other settings of the group, use --dry-run and edit the manifest. On Kubernetes, run this with `kubectl synod`.
+    Restore(restore::Arguments),
+}
+
+impl Arguments {
+    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+        let Self { target, printing, verb } = self;
+        match verb {
+            Verb::Create(arguments) => arguments.run(&target, printing).await,
+            Verb::List(arguments) => arguments.run(&target, printing).await,
+            Verb::Verify(arguments) => arguments.run(printing).await,
+            Verb::Restore(arguments) => arguments.run(target, printing).await,
+        }?;
+        Ok(Exit::SUCCESS)
+    }
+}
+
+fn failure(error: synod_types::Error) -> Failure {
+    // The hints of the client are about requests to a group.
+    Failure { hint: None, ..synod_client::Error::from(error).into() }
+}
+
+/// Runs a call of the backup library, which blocks its thread.
+async fn blocking<T: Send + 'static>(
+    call: impl FnOnce() -> Result<T, synod_types::Error> + Send + 'static,
+) -> Result<T, Failure> {
+    let joined = tokio::task::spawn_blocking(call).await;
+    joined.map_err(|error| Failure::new(Exit::FAULT, error.to_string()))?.map_err(failure)
+}
+
+/// Returns a function that displays progress. The display disappears when the function is dropped.
+fn progress_display() -> impl FnMut(Progress) {
+    let mut bar: Option<ProgressBar> = None;
+    move |progress| {
+        let bar = bar.get_or_insert_with(|| progress::bytes(Some(progress.total_bytes)));
+        bar.set_length(progress.total_bytes);
+        bar.set_position(progress.done_bytes);
+    }
+}
+
+/// Returns a temporary directory in `parent`.
+fn scratch_in(parent: &std::path::Path) -> Result<tempfile::TempDir, Failure> {
+    tempfile::Builder::new().prefix(".synod-").tempdir_in(parent).map_err(|error| {
+        let message = format!("cannot write in \"{}\": {}", parent.display(), error.kind());
+        Failure::new(Exit::FAULT, message)
+    })
+}
