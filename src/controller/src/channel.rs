@@ -38,7 +38,7 @@ pub struct NodeTls {
 ///
 /// # Errors
 /// [`ErrorCode::Invalid`] if the address or a certificate is invalid.
-pub(crate) fn endpoint(address: &str, tls: Option<&NodeTls>) -> Result<Endpoint, Error> {
+pub fn endpoint(address: &str, tls: Option<&NodeTls>) -> Result<Endpoint, Error> {
     let invalid = |error: tonic::transport::Error| {
         Error::new(
             ErrorCode::Invalid,

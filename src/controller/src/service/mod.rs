@@ -43,7 +43,7 @@ pub use describe::{GroupView, PartitionView};
 pub use directory::Directory;
 pub use grpc::ControllerService;
 pub use options::options_of;
-pub use primitives::{PrimitiveKey, create_primitive, delete_primitive};
+pub use primitives::{PrimitiveKey, create_primitive, delete_primitive, first_primitives};
 pub use server::{grpc_server, serve};
 
 pub use crate::channel::ClientCertificate;

@@ -102,7 +102,7 @@ pub async fn delete_primitive<D: Directory>(
 ) -> Result<(), Error> {
     let group_client = GroupClient::new(directory, group).await?;
     let (name_owner, others) = group_client.partitions_of(primitive)?;
-    let found = group_client.describe(&primitive.application).await?;
+    let (found, _) = group_client.describe(&primitive.application, usize::MAX).await?;
     if !found.iter().any(|(_, description)| is(description, primitive)) {
         let message = format!(
             "{} \"{}\" not found in application \"{}\"",
@@ -125,7 +125,7 @@ pub(super) async fn list_primitives<D: Directory>(
 ) -> Result<Vec<Primitive>, Error> {
     let group_client = GroupClient::new(directory, group).await?;
     let mut found: Vec<Primitive> = Vec::new();
-    let mut descriptions = group_client.describe(application).await?;
+    let (mut descriptions, _) = group_client.describe(application, usize::MAX).await?;
     descriptions.sort_by(|(a_partition, a), (b_partition, b)| {
         let order = |it: &Description| (it.application.clone(), it.name.clone(), it.kind);
         order(a).cmp(&order(b)).then(a_partition.cmp(b_partition))
@@ -150,6 +150,25 @@ pub(super) async fn list_primitives<D: Directory>(
         }
     }
     Ok(found)
+}
+
+/// Lists about `max` primitives of an application, or of all applications if `application` is empty, in no order. Also
+/// returns whether these are all. A primitive on several partitions can be listed several times.
+///
+/// # Errors
+/// - [`ErrorCode::NotFound`] if the group does not exist.
+/// - The error of a partition that is not available.
+pub async fn first_primitives<D: Directory>(
+    directory: &D,
+    group: &GroupKey,
+    application: &str,
+    max: usize,
+) -> Result<(Vec<PrimitiveKey>, bool), Error> {
+    let (found, is_complete) = GroupClient::new(directory, group).await?.describe(application, max).await?;
+    let keys = found.into_iter().filter_map(|(_, Description { application, kind, name, .. })| {
+        Some(PrimitiveKey { application, kind: PrimitiveKind::from_number(kind)?, name })
+    });
+    Ok((keys.collect(), is_complete))
 }
 
 fn is(description: &Description, primitive: &PrimitiveKey) -> bool {
@@ -202,8 +221,14 @@ impl GroupClient {
         decoded(self.call(partition, request::Body::Propose(propose)).await?)
     }
 
-    /// Lists the primitives on each partition.
-    async fn describe(&self, application: &str) -> Result<Vec<(PartitionId, Description)>, Error> {
+    /// Lists the primitives on each partition, and returns whether these are all. A partition reads no further page when it
+    /// has its share of `max`.
+    async fn describe(
+        &self,
+        application: &str,
+        max: usize,
+    ) -> Result<(Vec<(PartitionId, Description)>, bool), Error> {
+        let share = max / self.slots.partitions().max(1) as usize;
         let on_each = (0..self.slots.partitions()).map(PartitionId).map(|partition| async move {
             let (mut primitives, mut page) = (Vec::new(), 0);
             loop {
@@ -214,13 +239,16 @@ impl GroupClient {
                 let response = self.call(partition, request::Body::Query(body)).await?;
                 let response: DescribeResponse = decoded(response)?;
                 primitives.extend(response.primitives.into_iter().map(|found| (partition, found)));
-                if response.next_page <= page {
-                    return Ok::<_, Error>(primitives);
+                let is_complete = response.next_page <= page;
+                if is_complete || primitives.len() >= share {
+                    return Ok::<_, Error>((primitives, is_complete));
                 }
                 page = response.next_page;
             }
         });
-        Ok(try_join_all(on_each).await?.into_iter().flatten().collect())
+        let found = try_join_all(on_each).await?;
+        let is_complete = found.iter().all(|(_, is_complete)| *is_complete);
+        Ok((found.into_iter().flat_map(|(primitives, _)| primitives).collect(), is_complete))
     }
 
     /// Sends a request to the leader of a partition. Retries and follows leader changes until there is a result or

@@ -1,0 +1,72 @@
+//! The list of groups, their status and their metrics.
+
+use std::time::Duration;
+
+use serde_json::json;
+use synod_node::ClientAccess;
+use tokio::time::{interval, timeout};
+
+use super::fixture::{ORDERS, PATIENCE, Served, resource};
+
+const READY: [&str; 3] = ["Ready", "True", "Reconciled"];
+
+#[tokio::test]
+async fn list_of_1000_groups_has_pages_with_the_problems_first() {
+    let mut groups: Vec<_> =
+        (0..996).map(|number| resource("a", &format!("g{number:03}"), &[READY])).collect();
+    groups.extend([
+        resource("z", "new", &[]),
+        resource("z", "rolling", &[["Ready", "False", "Rolling"], ["Degraded", "True", "Rolling"]]),
+        resource("z", "unsaved", &[READY, ["BackedUp", "False", "UploadFailed"]]),
+        resource("z", "stopped", &[["Ready", "False", "NoQuorum"], ["QuorumLost", "True", "NoQuorum"]]),
+    ]);
+    let served = Served::of(groups).await;
+    let names = async |route| {
+        let page = served.get("admin", route).await;
+        page["groups"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it["name"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
+    };
+    let first = names("groups").await;
+    assert_eq!(first.len(), 50);
+    assert_eq!(first[..5], ["stopped", "unsaved", "new", "rolling", "g000"]);
+    assert_eq!(names("groups?offset=999").await, ["g995"]);
+    assert_eq!(names("groups?filter=Z/RO").await, ["rolling"]);
+    let counts = json!({"unavailable": 1, "warning": 1, "changing": 2, "ready": 996});
+    assert_eq!(served.get("admin", "groups").await["counts"], counts);
+}
+
+#[tokio::test]
+async fn group_has_its_whole_status() {
+    let group = resource("shop", "orders", &[READY]);
+    let served = Served::of(vec![group.clone()]).await;
+    assert_eq!(served.get("viewer", &format!("group?{ORDERS}")).await["status"], json!(group.status));
+    assert_eq!(served.error("viewer", "group?namespace=shop&group=other").await.0, 404);
+}
+
+#[tokio::test]
+async fn metrics_show_the_writes_to_a_node() {
+    let served = Served::with_node(ClientAccess::Restricted).await;
+    let measured = async {
+        let mut ticks = interval(Duration::from_millis(50));
+        loop {
+            ticks.tick().await;
+            served.put("cart", "alice", b"1").await;
+            let metrics = served.get("viewer", &format!("metrics?{ORDERS}")).await;
+            if metrics["points"].as_array().unwrap().last().is_some_and(|point| point["syncTail"].is_number())
+            {
+                return metrics;
+            }
+        }
+    };
+    let metrics = timeout(PATIENCE, measured).await.unwrap();
+    let (point, size) = (metrics["points"].as_array().unwrap().last().unwrap(), &metrics["sizes"]["0"]);
+    for value in
+        [&point["requests"], &point["commitMedian"], &point["syncTail"], &size["bytes"], &size["limit"]]
+    {
+        assert!(value.as_f64().is_some_and(|value| value > 0.0), "{metrics}");
+    }
+}

@@ -1,0 +1,318 @@
+// Uses the console of a real `synod dev` in headless Chromium.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { chromium } from "playwright-core";
+import { Dev, stop } from "./dev.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+/** Keep the browser off the network. */
+const FLAGS = [
+  "--disable-gpu",
+  "--disable-quic",
+  "--no-first-run",
+  "--disable-background-networking",
+  "--disable-component-update",
+  "--disable-sync",
+];
+
+const MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>';
+
+const dev = new Dev();
+/** @type {import("playwright-core").Browser | undefined} */
+let browser;
+
+before(async () => {
+  browser = await chromium.launch({ executablePath: process.env["CHROMIUM"], args: FLAGS });
+  await dev.start((directory) => ({
+    sample: { partitions: 3, replicas: 3, backup: { destination: { url: `file://${directory}/backups` } } },
+    empty: { partitions: 8, replicas: 1 },
+  }));
+});
+
+after(async () => {
+  await browser?.close();
+  await dev.stop();
+});
+
+/**
+ * A test with a tab of its own. It also fails after an exception in the page, a violation of the content security policy, or a
+ * request to another origin.
+ * @param {string} name
+ * @param {(page: Page) => Promise<void>} body
+ * @returns {void}
+ */
+function inTab(name, body) {
+  test(name, async () => {
+    assert.ok(browser);
+    const page = await browser.newPage({ baseURL: dev.url });
+    page.setDefaultTimeout(60_000);
+    /** @type {string[]} */
+    const problems = [];
+    page.on("pageerror", (error) => problems.push(error.message));
+    page.on(
+      "console",
+      (message) => /Content Security Policy|Trusted/.test(message.text()) && problems.push(message.text()),
+    );
+    page.on("request", (request) => request.url().startsWith(`${dev.url}/`) || problems.push(request.url()));
+    try {
+      await body(page);
+    } finally {
+      const directory = process.env["SYNOD_SCREENSHOTS"];
+      if (directory)
+        await page.screenshot({ path: join(directory, `${name.replace(/\W+/g, "-")}.png`), fullPage: true });
+      await page.close();
+    }
+    assert.deepEqual(problems, []);
+  });
+}
+
+/**
+ * @param {Page} page
+ * @param {string} kind
+ * @param {string} name
+ * @returns {Promise<unknown>}
+ */
+function open(page, kind, name) {
+  return page.goto(`/#/default/sample/primitive?${new URLSearchParams({ kind, name }).toString()}`);
+}
+
+/**
+ * Waits until a part of the page has a text.
+ * @param {Page} page
+ * @param {string} label The name of the part.
+ * @param {string | RegExp} text
+ * @returns {Promise<void>}
+ */
+function shows(page, label, text) {
+  return page.getByLabel(label, { exact: true }).filter({ hasText: text }).waitFor();
+}
+
+/**
+ * Waits until a figure has a value.
+ * @param {Page} page
+ * @param {string} label
+ * @param {string} value
+ * @returns {Promise<void>}
+ */
+function figure(page, label, value) {
+  return page.locator(".facts > div", { hasText: new RegExp(`^${label}${value}$`) }).waitFor();
+}
+
+inTab("keyboard leads from the list to a partition", async (page) => {
+  await page.goto("/");
+  await figure(page, "Ready", "2");
+  await page.keyboard.press("/");
+  await page.keyboard.type("emp");
+  await figure(page, "Ready", "1");
+  for (const key of ["Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+  await shows(page, "Partitions", "Partition 0");
+  for (const key of ["Tab", "Tab", "Tab", "End", "ArrowLeft"]) await page.keyboard.press(key);
+  await shows(page, "Partitions", "Partition 6");
+  await page.waitForResponse(/api\/metrics/);
+  assert.match((await page.locator(":focus").getAttribute("aria-label")) ?? "", /^Partition 6: serving/);
+  await page.getByRole("link", { name: "Primitives" }).click();
+  await page.getByText("No primitives yet").waitFor();
+});
+
+inTab("overview shows the leaders and the latency of writes", async (page) => {
+  await page.goto("/#/default/sample");
+  await figure(page, "Ready replicas", "9 / 9");
+  assert.equal(await page.locator(".partition .leader").count(), 3);
+  const latency = page.locator("figure", { hasText: /Commit latency.*median[\d.,]+ m?s/ });
+  while (!(await latency.isVisible())) await dev.run("counter increment hits");
+});
+
+inTab("search has pages and follows changes", async (page) => {
+  await dev.import(
+    "map",
+    "users",
+    Array.from({ length: 60 }, (_, at) => ({ key: `user/${100 + at}`, value: "active" })),
+  );
+  await page.goto("/#/default/sample/primitives");
+  await page.getByRole("link", { name: "users" }).click();
+  await figure(page, "Entries", "60");
+  await page.getByRole("button", { name: "Next" }).click();
+  await shows(page, "Entries", /Versionuser\/125/);
+  await page.getByLabel("Keys that start with").fill("user/15");
+  await shows(page, "Entries", /Versionuser\/150/);
+  assert.equal(await page.locator("tbody tr").count(), 10);
+  await shows(page, "Live changes", "Live");
+  await dev.run("map put users other ignored");
+  await dev.run("map put users user/151 locked");
+  await shows(page, "Live changes", /updated.*user\/151locked/);
+  await shows(page, "Entries", "user/151locked");
+  assert.equal(await page.locator(".changes li").count(), 1);
+  await dev.import(
+    "map",
+    "users",
+    Array.from({ length: 2000 }, (_, at) => ({ key: `user/15-${at}`, value: "" })),
+  );
+  await shows(page, "Live changes", "Too many changes");
+});
+
+inTab("markup and binary values are shown as text", async (page) => {
+  await dev.run("map put", MARKUP, "a\u202e\u{e0041}", "1");
+  await open(page, "map", MARKUP);
+  await shows(page, "Live changes", "Live");
+  await dev.run("map put", MARKUP, MARKUP, MARKUP);
+  await shows(page, "Live changes", MARKUP + MARKUP);
+  await shows(page, "Entries", MARKUP + MARKUP);
+  await shows(page, "Entries", "a\\u{202e}\\u{e0041}");
+  assert.equal(await page.locator("main img, main script").count(), 0);
+
+  await dev.import("keyspace", "binary", [
+    { keyBase64: "/wA=", valueBase64: Buffer.alloc(70_000, "\0PNG").toString("base64") },
+  ]);
+  await open(page, "keyspace", "binary");
+  await page.getByRole("button", { name: "hex ff 00" }).click();
+  await shows(page, "Key", /0010 {2}00 50 4e 47 .*·PNG.*The first 64 KiB of 68.4 KiB/s);
+});
+
+inTab("lock shows its holder and its waiter", async (page) => {
+  await open(page, "lock", "deploy");
+  await shows(page, "Holders", "No holder");
+  const first = dev.background("lock run deploy --metadata first -- sleep 600");
+  await shows(page, "Holders", "firstexclusive");
+  dev.background("lock run deploy --metadata second -- sleep 600");
+  await shows(page, "Waiters", "1second");
+  await stop(first);
+  await shows(page, "Holders", "secondexclusive");
+});
+
+inTab("queue and stream show backlogs and dead letters", async (page) => {
+  await dev.run("queue push jobs broken");
+  await dev.run("queue run jobs --max-deliveries 1 --until-empty -- false");
+  await dev.run("queue push jobs resize encode");
+  await open(page, "queue", "jobs");
+  await figure(page, "Backlog", "2");
+  await shows(page, "Dead letters", "broken");
+
+  await dev.run("stream publish orders orders.eu damaged");
+  await dev.run("stream create-consumer orders billing --max-deliveries 1");
+  await dev.run("stream run orders billing --until-empty -- false");
+  await dev.run("stream publish orders orders.us book");
+  await open(page, "stream", "orders");
+  const cells = page.getByRole("row", { name: "billing" }).getByRole("cell");
+  await cells.getByRole("button").click();
+  await shows(page, "Dead letters", "orders.eudamaged");
+  assert.deepEqual((await cells.allTextContents()).slice(1), ["1", "0", "0", "3", "1"]);
+});
+
+inTab("every other type shows its content", async (page) => {
+  dev.background("election run scheduler --candidate worker-1 -- sleep 600");
+  dev.background("semaphore run uploads --limit 3 --metadata uploader -- sleep 600");
+  /** @type {[string, string, string | undefined, string][]} */
+  const cases = [
+    ["counter", "stock", "set stock 9007199254740993", "9,007,199,254,740,993"],
+    ["value", "motd", "set motd hello", "hello"],
+    ["set", "online", "add online alice", "alice"],
+    ["list", "steps", "append steps build", "build"],
+    ["indexed-map", "releases", "append releases v1 stable", "stable"],
+    ["objects", "files", "put files report groups.yaml", "report"],
+    ["bloom", "seen", "add seen a b", "Items2"],
+    ["hyperloglog", "visitors", "add visitors a b", "estimated2"],
+    ["top-k", "searches", "add searches rust rust", "rust2"],
+    ["t-digest", "latency", "add latency 10 500", "Maximum500"],
+    ["election", "scheduler", undefined, "Leaderworker-1"],
+    ["semaphore", "uploads", undefined, "uploader1"],
+    ["hash", "profiles", "set profiles alice city=Oslo", "cityOslo"],
+    ["multimap", "teams", "add teams alice bob", "bob"],
+  ];
+  for (const [kind, name, write, expected] of cases) {
+    if (write) await dev.run(`${kind} ${write}`);
+    await open(page, kind, name);
+    await page.getByRole("heading", { name }).waitFor();
+    if (kind === "hash" || kind === "multimap") await page.getByRole("button", { name: "alice" }).click();
+    await page.locator(".region, dialog", { hasText: expected }).waitFor();
+    await shows(page, "Live changes", "Live");
+  }
+});
+
+inTab("invalid parameter is named", async (page) => {
+  await page.goto("/#/Default/sample");
+  await page.getByText('invalid parameter "namespace"').waitFor();
+  await open(page, "constructor", "users");
+  await page.getByText('invalid parameter "kind"').waitFor();
+});
+
+inTab("pages fit a small screen and follow the theme", async (page) => {
+  await page.setViewportSize({ width: 360, height: 700 });
+  await page.emulateMedia({ colorScheme: "dark" });
+  await dev.run("map put long", "k".repeat(300), "v".repeat(300));
+  for (const path of ["", "default/sample/primitive?kind=map&name=long", "default/empty", "default/sample"]) {
+    await page.goto("about:blank");
+    await page.goto(`/#/${path}`);
+    await page.locator(".facts").waitFor();
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360, path);
+  }
+  const background = () => page.evaluate(() => getComputedStyle(document.documentElement).backgroundColor);
+  const dark = await background();
+  await page.getByRole("button", { name: "Theme: auto" }).click();
+  assert.notEqual(await background(), dark);
+  await page.getByRole("button", { name: "Theme: light" }).click();
+  assert.equal(await background(), dark);
+});
+
+inTab("token is asked for and sent as a header", async (page) => {
+  // `synod dev` needs no token. The Rust tests check which tokens the server accepts.
+  await page.route("**/api/**", (route) =>
+    route.request().headers()["authorization"] === "Bearer good"
+      ? route.continue()
+      : route.fulfill({ status: 401, json: { error: { code: "UNAUTHENTICATED", message: "no token" } } }),
+  );
+  await page.goto("/#/default/sample");
+  await page.getByLabel("Token").fill("bad");
+  await page.keyboard.press("Enter");
+  await page.getByText("The token is invalid").waitFor();
+  await page.getByLabel("Token").fill("good");
+  await page.keyboard.press("Enter");
+  await figure(page, "Ready replicas", "9 / 9");
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByLabel("Token").waitFor();
+  assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+});
+
+inTab("overview shows the backup window", async (page) => {
+  await page.goto("/#/default/sample");
+  await shows(page, "Backup", /Restorable from\d{4}-.*Restorable until\d{4}-.*Last base.*ago.*Verificationnever/);
+  await shows(page, "Conditions", /BackedUp.*TrueCurrent/);
+  await page.goto("/#/default/empty");
+  await shows(page, "Backup", "No backup");
+});
+
+inTab("backup window shows its gap and a failed verification", async (page) => {
+  /** @type {(day: number) => string} */
+  const january = (day) => `2026-01-0${day}T00:00:00Z`;
+  const backup = {
+    restorableFrom: january(1),
+    restorableUntil: january(8),
+    gaps: [{ from: january(2), until: january(3) }],
+    lastVerification: { time: january(7), succeeded: false, message: "wrong hash" },
+  };
+  await page.route("**/api/group?*", async (route) => {
+    /** @type {unknown} */
+    const real = await (await route.fetch()).json();
+    const group = /** @type {{status: object}} */ (real);
+    await route.fulfill({ json: { ...group, status: { ...group.status, backup } } });
+  });
+  await page.goto("/#/default/sample");
+  await shows(page, "Backup", /window of 7 days.*from2026-01-01 00:00:00 UTC.*Gap2026-01-02.*Failed.*wrong hash/);
+  await page.unrouteAll({ behavior: "wait" });
+});
+
+inTab("group without a quorum shows the remedy and recovers", async (page) => {
+  await page.goto("/#/default/sample");
+  const nodes = ["node-1", "node-2"];
+  try {
+    for (const node of nodes) await dev.signal(node, "SIGSTOP");
+    await shows(page, "NoQuorum", "start them again");
+    await figure(page, "Partitions that serve", "0 / 3");
+    await page.locator(".partition .down").nth(5).waitFor();
+  } finally {
+    for (const node of nodes) await dev.signal(node, "SIGCONT");
+  }
+  await figure(page, "Ready replicas", "9 / 9");
+});

@@ -1,0 +1,89 @@
+// The conditions of a group, and what to do about each problem.
+
+import { badge, card, h, table } from "./dom.js";
+import { ago } from "./format.js";
+
+/** @typedef {{type: string, status: string, reason: string, message: string, lastTransitionTime: string}} Condition */
+/** @typedef {import("./groups.js").Problem} Problem */
+
+const WAIT =
+  "This usually ends by itself. If it lasts for minutes, check the logs of the replicas that the message names.";
+const SPACE = "Delete data, or give the replicas enough memory and raise spec.limits.stateBytes.";
+
+/**
+ * By reason. docs/troubleshooting.md has the details.
+ * @type {Record<string, string>}
+ */
+const REMEDIES = {
+  Above70Percent: SPACE,
+  Above85Percent: SPACE,
+  CannotWrite: "Fix the cause in the message, such as a missing permission or a quota. The operator retries by itself.",
+  CertificateRejected: "Correct the Secret in spec.security.tls.secretName as the message says.",
+  Full: `Writes that add data are rejected. ${SPACE}`,
+  InvalidSpec: "Correct the fields that the message lists. Until then, the group runs with its last valid spec.",
+  MajorityLost:
+    "Bring the original data back if you can. Otherwise, recover from the survivor in the message, which can lose acknowledged writes. Delete no volume before that.",
+  MembersFailed:
+    "Fix the cause in the message, such as a full disk. Replace a volume only while a majority of its partition is ready.",
+  NoQuorum:
+    "Find out why the replicas in the message do not run, and start them again. The partitions then recover by themselves. Do not delete their data.",
+  NotApplied: "Fix the cause in the message, or revert the change of the spec.",
+  PodsBlocked: "Fix the cause that Kubernetes reports, such as a quota, a missing image or a failed Kubernetes node.",
+  RestoreFailed: "Check spec.bootstrap.fromBackup, its credentials and its key.",
+  SharedNode: "When another Kubernetes node has capacity, delete the pod that the message names.",
+  SnapshotsFailed: "Increase spec.storage.size, or free disk space on the volume.",
+  StatesDiffer:
+    "Find out which of the two members has the right data. Save a copy of the other one's volume, and replace it.",
+  UploadFailed:
+    "Check the destination in spec.backup, its credentials and its key. New writes are not in the backup yet.",
+  VerificationFailed: "Do not rely on this backup. Fix the cause in the message, create a new backup, and verify it.",
+  VolumesKept:
+    "To bring the data back, create the group again with the values in the message. To start empty, use another name.",
+  VolumesNotExpanded: "Set spec.storage.size back to the current size, or fix the cause in the message.",
+  MembersMissing: WAIT,
+  NoLeader: WAIT,
+};
+
+/**
+ * One notice for each reason.
+ * @param {Problem[]} problems
+ * @param {Condition[]} conditions
+ * @returns {HTMLElement}
+ */
+export function remedies(problems, conditions) {
+  const distinct = problems.filter((problem, at) => problems.findIndex((it) => it.reason === problem.reason) === at);
+  const notices = distinct.map(({ health, condition, reason }) => {
+    const { message = "" } = conditions.find(({ type }) => type === condition) ?? {};
+    const remedy = REMEDIES[reason] ?? (health === "changing" ? WAIT : "Follow the instructions in the message.");
+    return h(
+      "section",
+      { class: `notice ${health}`, "aria-label": reason },
+      h("h2", {}, reason),
+      h("p", {}, h("strong", {}, "What to do: "), remedy),
+      h("p", { class: "message" }, message),
+    );
+  });
+  return h("div", { class: "stack", hidden: notices.length === 0 }, notices);
+}
+
+/**
+ * @param {Problem[]} problems
+ * @param {Condition[]} conditions
+ * @returns {HTMLElement}
+ */
+export function conditionTable(problems, conditions) {
+  const rows = conditions.map(({ type, status, reason, message, lastTransitionTime }) => {
+    const problem = problems.find(({ condition }) => condition === type);
+    const isExplained = problem !== undefined || reason === "Reconciled";
+    return [
+      [type, !isExplained && h("small", {}, message)],
+      badge(problem?.health ?? "plain", status),
+      reason,
+      Date.parse(lastTransitionTime) > 0 && ago(lastTransitionTime),
+    ];
+  });
+  const columns = ["Condition", "Status", "Reason", "Changed|wide nowrap"];
+  const shown = rows.some((row) => row.at(-1)) ? columns.length : columns.length - 1;
+  const cells = rows.map((row) => row.slice(0, shown));
+  return card("Conditions", table(columns.slice(0, shown), cells, "The operator has not seen this group yet."));
+}
