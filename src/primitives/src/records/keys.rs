@@ -50,7 +50,8 @@
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
-//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes} |
+//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes, time ms of the import} |
+//! | keyspace | `Header` | `i`, during an import | {contents, revision, compacted revision, revision of the last version, its changes, timer} |
 //! | keyspace | `Queue` | none | {revisions}, see `keyspace/age.rs` |
 //! | bloom | `Header` | none | {contents, capacity, errors per million, parts}; see `bloom/size.rs` |
 //! | hyperloglog | `Header` | none, with options | {precision} |
@@ -118,7 +119,7 @@
 //! - map: 255 partition(4) index(8) reports(1) for a transaction
 //! - lock: `l` request ID for a lease, `w` index(8) for a wait, `d` for the lock delay
 //! - queue: index(8) for a wait, `c` to continue to deliver, `l` and a subkey of `Item` to apply a lower maximum of deliveries
-//! - keyspace: `c` to continue a compaction, `a` to compact by age
+//! - keyspace: `c` to continue a compaction, `a` to compact by age, `i` to discard an idle import
 //! - list: `c` to continue a trim
 //! - stream: consumer(8) index(8) for a wait; `d` or `e` and the name of a consumer for its next delivery or its expiry; `s`
 //!   consumer(8) to continue to deliver; `r` to remove messages; `f` to forget message IDs; `x` and the name of a

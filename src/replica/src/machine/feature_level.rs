@@ -45,6 +45,7 @@ const ADDED: &[Feature] = &[
     Feature { level: FeatureLevel(2), name: "session_id in a withdrawal", path: &[4, 1407, 3], value: None },
     Feature { level: FeatureLevel(2), name: "redriving one dead letter", path: &[4, 1111], value: None },
     Feature { level: FeatureLevel(2), name: "redriving a failed message", path: &[4, 1411], value: None },
+    Feature { level: FeatureLevel(2), name: "an import into a keyspace", path: &[4, 1315], value: None },
 ];
 
 /// Something that a feature level added to the log.

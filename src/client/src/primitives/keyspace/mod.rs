@@ -4,6 +4,7 @@ mod background;
 mod lease;
 mod ownership;
 mod transaction;
+mod transfer;
 mod watch;
 
 use std::time::Duration;

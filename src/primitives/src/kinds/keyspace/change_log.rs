@@ -36,6 +36,11 @@ pub(super) fn complete(contents: &mut Context<'_>, revision: i64, count: u32) ->
     if revision % PACKED_REVISIONS != 0 && (count as usize) < PACKED_MAX {
         return Ok(());
     }
+    pack(contents)
+}
+
+/// Packs the latest changes.
+pub(super) fn pack(contents: &mut Context<'_>) -> Outcome<()> {
     let records: Vec<_> = contents.view().scan(Record::Change).collect::<Result<_, _>>()?;
     let (mut changes, mut key_bytes) = (Vec::with_capacity(PACKED_MAX), 0);
     for (position, (subkey, stored)) in records.iter().enumerate() {

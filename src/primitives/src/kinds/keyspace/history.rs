@@ -2,13 +2,14 @@
 
 use std::iter::Peekable;
 
+use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_storage::state::{Blob, Fault, KeyRange, Table};
 use synod_types::PrimitiveId;
 
 use super::interval::{Interval, successor};
 use super::record::key_value;
-use crate::engine::context::{Outcome, View};
+use crate::engine::context::{Context, Outcome, View};
 use crate::records::keys::Record;
 
 /// The parts of a keyspace in `Archive`. The numbers are persisted: they never change.
@@ -71,6 +72,17 @@ fn key_of(version: &[u8]) -> Vec<u8> {
 /// The current version of a key.
 pub(super) fn current(view: &View<'_>, key: &[u8]) -> Outcome<Option<KeyValue>> {
     view.get(Record::Item, key)?.map(|stored| key_value(key.to_vec(), stored)).transpose()
+}
+
+/// Keeps a version that is replaced.
+pub(super) fn archive(contents: &mut Context<'_>, previous: &KeyValue) -> Outcome<()> {
+    let kept = KeyValue { key: Bytes::new(), value: previous.value.clone(), ..*previous };
+    Ok(contents.archive(&version(contents.view().primitive, &previous.key, previous.mod_revision), &kept)?)
+}
+
+/// Records that a revision has deleted a key.
+pub(super) fn archive_deletion(contents: &mut Context<'_>, key: &[u8], revision: i64) -> Outcome<()> {
+    Ok(contents.archive(&version(contents.view().primitive, key, revision), &KeyValue::default())?)
 }
 
 /// The size of the record of a deletion, which has only its format byte.

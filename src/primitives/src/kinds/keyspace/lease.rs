@@ -8,7 +8,9 @@ use prost::Message as _;
 use synod_proto::keyspace::v1::{
     GetLeaseRequest, GetLeaseResponse, GrantLeaseRequest, GrantLeaseResponse, ListLeasesRequest,
     ListLeasesResponse, RenewLeasesRequest, RenewLeasesResponse, RevokeLeaseRequest, RevokeLeaseResponse,
+    record,
 };
+use synod_storage::state::Blob;
 use synod_types::{ErrorCode, LogTime};
 
 use super::budget::Budget;
@@ -19,7 +21,7 @@ use super::users::Access;
 use super::write::{Writer, of_lease};
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
-use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::meter::Meter;
 use crate::engine::query::Execute;
 use crate::engine::timers::StoredTimer;
@@ -48,6 +50,21 @@ pub(super) fn find(view: &View<'_>, id: i64) -> Outcome<Lease> {
     })
 }
 
+/// Stores a new lease, whose TTL starts now.
+pub(super) fn create(contents: &mut Context<'_>, id: i64, ttl_ms: u64) -> Outcome<()> {
+    bounds::duration("ttl_ms", ttl_ms, 1, TTL_MAX_MS)?;
+    let now = contents.now();
+    let timer = Some(deadlines::set(contents, now.plus_ms(ttl_ms), &id.to_be_bytes())?.into());
+    let lease = Lease { ttl_ms, renewed_ms: now.get(), has_ended: false, timer };
+    Ok(contents.write(Record::Holder, &id.to_be_bytes(), &lease)?)
+}
+
+/// A stored lease for an export, unless it has ended.
+pub(super) fn export(subkey: &[u8], stored: Blob) -> Outcome<Option<record::Lease>> {
+    let lease: Lease = decode(stored, "lease")?;
+    Ok(lease_id(subkey).filter(|_| !lease.has_ended).map(|id| record::Lease { id, ttl_ms: lease.ttl_ms }))
+}
+
 impl Apply for GrantLeaseRequest {
     type Response = GrantLeaseResponse;
 
@@ -56,19 +73,19 @@ impl Apply for GrantLeaseRequest {
         // An odd factor, so that different indexes give different IDs. They look random, because they are shared with clients
         // that choose their own.
         let chosen = context.environment.index.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
-        let id = if self.id == 0 { i64::try_from(chosen).unwrap_or_default().max(1) } else { self.id };
+        let mut id = if self.id == 0 { i64::try_from(chosen).unwrap_or_default().max(1) } else { self.id };
+        // Another group can have chosen the same IDs for leases that were imported.
+        let tries_next = self.id == 0 && !context.environment.is_first_level();
         let mut writer = Writer::start(context)?;
         Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
-        if writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {
-            let message = format!("lease already exists: {id}, use another ID");
-            return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
+        while writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {
+            if !tries_next {
+                let message = format!("lease already exists: {id}, use another ID");
+                return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
+            }
+            id = id % i64::MAX + 1;
         }
-        let mut contents = writer.contents();
-        let now = contents.now();
-        let timer = deadlines::set(&mut contents, now.plus_ms(self.ttl_ms), &id.to_be_bytes())?;
-        let timer = Some(timer.into());
-        let lease = Lease { ttl_ms: self.ttl_ms, renewed_ms: now.get(), has_ended: false, timer };
-        contents.write(Record::Holder, &id.to_be_bytes(), &lease)?;
+        create(&mut writer.contents(), id, self.ttl_ms)?;
         Ok(GrantLeaseResponse { id, revision: writer.finish()? })
     }
 }
@@ -157,7 +174,7 @@ pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()
     let lease: Option<Lease> = writer.view().read(Record::Holder, &subkey, "lease")?;
     let lease = lease.filter(|lease| lease.timer.map(StoredTimer::timer) == Some(timer));
     let (Some(lease), Some(id)) = (lease, lease_id(&subkey)) else { return Ok(()) };
-    let deadline = lease.deadline(leader_since);
+    let deadline = lease.deadline(&writer.header, leader_since);
     if lease.has_ended || deadline <= writer.contents().now() {
         end(&mut writer, id, lease)?;
     } else {
@@ -180,7 +197,7 @@ impl Execute for GetLeaseRequest {
         let access = Access::of(view, &header, self.identity.as_ref())?;
         let contents = view.within(header.contents);
         let lease = find(&contents, self.id)?;
-        let LogTime(deadline_ms) = lease.deadline(view.environment.leader_since);
+        let LogTime(deadline_ms) = lease.deadline(&header, view.environment.leader_since);
         let start = if self.after_key.is_empty() { Vec::new() } else { successor(&self.after_key) };
         let mut page = Page::new(0);
         let keys = keys(&contents, self.id, &start).take(if self.without_keys { 0 } else { usize::MAX });
@@ -214,7 +231,7 @@ impl Execute for ListLeasesRequest {
         let first = successor(&self.after_id.to_be_bytes());
         for pair in contents.scan_from(Record::Holder, &first) {
             let (subkey, stored) = pair?;
-            let lease: Lease = crate::engine::context::decode(stored, "lease")?;
+            let lease: Lease = decode(stored, "lease")?;
             let Some(id) = lease_id(&subkey).filter(|_| !lease.has_ended) else { continue };
             access.lease(&contents, id, Access::read, &mut budget)?;
             if !page.push(id, lease.encoded_len()) {

@@ -2,7 +2,8 @@
 //! it.
 //!
 //! Invariants:
-//! - A command that changes keys creates one revision. The first one is 2, unless the partition was recovered.
+//! - A command that changes keys creates one revision. The first one is 2, unless the partition was recovered, or the
+//!   keyspace was imported.
 //! - Every revision from the compacted one on can be read, and its changes can be listed.
 //! - A compaction takes effect at once. The old versions are then removed in steps, except for the newest ones of each key if
 //!   the keyspace has the option `history`.
@@ -11,7 +12,7 @@
 //!
 //! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
 //!
-//! Records: `Header`; `Queue`, revisions for the compaction by age.
+//! Records: `Header`, also for an import in progress; `Queue`, revisions for the compaction by age.
 //! In the [contents](crate::records::contents): `Item`, the current version of each key;
 //! `Change`, the keys that the latest revisions have changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
@@ -24,7 +25,9 @@ mod changes;
 mod check;
 mod compact;
 mod compare;
+mod export;
 mod history;
+mod import;
 mod interval;
 mod key_history;
 mod lease;
@@ -39,6 +42,8 @@ mod write;
 #[cfg(test)]
 mod compaction_tests;
 #[cfg(test)]
+mod import_tests;
+#[cfg(test)]
 mod lease_tests;
 #[cfg(test)]
 mod tests;
@@ -48,6 +53,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_proto::etcd::etcdserverpb::TxnRequest;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
+use synod_proto::keyspace::v1::import_request::Step;
 use synod_proto::keyspace::v1::{ChangeUsersRequest, Event, TransactRequest};
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::event;
@@ -122,6 +128,7 @@ impl StateMachine for Keyspace {
             Command::KeyspaceRenewLeases(request) => encode(request.apply(context)),
             Command::KeyspaceRevokeLease(request) => encode(request.apply(context)),
             Command::KeyspaceChangeUsers(request) => encode(request.apply(context)),
+            Command::KeyspaceImport(request) => encode(request.apply(context)),
             _ => Err(not_supported()),
         }
     }
@@ -138,6 +145,7 @@ impl StateMachine for Keyspace {
             Query::KeyspaceGetUser(request) => encode(request.execute(view)),
             Query::KeyspaceGetRole(request) => encode(request.execute(view)),
             Query::KeyspaceListUsers(request) => encode(request.execute(view)),
+            Query::KeyspaceExport(request) => encode(request.execute(view)),
             _ => Err(not_supported()),
         }
     }
@@ -149,7 +157,7 @@ impl StateMachine for Keyspace {
 
     /// Clients of etcd also send transactions that only read.
     fn required_level(&self, command: &Command) -> AccessLevel {
-        if matches!(command, Command::KeyspaceChangeUsers(_)) {
+        if matches!(command, Command::KeyspaceChangeUsers(_) | Command::KeyspaceImport(_)) {
             return AccessLevel::Administer;
         }
         let only_reads = match command {
@@ -162,7 +170,7 @@ impl StateMachine for Keyspace {
     }
 
     fn required_level_of_query(&self, query: &Query) -> AccessLevel {
-        if matches!(query, Query::KeyspaceGetCredentials(_)) {
+        if matches!(query, Query::KeyspaceGetCredentials(_) | Query::KeyspaceExport(_)) {
             AccessLevel::Administer
         } else {
             AccessLevel::Read
@@ -177,6 +185,7 @@ impl StateMachine for Keyspace {
             }
             Command::KeyspaceGrantLease(_) => true,
             Command::KeyspaceChangeUsers(request) => adds_users(request),
+            Command::KeyspaceImport(request) => matches!(request.step, Some(Step::Begin(_) | Step::Add(_))),
             _ => false,
         }
     }
@@ -206,12 +215,13 @@ impl StateMachine for Keyspace {
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
-        Ok(view.get(Record::Header, b"")?.is_some())
+        Ok(view.get(Record::Header, b"")?.is_some() || view.contains(Record::Header, import::SUBKEY))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let mut header = Header::read(&context.view())?;
         age::stop(context, &mut header)?;
+        import::discard(context)?;
         context.delete(Record::Header, b"")?;
         if header.contents == 0 {
             return Ok(());
@@ -226,6 +236,7 @@ impl StateMachine for Keyspace {
     fn timer_fired(&self, context: &mut Context<'_>, timer: Timer, subkey: Vec<u8>) -> Outcome<()> {
         match &*subkey {
             record::COMPACTION => compact::continue_compaction(context, timer),
+            import::SUBKEY => import::timer_fired(context, timer),
             age::TIMER => age::timer_fired(context, timer),
             _ => lease::timer_fired(context, timer),
         }

@@ -48,6 +48,9 @@ pub(super) struct Header {
     /// The changes of the compacted revision before this number have lost their previous versions.
     #[prost(uint32, tag = "12")]
     pub(super) trimmed_changes: u32,
+    /// The time at which the keyspace was imported, or 0.
+    #[prost(uint64, tag = "13")]
+    pub(super) imported_ms: u64,
 }
 
 /// A lease.
@@ -107,9 +110,9 @@ pub(super) fn compacted(requested: i64, oldest: i64) -> Failure {
 }
 
 impl Lease {
-    /// When the lease ends unless it is renewed. A leader change restarts the TTL.
-    pub(super) fn deadline(&self, leader_since: LogTime) -> LogTime {
-        LogTime(self.renewed_ms).max(leader_since).plus_ms(self.ttl_ms)
+    /// When the lease ends unless it is renewed. A leader change restarts the TTL, and so does the end of an import.
+    pub(super) fn deadline(&self, header: &Header, leader_since: LogTime) -> LogTime {
+        LogTime(self.renewed_ms.max(header.imported_ms)).max(leader_since).plus_ms(self.ttl_ms)
     }
 }
 

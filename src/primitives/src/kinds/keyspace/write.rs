@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
 
-use super::history::version;
 use super::record::Header;
-use super::{age, change_log};
+use super::{age, change_log, history};
 use crate::engine::context::{Context, Outcome, View};
 use crate::records::keys::Record;
 
@@ -14,6 +13,17 @@ const FORMAT: u8 = 1;
 /// The subkey of a key that belongs to a lease.
 pub(super) fn of_lease(lease: i64, key: &[u8]) -> Vec<u8> {
     [&lease.to_be_bytes(), key].concat()
+}
+
+/// Moves a key from one lease to another. 0 means no lease.
+pub(super) fn move_to_lease(contents: &mut Context<'_>, key: &[u8], from: i64, to: i64) -> Outcome<()> {
+    if from != to && from != 0 {
+        contents.delete(Record::Request, &of_lease(from, key))?;
+    }
+    if from != to && to != 0 {
+        contents.put(Record::Request, &of_lease(to, key), &[FORMAT])?;
+    }
+    Ok(())
 }
 
 /// A command that can change keys. Always end it with [`Writer::finish`].
@@ -80,16 +90,8 @@ impl<'c, 'a> Writer<'c, 'a> {
         previous: Option<&KeyValue>,
     ) -> Outcome<()> {
         let revision = self.begin(key, previous)?;
-        let previous_lease = previous.map_or(0, |previous| previous.lease);
         let mut contents = self.contents();
-        if lease != previous_lease {
-            if previous_lease != 0 {
-                contents.delete(Record::Request, &of_lease(previous_lease, key))?;
-            }
-            if lease != 0 {
-                contents.put(Record::Request, &of_lease(lease, key), &[FORMAT])?;
-            }
-        }
+        move_to_lease(&mut contents, key, previous.map_or(0, |previous| previous.lease), lease)?;
         let item = KeyValue {
             key: Bytes::new(),
             create_revision: previous.map_or(revision, |previous| previous.create_revision),
@@ -106,10 +108,8 @@ impl<'c, 'a> Writer<'c, 'a> {
         let key = &previous.key;
         let revision = self.begin(key, Some(previous))?;
         let mut contents = self.contents();
-        if previous.lease != 0 {
-            contents.delete(Record::Request, &of_lease(previous.lease, key))?;
-        }
-        contents.archive(&version(contents.view().primitive, key, revision), &KeyValue::default())?;
+        move_to_lease(&mut contents, key, previous.lease, 0)?;
+        history::archive_deletion(&mut contents, key, revision)?;
         Ok(contents.delete(Record::Item, key)?)
     }
 
@@ -120,8 +120,7 @@ impl<'c, 'a> Writer<'c, 'a> {
         let mut contents = self.contents();
         change_log::add(&mut contents, revision, number, key)?;
         if let Some(previous) = previous {
-            let kept = KeyValue { key: Bytes::new(), value: previous.value.clone(), ..*previous };
-            contents.archive(&version(contents.view().primitive, key, previous.mod_revision), &kept)?;
+            history::archive(&mut contents, previous)?;
         }
         Ok(revision)
     }

@@ -20,16 +20,16 @@ use crate::kinds::keyspace::write::Writer;
 use crate::records::keys::Record;
 
 /// Maximum length of the name of a user or role.
-const NAME_BYTES_MAX: u64 = 1_024;
+pub(super) const NAME_BYTES_MAX: u64 = 1_024;
 
 /// Maximum length of the hash of a password.
-const HASH_BYTES_MAX: u64 = 1_024;
+pub(super) const HASH_BYTES_MAX: u64 = 1_024;
 
 /// Maximum number of roles of a user.
-const ROLES_MAX: u64 = 100;
+pub(super) const ROLES_MAX: u64 = 100;
 
 /// Maximum size of the permissions of a role. They are read with each request of its users.
-const ROLE_BYTES_MAX: usize = 64 << 10;
+pub(super) const ROLE_BYTES_MAX: usize = 64 << 10;
 
 fn rejected(code: ErrorCode, message: &str) -> Failure {
     Failure::rejected(code, message)
@@ -83,22 +83,28 @@ fn enable(writer: &mut Writer<'_, '_>, token_key: Bytes) -> Outcome<bool> {
     if writer.header.users_enabled > 0 {
         return Ok(false);
     }
-    let root = find_user(&writer.view(), ROOT)?.ok_or_else(|| {
+    set_token_key(&mut writer.contents(), token_key)?;
+    let index = writer.index();
+    (writer.header.users_enabled, writer.header.users_index) = (index, index);
+    // As in etcd, this does not increase the auth revision.
+    Ok(false)
+}
+
+/// Stores the key for tokens, if users can be enabled.
+pub(crate) fn set_token_key(contents: &mut Context<'_>, token_key: Bytes) -> Outcome<()> {
+    bounds::number("length of the key", token_key.len() as u64, 1, 64)?;
+    let root = find_user(&contents.view(), ROOT)?.ok_or_else(|| {
         rejected(
             ErrorCode::Conflict,
             "root user does not exist: add the user \"root\" with the role \"root\"",
         )
     })?;
-    if !root.current_roles(&writer.view())?.iter().any(|role| role.name == ROOT) {
+    if !root.current_roles(&contents.view())?.iter().any(|role| role.name == ROOT) {
         let message = "root user does not have root role: grant the role \"root\" to the user \"root\"";
         return Err(rejected(ErrorCode::Conflict, message));
     }
-    let settings = Settings { token_key, ..Settings::read(&writer.view())? };
-    writer.contents().write(Record::User, Settings::SUBKEY, &settings)?;
-    let index = writer.index();
-    (writer.header.users_enabled, writer.header.users_index) = (index, index);
-    // As in etcd, this does not increase the auth revision.
-    Ok(false)
+    let settings = Settings { token_key, ..Settings::read(&contents.view())? };
+    Ok(contents.write(Record::User, Settings::SUBKEY, &settings)?)
 }
 
 fn disable(writer: &mut Writer<'_, '_>) -> Outcome<bool> {

@@ -7,6 +7,7 @@
 mod change;
 mod permissions;
 mod read;
+mod records;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +15,9 @@ use bytes::Bytes;
 use synod_proto::etcd::authpb::Permission;
 use synod_types::ErrorCode;
 
+pub(super) use self::change::set_token_key;
 pub(super) use self::permissions::Access;
+pub(super) use self::records::{export_role, export_user, import_role, import_user};
 use crate::engine::context::{Failure, Outcome, View};
 use crate::records::keys::Record;
 
