@@ -2,6 +2,7 @@
 
 mod atomix;
 mod copying;
+mod etcd;
 
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
@@ -23,13 +24,22 @@ pub(crate) struct Arguments {
 #[derive(clap::Subcommand)]
 enum System {
     Atomix(atomix::Source),
+    Etcd(etcd::Source),
 }
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
-        let Self { target, owner, printing, system: System::Atomix(source) } = self;
-        let copied = target.with_group(&owner, None, async |group| source.copy(&group).await).await?;
-        printing.printer().table(&copied, &copied)?;
+        let Self { target, owner, printing, system } = self;
+        match system {
+            System::Atomix(source) => {
+                let copied = target.with_group(&owner, None, async |group| source.copy(&group).await).await?;
+                printing.printer().table(&copied, &copied)?;
+            }
+            System::Etcd(source) => {
+                let imported = source.import(&target, &owner).await?;
+                printing.printer().table(&imported, std::slice::from_ref(&imported))?;
+            }
+        }
         Ok(Exit::SUCCESS)
     }
 }
