@@ -1,0 +1,103 @@
+//! A store and its keys: reads and writes objects as frames.
+
+use std::sync::{Arc, mpsc};
+
+use bytes::Bytes;
+use prost::Message;
+use synod_types::Result;
+
+use crate::format::frames::{Blocks, Frames, damaged, seal};
+use crate::format::keys::{KeyId, Keys};
+use crate::format::messages::Verification;
+use crate::format::names;
+use crate::store::{Object, Store, spawn};
+
+/// The size of one read of a large object.
+pub(crate) const BLOCK_BYTES: u64 = 8 << 20;
+
+/// The size of one read if only the first frame is needed. A head is smaller.
+const FIRST_BLOCK_BYTES: u64 = 64 << 10;
+
+#[derive(Clone)]
+pub(crate) struct Bucket {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) keys: Keys,
+}
+
+impl Bucket {
+    /// Writes an object, and returns its size.
+    pub(crate) fn write(
+        &self,
+        name: &str,
+        expected_bytes: u64,
+        frames: impl Iterator<Item = Result<Vec<u8>>>,
+    ) -> Result<u64> {
+        let mut bytes = 0;
+        let count = |block: &Result<Bytes>| bytes += block.as_ref().map_or(0, Bytes::len) as u64;
+        self.store.write(
+            name,
+            expected_bytes,
+            &mut seal(&self.keys.current, name, frames)?.inspect(count),
+        )?;
+        Ok(bytes)
+    }
+
+    pub(crate) fn write_message(&self, name: &str, message: &impl Message) -> Result<u64> {
+        self.write(name, 0, std::iter::once(Ok(message.encode_to_vec())))
+    }
+
+    /// The first frame of an object, and its key.
+    pub(crate) fn first_message<M: Message + Default>(&self, object: &Object) -> Result<(M, KeyId)> {
+        // A head can grow after it was listed.
+        let is_small = (1..FIRST_BLOCK_BYTES).contains(&object.bytes);
+        let bytes = if is_small { FIRST_BLOCK_BYTES } else { object.bytes };
+        let blocks = self.blocks(&Object { bytes, ..object.clone() }, FIRST_BLOCK_BYTES);
+        let mut frames = Frames::open(&self.keys, &object.name, blocks)?;
+        Ok((frames.message()?.ok_or_else(|| damaged(&object.name, "empty"))?, frames.key_id))
+    }
+
+    /// Opens an object. Its first block is read at once, and a thread reads ahead in the others.
+    pub(crate) fn open(&self, object: &Object) -> Result<Frames> {
+        let mut blocks = self.blocks(object, BLOCK_BYTES);
+        if object.bytes > BLOCK_BYTES {
+            blocks = Box::new(read_ahead(blocks)?);
+        }
+        Frames::open(&self.keys, &object.name, blocks)
+    }
+
+    fn blocks(&self, object: &Object, block_bytes: u64) -> Blocks {
+        let (store, Object { name, bytes }) = (self.store.clone(), object.clone());
+        let starts = (0..bytes).step_by(block_bytes as usize);
+        Box::new(starts.map(move |start| store.read(&name, start..bytes.min(start + block_bytes))))
+    }
+
+    /// The last verification of a backup. If its record is unreadable, that is its problem.
+    pub(crate) fn verification(&self, id: &str) -> Result<Verification> {
+        let (listed, name) = (self.store.list(&names::verification_dir(id))?, names::verification(id));
+        let Some(object) = listed.iter().find(|object| object.name == name) else {
+            return Ok(Verification::default());
+        };
+        match self.first_message(object) {
+            Err(error) if !error.is_retryable() => {
+                Ok(Verification { time_ms: 0, problem: Some(error.to_string()) })
+            }
+            read => read.map(|(verification, _)| verification),
+        }
+    }
+}
+
+/// Produces the next items on another thread while the caller works. That ends after an error, or when the result is dropped.
+pub(crate) fn read_ahead<T: Send + 'static>(
+    items: impl Iterator<Item = Result<T>> + Send + 'static,
+) -> Result<mpsc::IntoIter<Result<T>>> {
+    let (sender, receiver) = mpsc::sync_channel(1);
+    spawn("backup download", move || {
+        for item in items {
+            let has_failed = item.is_err();
+            if sender.send(item).is_err() || has_failed {
+                break;
+            }
+        }
+    })?;
+    Ok(receiver.into_iter())
+}

@@ -1,0 +1,132 @@
+//! The messages in the frames of objects. The tags are persisted: they and their meaning never change.
+//!
+//! | object | first frame | other frames |
+//! |---|---|---|
+//! | head | [`Header`] | none |
+//! | segment | [`Header`] | [`Entries`] |
+//! | base | [`Header`] | the [pairs of the state](super::state) |
+//! | verification | [`Verification`] | none |
+
+use bytes::Bytes;
+use synod_primitives::TransactionStep;
+use synod_proto::peer::v1::SnapshotMetadata;
+use synod_storage::state::StateHash;
+
+/// The point of a timeline at which an object ends.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Header {
+    #[prost(string, tag = "1")]
+    pub(crate) group: String,
+    #[prost(uint32, tag = "2")]
+    pub(crate) partitions: u32,
+    /// The last log entry.
+    #[prost(uint64, tag = "3")]
+    pub(crate) log_index: u64,
+    /// The hash of the state after that entry.
+    #[prost(message, required, tag = "4")]
+    pub(crate) hash: Hash,
+    /// The entries up to there contain all writes that were acknowledged before this time.
+    #[prost(uint64, tag = "5")]
+    pub(crate) time_ms: u64,
+    /// The highest index or position that the group is known to have issued.
+    #[prost(uint64, tag = "6")]
+    pub(crate) number: u64,
+    /// In a segment, the steps of its entries. In a base, the transactions that have not ended.
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) steps: Vec<Step>,
+    /// In a head: the newest base.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) base: Option<LastBase>,
+}
+
+/// What decides when the next base is due.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct LastBase {
+    #[prost(uint64, tag = "1")]
+    pub(crate) time_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) bytes: u64,
+    #[prost(fixed64, tag = "3")]
+    pub(crate) key_id: u64,
+    /// The number and size of the segments that were uploaded since.
+    #[prost(uint64, tag = "4")]
+    pub(crate) segments: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) segment_bytes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Hash {
+    #[prost(fixed64, tag = "1")]
+    high: u64,
+    #[prost(fixed64, tag = "2")]
+    low: u64,
+}
+
+impl From<StateHash> for Hash {
+    fn from(hash: StateHash) -> Self {
+        Self { high: (hash.as_u128() >> 64) as u64, low: hash.as_u128() as u64 }
+    }
+}
+
+/// A step of a transaction over several partitions.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Step {
+    #[prost(uint32, tag = "1")]
+    pub(crate) decided_by: u32,
+    #[prost(uint64, tag = "2")]
+    pub(crate) begun_at: u64,
+    /// The number of a [`Stage`](synod_primitives::Stage).
+    #[prost(uint32, tag = "3")]
+    pub(crate) stage: u32,
+    #[prost(uint32, repeated, tag = "4")]
+    pub(crate) participants: Vec<u32>,
+    #[prost(uint64, tag = "5")]
+    pub(crate) log_index: u64,
+    /// The time of the entry. 0 in a base.
+    #[prost(uint64, tag = "6")]
+    pub(crate) time_ms: u64,
+}
+
+impl Step {
+    pub(crate) fn of(step: &TransactionStep, log_index: u64, time_ms: u64) -> Self {
+        let (decided_by, begun_at) = (step.transaction.decided_by, step.transaction.begun_at);
+        let (stage, participants) = (step.stage as u32, step.participants.clone());
+        Self { decided_by, begun_at, stage, participants, log_index, time_ms }
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Entries {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) entries: Vec<Entry>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Entry {
+    #[prost(uint64, tag = "1")]
+    pub(crate) log_index: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) term: u64,
+    /// A time after the writes in the entry were sent, and before they were acknowledged.
+    #[prost(uint64, tag = "3")]
+    pub(crate) time_ms: u64,
+    /// As in [`AppliedEntry`](synod_replica::machine::AppliedEntry).
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(crate) data: Bytes,
+    /// For a membership entry, its result. Index and term are not used.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub(crate) members: Option<Box<SnapshotMetadata>>,
+    /// The hash of the state after the entry.
+    #[prost(message, required, tag = "6")]
+    pub(crate) hash: Hash,
+}
+
+/// The result of the last verification.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Verification {
+    #[prost(uint64, tag = "1")]
+    pub(crate) time_ms: u64,
+    #[prost(string, optional, tag = "2")]
+    pub(crate) problem: Option<String>,
+}

@@ -1,0 +1,75 @@
+//! The names of objects. Numbers have a fixed width, so that listings are in their order.
+
+use crate::store::Object;
+
+/// The objects of one partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Folder {
+    pub(crate) id: String,
+    pub(crate) partition: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Head,
+    Base,
+    Segment,
+}
+
+/// The name and size of a base or a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Piece {
+    pub(crate) timeline: u64,
+    /// The log entry before the first one of a segment. For a base, the same as `last`.
+    pub(crate) after: u64,
+    pub(crate) last: u64,
+    /// As in the header.
+    pub(crate) time_ms: u64,
+    /// The term of the leader. So two leaders never use the same name.
+    pub(crate) term: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Folder {
+    pub(crate) fn dir(&self, kind: Kind) -> String {
+        let kind = match kind {
+            Kind::Head => "heads",
+            Kind::Base => "bases",
+            Kind::Segment => "log",
+        };
+        format!("{}/{}/{kind}", self.id, self.partition)
+    }
+
+    pub(crate) fn head(&self, timeline: u64) -> String {
+        format!("{}/{timeline:013}", self.dir(Kind::Head))
+    }
+
+    pub(crate) fn object(&self, piece: &Piece) -> Object {
+        let Piece { timeline, after, last, time_ms, term, bytes } = *piece;
+        let dir = self.dir(if after == last { Kind::Base } else { Kind::Segment });
+        Object { name: format!("{dir}/{timeline:013}-{after:016}-{last:016}-{time_ms:013}-{term}"), bytes }
+    }
+
+    /// The timeline of a head. `None` for a foreign file.
+    pub(crate) fn parse_head(&self, object: &Object) -> Option<u64> {
+        let timeline = object.name.rsplit('/').next()?.parse().ok()?;
+        (self.head(timeline) == object.name).then_some(timeline)
+    }
+
+    /// `None` for a foreign file.
+    pub(crate) fn parse(&self, object: &Object) -> Option<Piece> {
+        let mut numbers = object.name.rsplit('/').next()?.split('-').map(str::parse);
+        let mut next = || numbers.next()?.ok();
+        let (timeline, after, last, time_ms, term) = (next()?, next()?, next()?, next()?, next()?);
+        let piece = Piece { timeline, after, last, time_ms, term, bytes: object.bytes };
+        (after <= last && self.object(&piece) == *object).then_some(piece)
+    }
+}
+
+pub(crate) fn verification_dir(id: &str) -> String {
+    format!("{id}/verified")
+}
+
+pub(crate) fn verification(id: &str) -> String {
+    format!("{}/last", verification_dir(id))
+}

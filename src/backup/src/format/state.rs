@@ -1,0 +1,87 @@
+//! The pairs of a state in the frames of a base: table(1), key length(4), value length(4), key, value.
+//!
+//! A base lacks the history of events, because no watch continues across a restore.
+
+use bytes::{Buf as _, BufMut as _};
+use synod_storage::state::{ArchivedPairs, Blob, KeyRange, StateSnapshot, StateStore, Table};
+use synod_types::{Error, ErrorCode, Result};
+
+use super::frames::{FRAME_BYTES, Frames};
+
+/// The frames with all pairs of a state.
+pub(crate) struct StateFrames {
+    /// Until all tables before the archive are written. That is the last one.
+    state: Option<Box<dyn StateSnapshot>>,
+    archive: ArchivedPairs,
+    /// The tables that are left, and the last key that was written of the first one.
+    tables: &'static [Table],
+    last_key: Option<Blob>,
+}
+
+impl StateFrames {
+    pub(crate) fn new(state: Box<dyn StateSnapshot>) -> Self {
+        Self {
+            state: Some(state),
+            archive: Box::new(std::iter::empty()),
+            tables: &Table::ALL,
+            last_key: None,
+        }
+    }
+
+    fn frame(&mut self) -> Result<Vec<u8>> {
+        let mut frame = Vec::new();
+        while let Some((table, later)) = self.tables.split_first() {
+            if let Some(state) = self.state.take_if(|_| *table == Table::Archive) {
+                self.archive = state.into_archive();
+            }
+            let after = self.last_key.take().map(|last| [&last[..], &[0]].concat());
+            let pairs = match &self.state {
+                Some(state) => state.scan(*table, KeyRange::all().starting_at(after.unwrap_or_default())),
+                None => Box::new(&mut self.archive),
+            };
+            for pair in pairs {
+                let (key, value) = pair?;
+                frame.put_u8(*table as u8);
+                frame.put_u32(key.len() as u32);
+                frame.put_u32(value.len() as u32);
+                frame.put_slice(&key);
+                frame.put_slice(&value);
+                if frame.len() >= FRAME_BYTES {
+                    self.last_key = Some(key);
+                    return Ok(frame);
+                }
+            }
+            self.tables = later;
+        }
+        Ok(frame)
+    }
+}
+
+impl Iterator for StateFrames {
+    type Item = Result<Vec<u8>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        (!self.tables.is_empty()).then(|| self.frame())
+    }
+}
+
+/// Adds the pairs in a frame to a store.
+pub(crate) fn load(of: &Frames, mut frame: &[u8], store: &mut dyn StateStore) -> Result<()> {
+    while !frame.is_empty() {
+        let (number, key, value) = next_pair(&mut frame).ok_or_else(|| of.damaged("a pair is incomplete"))?;
+        let table = Table::from_number(number).ok_or_else(|| {
+            Error::new(
+                ErrorCode::NotSupported,
+                format!("the backup has table {number}: use a newer version of Synod"),
+            )
+        })?;
+        store.put(table, key, value)?;
+    }
+    Ok(())
+}
+
+fn next_pair<'a>(frame: &mut &'a [u8]) -> Option<(u8, &'a [u8], &'a [u8])> {
+    let (number, key, value) =
+        (frame.try_get_u8().ok()?, frame.try_get_u32().ok()?, frame.try_get_u32().ok()?);
+    Some((number, frame.split_off(..key as usize)?, frame.split_off(..value as usize)?))
+}

@@ -1,0 +1,183 @@
+//! Selects the timeline and the last entry of each partition for a restore.
+
+use synod_proto::admin::v1::{RestoreCut, RestorePlan};
+use synod_types::{Error, ErrorCode, Result};
+
+use super::catalog::{Catalog, Timeline, advice};
+use super::cut::{SKEW_MS, Track, behind_a_base, settle};
+use super::replay::pieces;
+use crate::bucket::Bucket;
+use crate::format::messages::{Entries, Header, Step};
+use crate::format::names::{Folder, Piece};
+use crate::format_time;
+use crate::store::in_parallel;
+
+/// The catalogs of all partitions that have objects, in order.
+pub(crate) fn catalogs(bucket: &Bucket, id: &str) -> Result<Vec<Catalog>> {
+    let mut partitions: Vec<u32> =
+        bucket.store.children(id)?.iter().filter_map(|it| it.parse().ok()).collect();
+    partitions.sort_unstable();
+    let mut all =
+        in_parallel(&partitions, |it| Catalog::read(bucket, Folder { id: id.to_owned(), partition: *it }))?;
+    all.retain(|catalog| !catalog.timelines.is_empty());
+    Ok(all)
+}
+
+/// Checks that the catalogs are those of all partitions, and returns the header that says how many there are.
+pub(crate) fn check_complete<'a>(
+    id: &str,
+    catalogs: &'a [Catalog],
+    first: Option<&'a Timeline>,
+) -> Result<&'a Header> {
+    let header =
+        first.ok_or_else(|| Error::new(ErrorCode::NotFound, format!("the backup \"{id}\" has no base")))?;
+    let header = header.header()?;
+    let has =
+        |partition: u32| catalogs.get(partition as usize).is_some_and(|it| it.folder.partition == partition);
+    match (0..header.partitions.max(1)).find(|partition| !has(*partition)) {
+        None => Ok(header),
+        Some(partition) => {
+            let message =
+                format!("partition {partition} is missing in the backup \"{id}\", or has no base yet");
+            Err(Error::new(ErrorCode::NotFound, message))
+        }
+    }
+}
+
+pub(crate) fn plan(bucket: &Bucket, id: &str, time_ms: Option<u64>) -> Result<RestorePlan> {
+    let all = catalogs(bucket, id)?;
+    let first = all.first().map(|first| select(&all, first, time_ms)).transpose()?;
+    let header = check_complete(id, &all, first)?;
+    let catalogs = all.get(..header.partitions as usize).unwrap_or_default();
+    let mut chosen = Vec::new();
+    for catalog in catalogs {
+        let timeline = select(catalogs, catalog, time_ms)?;
+        let own = timeline.header()?;
+        if (&own.group, own.partitions) != (&header.group, header.partitions) {
+            let message = format!("two groups have written the backup \"{id}\": use another time");
+            return Err(Error::new(ErrorCode::Conflict, message));
+        }
+        chosen.push((&catalog.folder, timeline));
+    }
+    let cuts = in_parallel(&chosen, |(folder, timeline)| cut_at(bucket, folder, timeline, time_ms))?;
+    let (cuts, behind) =
+        if cuts.len() > 1 { keep_transactions_whole(bucket, &chosen, &cuts)? } else { (cuts, None) };
+    // A base hides the steps before it, which could need steps after an earlier cut.
+    let start_ms = chosen.iter().filter_map(|(_, timeline)| timeline.window()).map(|it| it.from_ms).max();
+    let mut bytes = 0;
+    for ((folder, timeline), cut) in chosen.iter().zip(&cuts) {
+        let first = timeline.bases.first().map_or(0, |base| base.last);
+        if Some(cut.time_ms) < start_ms || cut.log_index < first || behind == Some(folder.partition) {
+            let message = format!(
+                "partition {} has no state that fits the first base of another, so transactions could be split: {}, and \
+                 not at the very start",
+                folder.partition,
+                advice(catalogs)
+            );
+            return Err(Error::new(ErrorCode::NotFound, message));
+        }
+        let (base, segments) = pieces(folder, timeline, cut.log_index)?;
+        bytes += base.bytes + segments.iter().map(|segment| segment.bytes).sum::<u64>();
+    }
+    let headers =
+        all.iter().flat_map(|catalog| &catalog.timelines).filter_map(|timeline| timeline.header().ok());
+    Ok(RestorePlan {
+        backup_id: id.to_owned(),
+        group: header.group.clone(),
+        time_ms: cuts.iter().map(|cut| cut.time_ms).min().unwrap_or_default(),
+        cuts,
+        highest_number: headers.map(|header| header.number).max().unwrap_or_default(),
+        bytes,
+    })
+}
+
+fn select<'a>(all: &[Catalog], catalog: &'a Catalog, time_ms: Option<u64>) -> Result<&'a Timeline> {
+    let newest = catalog.newest().ok_or_else(|| Error::new(ErrorCode::NotFound, "the backup has no base"))?;
+    let Some(time_ms) = time_ms else { return Ok(newest) };
+    let covers = |it: &&Timeline| it.window().is_some_and(|it| (it.from_ms..=it.until_ms).contains(&time_ms));
+    if let Some(found) = catalog.timelines.iter().rfind(covers) {
+        return Ok(found);
+    }
+    newest.header()?;
+    newest.base(&catalog.folder, |_| true)?;
+    let (time, partition) = (format_time(time_ms), catalog.folder.partition);
+    let message =
+        format!("{time} is outside the window of the backup of partition {partition}: {}", advice(all));
+    Err(Error::new(ErrorCode::NotFound, message))
+}
+
+/// The last entry before a time.
+fn cut_at(bucket: &Bucket, folder: &Folder, timeline: &Timeline, time_ms: Option<u64>) -> Result<RestoreCut> {
+    let mut cut = RestoreCut { timeline: timeline.id, log_index: timeline.last, time_ms: timeline.until_ms };
+    let Some(time_ms) = time_ms else { return Ok(cut) };
+    (cut.log_index, cut.time_ms) = (timeline.base(folder, |base| base.time_ms <= time_ms)?.last, time_ms);
+    for segment in timeline.chain(folder, cut.log_index, timeline.last) {
+        let segment = segment?;
+        if segment.time_ms < time_ms {
+            cut.log_index = segment.last;
+            continue;
+        }
+        let mut frames = bucket.open(&folder.object(&segment))?;
+        frames.message::<Header>()?;
+        while let Some(Entries { entries }) = frames.message()? {
+            let before = entries.iter().filter(|entry| entry.time_ms < time_ms);
+            cut.log_index = before.map(|entry| entry.log_index).fold(cut.log_index, u64::max);
+        }
+        break;
+    }
+    Ok(cut)
+}
+
+/// The moved cuts, and a partition for which none fits.
+fn keep_transactions_whole(
+    bucket: &Bucket,
+    chosen: &[(&Folder, &Timeline)],
+    cuts: &[RestoreCut],
+) -> Result<(Vec<RestoreCut>, Option<u32>)> {
+    let times = || cuts.iter().map(|cut| cut.time_ms);
+    let (earliest_ms, until_ms) =
+        (times().min().unwrap_or_default(), times().max().unwrap_or_default() + SKEW_MS);
+    let mut margin_ms = 3 * SKEW_MS;
+    loop {
+        let since_ms = earliest_ms.saturating_sub(margin_ms);
+        let (mut tracks, mut has_older) = (Vec::new(), false);
+        for ((folder, timeline), cut) in chosen.iter().zip(cuts) {
+            let from_ms = timeline.bases.first().map_or(0, |base| base.time_ms);
+            has_older |= from_ms < since_ms;
+            let steps = steps(bucket, folder, timeline, since_ms, until_ms)?;
+            tracks.push(Track { cut: *cut, from_ms, until_ms: timeline.until_ms, steps });
+        }
+        if settle(&mut tracks, has_older.then_some(since_ms)) {
+            return Ok((tracks.iter().map(|track| track.cut).collect(), behind_a_base(&tracks, since_ms)));
+        }
+        margin_ms = margin_ms.saturating_mul(4);
+    }
+}
+
+/// At least the steps between two times, in the order of the log.
+fn steps(
+    bucket: &Bucket,
+    folder: &Folder,
+    timeline: &Timeline,
+    since_ms: u64,
+    until_ms: u64,
+) -> Result<Vec<Step>> {
+    let first = timeline.base(folder, |base| Some(base) == timeline.bases.first())?;
+    let mut objects: Vec<Piece> = Vec::from_iter(Some(first).filter(|base| base.time_ms >= since_ms));
+    let older = timeline.segments.iter().chain(&timeline.bases).filter(|piece| piece.time_ms < since_ms);
+    let mut position = older.map(|piece| piece.last).fold(first.last, u64::max);
+    for segment in timeline.chain(folder, position, timeline.last) {
+        let segment = segment?;
+        objects.push(segment);
+        if segment.time_ms > until_ms {
+            break;
+        }
+    }
+    let mut steps = Vec::new();
+    for (header, _) in in_parallel(&objects, |piece| bucket.first_message::<Header>(&folder.object(piece)))? {
+        // Segments can overlap.
+        steps.extend(header.steps.into_iter().filter(|step| step.log_index > position || step.time_ms == 0));
+        position = header.log_index;
+    }
+    Ok(steps)
+}

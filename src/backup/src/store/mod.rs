@@ -1,0 +1,129 @@
+//! The places that keep objects: a directory, a cloud, or one portable file.
+
+#[cfg(feature = "cloud")]
+mod cloud;
+pub(crate) mod file;
+#[cfg(feature = "cloud")]
+mod http;
+pub(crate) mod objects;
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_types::{Error, ErrorCode, Result};
+
+use self::file::FileReader;
+use self::objects::Objects;
+use crate::location::{Address, FILE_SUFFIX, Location};
+
+/// Number of requests that one task sends at once.
+pub(crate) const REQUESTS_AT_ONCE: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Object {
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+}
+
+/// Objects by name. `/` separates the parts of a name. Every call ends in bounded time.
+pub(crate) trait Store: Send + Sync {
+    /// All objects below a directory.
+    fn list(&self, dir: &str) -> Result<Vec<Object>>;
+
+    /// The last parts of the names of the directories in a directory.
+    fn children(&self, dir: &str) -> Result<Vec<String>>;
+
+    /// A part of an object, shorter at its end. It must start within the object.
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
+
+    /// Creates or replaces an object of roughly `expected_bytes`, atomically and durably.
+    fn write(
+        &self,
+        name: &str,
+        expected_bytes: u64,
+        blocks: &mut dyn Iterator<Item = Result<Bytes>>,
+    ) -> Result<()>;
+
+    /// Removes an object if it exists.
+    fn delete(&self, name: &str) -> Result<()>;
+}
+
+pub(crate) fn missing(name: &str) -> Error {
+    Error::new(ErrorCode::NotFound, format!("the backup object \"{name}\" is missing"))
+}
+
+pub(crate) fn local_error(action: &str, path: &Path, error: &std::io::Error) -> Error {
+    let is_missing = error.kind() == std::io::ErrorKind::NotFound;
+    let code = if is_missing { ErrorCode::NotFound } else { ErrorCode::Unavailable };
+    Error::new(code, format!("cannot {action} \"{}\": {error}", path.display()))
+}
+
+/// The directory of a file.
+pub(crate) fn parent(file: &Path) -> &Path {
+    file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Opens a location. For a writer, a missing directory is created.
+pub(crate) fn open(location: &Location, is_writer: bool) -> Result<Arc<dyn Store>> {
+    match location.address()? {
+        Address::Local(path) => match path.file_name().and_then(|name| name.to_str()) {
+            Some(name) if name.ends_with(FILE_SUFFIX) || path.is_file() => {
+                Ok(Arc::new(FileReader::open(Objects::in_directory(parent(&path))?, name)?))
+            }
+            _ => {
+                if is_writer {
+                    std::fs::create_dir_all(&path).map_err(|error| local_error("create", &path, &error))?;
+                }
+                Ok(Arc::new(Objects::in_directory(&path)?))
+            }
+        },
+        #[cfg(feature = "cloud")]
+        Address::Cloud(address) if address.prefix.ends_with(FILE_SUFFIX) => {
+            let (dir, name) = address.prefix.rsplit_once('/').unwrap_or(("", &address.prefix));
+            Ok(Arc::new(FileReader::open(cloud::open(&address, dir, &location.credentials)?, name)?))
+        }
+        #[cfg(feature = "cloud")]
+        Address::Cloud(address) => {
+            Ok(Arc::new(cloud::open(&address, &address.prefix, &location.credentials)?))
+        }
+        #[cfg(not(feature = "cloud"))]
+        Address::Cloud(_) => Err(crate::location::without_cloud()),
+    }
+}
+
+/// Runs requests for all items, several at once. Returns their results in order, or the first error.
+pub(crate) fn in_parallel<T: Sync, R: Send>(
+    items: &[T],
+    request: impl Fn(&T) -> Result<R> + Sync,
+) -> Result<Vec<R>> {
+    let work = |share: &[T]| share.iter().map(&request).collect::<Result<Vec<_>>>();
+    if items.len() <= 1 {
+        return work(items);
+    }
+    std::thread::scope(|scope| {
+        let shares = items.chunks(items.len().div_ceil(REQUESTS_AT_ONCE));
+        let threads: Vec<_> =
+            shares.map(|share| std::thread::Builder::new().spawn_scoped(scope, || work(share))).collect();
+        let mut results = Vec::with_capacity(items.len());
+        for thread in threads {
+            results
+                .extend(thread.map_err(|error| no_thread(&error))?.join().unwrap_or_else(|_| Err(ended()))?);
+        }
+        Ok(results)
+    })
+}
+
+/// Runs work on a thread of its own.
+pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<()> {
+    std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop).map_err(|error| no_thread(&error))
+}
+
+fn no_thread(error: &std::io::Error) -> Error {
+    Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
+}
+
+pub(crate) fn ended() -> Error {
+    Error::new(ErrorCode::Unavailable, "the work on the backup has stopped")
+}

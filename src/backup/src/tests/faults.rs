@@ -1,0 +1,303 @@
+//! The backup goes on across faults of the store and of leaders, and shows what it has lost.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use synod_proto::value::v1::SetRequest;
+
+use super::*;
+
+fn large_value(name: &str) -> Proposal {
+    command(name, Write::ValueSet(SetRequest { value: vec![7; 900_000].into(), ..Default::default() }))
+}
+
+fn full_for(kind: &'static str) -> impl Fn(&str) -> Result<()> {
+    move |name| if name.contains(kind) { Err(Error::new(ErrorCode::Unavailable, "no space")) } else { Ok(()) }
+}
+
+#[test]
+fn every_time_restores_exactly_the_writes_before_it() {
+    let world = World::new();
+    let mut leader = world.leader();
+    for second in 1..=9 {
+        world.pass(1_000);
+        leader.propose(increment());
+        match second {
+            3 | 8 => leader.upload(),
+            5 => drop(leader.create_base().unwrap()),
+            _ => {}
+        }
+    }
+    world.pass(60_000);
+    leader.upload();
+    assert_eq!((world.windows(), world.files("bases").len()), (vec![(0, 69_000)], 2));
+    for second in [1, 2, 3, 4, 6, 7, 8, 9] {
+        let at = |ms| world.hits_at(Some(START_MS + ms)).unwrap();
+        assert_eq!([at(1_000 * second), at(1_000 * second + 1)], [second as i64 - 1, second as i64]);
+    }
+    assert_eq!(world.hits_at(Some(START_MS + 69_000)), Ok(9));
+    assert_eq!(world.hits_at(None), Ok(9));
+    for outside in [START_MS - 1, START_MS + 69_001] {
+        assert_fails(
+            world.hits_at(Some(outside)),
+            "outside the window of the backup of partition 0: use a time from 2027-01-15T08:00:00Z",
+        );
+    }
+}
+
+#[test]
+fn unreachable_store_loses_nothing_until_the_queue_is_full() {
+    let world = World::new();
+    let mut leader = world.node_with(initial_state(0, 1), 3_000, 0);
+    leader.upload();
+    for (writes, windows) in [(5, vec![(0, 6_000)]), (50, vec![(0, 6_000), (57_000, 57_000)])] {
+        world.store.is_unreachable.store(true, SeqCst);
+        for _ in 0..writes {
+            world.pass(1_000);
+            leader.propose(increment());
+            assert_fails(leader.round(), "unreachable");
+            assert!(lock(&leader.shared.queue).bytes() <= 3_000);
+        }
+        assert_eq!(leader.status().problem, "unreachable");
+        world.store.is_unreachable.store(false, SeqCst);
+        world.pass(1_000);
+        leader.upload();
+        assert_eq!(world.windows(), windows);
+        assert_eq!((leader.status().windows.len(), leader.status().problem.as_str()), (windows.len(), ""));
+    }
+    assert_eq!((world.hits_at(Some(START_MS + 6_000)), world.hits_at(None)), (Ok(5), Ok(55)));
+    assert_fails(world.hits_at(Some(START_MS + 30_000)), "outside the window");
+}
+
+#[test]
+fn full_store_keeps_no_part_of_an_object() {
+    let world = World::new();
+    let mut leader = world.leader();
+    (0..10).for_each(|number| drop(leader.propose(large_value(&format!("v{number}")))));
+    world.count(&mut leader, 1);
+    world.store.set(full_for("/bases/"));
+    assert_fails(leader.create_base(), "no space");
+    assert_eq!((leader.status().problem.as_str(), world.files("bases").len()), ("no space", 1));
+    world.count(&mut leader, 1);
+    assert_eq!(world.hits_at(None), Ok(2), "segments continue without the base");
+    world.store.set(|_| Ok(()));
+    leader.create_base().unwrap();
+    assert_eq!((leader.status().problem.as_str(), world.hits_at(None)), ("", Ok(2)));
+    assert!(world.repository().plan(None, None).unwrap().bytes > 9_000_000);
+}
+
+#[test]
+fn segments_pass_a_slow_base() {
+    let world = World::new();
+    let mut leader = world.leader();
+    let (release, released) = mpsc::channel::<()>();
+    let released = Mutex::new(released);
+    world.store.set(move |name| {
+        if name.contains("/bases/") {
+            let _ = lock(&released).recv();
+        }
+        Ok(())
+    });
+    leader.writer.is_eager = false;
+    world.pass(1_000);
+    leader.writer.round(vec![Box::new(drop)], true).unwrap();
+    world.count(&mut leader, 3);
+    assert_eq!((world.hits_at(None), leader.status().last_base_ms), (Ok(3), START_MS));
+    drop(release);
+    leader.writer.is_eager = true;
+    leader.upload();
+    assert_eq!((world.hits_at(None), leader.status().last_base_ms), (Ok(3), START_MS + 1_000));
+}
+
+/// A leader after its first base, and a follower.
+fn pair(world: &World) -> [Node; 2] {
+    let nodes = [world.leader(), world.node_with(initial_state(0, 1), 32 << 20, 0)];
+    nodes[1].leads.store(false, SeqCst);
+    nodes
+}
+
+fn replicate(world: &World, nodes: &[Node; 2], proposal: &Proposal) {
+    world.pass(1_000);
+    nodes.iter().for_each(|node| drop(node.propose(proposal.clone())));
+    world.pass(1);
+}
+
+#[test]
+fn next_leader_continues_wherever_an_upload_was_interrupted() {
+    for interrupted in ["/log/", "/heads/", "/bases/"] {
+        let world = World::new();
+        let mut nodes = pair(&world);
+        replicate(&world, &nodes, &increment());
+        world.store.set(full_for(interrupted));
+        assert!(nodes[0].create_base().is_err());
+        world.store.set(|_| Ok(()));
+        let [_, mut next] = nodes;
+        next.term = Term(2);
+        next.leads.store(true, SeqCst);
+        let end_ms = world.count(&mut next, 2);
+        assert_eq!(
+            (world.hits_at(None), world.windows()),
+            (Ok(3), vec![(0, end_ms - START_MS)]),
+            "{interrupted}"
+        );
+        assert_eq!(world.files("heads").len(), 1);
+    }
+}
+
+#[test]
+fn two_leaders_can_upload_at_once() {
+    let world = World::new();
+    let mut nodes = pair(&world);
+    nodes[1].leads.store(true, SeqCst);
+    for number in 1..=12 {
+        replicate(&world, &nodes, &increment());
+        for (node, every) in nodes.iter_mut().zip([2, 3]) {
+            if number % every == 0 {
+                world.pass(1);
+                node.upload();
+            }
+        }
+    }
+    assert!(world.files("log").len() > 6, "segments overlap");
+    for number in 0..12 {
+        assert_eq!(world.hits_at(Some(START_MS + 1_001 * number + 500)), Ok(number as i64));
+    }
+    assert_eq!((world.hits_at(None), world.windows().len()), (Ok(12), 1));
+}
+
+#[test]
+fn follower_drops_only_what_is_stored() {
+    let world = World::new();
+    let mut nodes = pair(&world);
+    (0..2).for_each(|_| replicate(&world, &nodes, &large_value("v")));
+    nodes[0].upload();
+    replicate(&world, &nodes, &increment());
+    let [_, mut follower] = nodes;
+    assert_fails(follower.round(), "not the leader");
+    assert!((1..1_000).contains(&lock(&follower.shared.queue).bytes()));
+    follower.leads.store(true, SeqCst);
+    follower.upload();
+    assert_eq!((world.hits_at(None), world.files("bases").len()), (Ok(1), 1));
+}
+
+#[test]
+fn lost_branch_of_a_recovery_is_never_mixed_in() {
+    let world = World::new();
+    let mut lost = world.leader();
+    let mut survivor = initial_state(0, 1);
+    execute(&mut survivor, increment());
+    let before_ms = world.count(&mut lost, 5);
+    survivor.recover_as_single_member(&Member { id: 9, ..Member::default() }, Term(1)).unwrap();
+    world.pass(1_000);
+    let mut survivor = world.node_with(survivor, 32 << 20, 0);
+    survivor.upload();
+    let after_ms = world.count(&mut survivor, 2);
+    // The dropped members come back, and go on for longer.
+    let late_ms = world.count(&mut lost, 4);
+    let restored = [Some(before_ms), Some(after_ms), None].map(|time_ms| world.hits_at(time_ms).unwrap());
+    assert_eq!(restored, [5, 3, 3]);
+    assert_fails(world.hits_at(Some(late_ms)), "outside the window");
+    let highest = world.repository().plan(None, Some(before_ms)).unwrap().highest_number;
+    let applied = lock(&survivor.machine).applied();
+    assert_eq!(highest, applied.position.get().max(applied.index.get()));
+}
+
+#[test]
+fn other_history_with_the_same_indexes_begins_a_timeline() {
+    let world = World::new();
+    world.count(&mut world.leader(), 1);
+    let mut other = world.node_with(initial_state(0, 1), 32 << 20, 0);
+    other.propose(open_session());
+    world.count(&mut other, 3);
+    assert_eq!((world.hits_at(None), world.files("heads").len()), (Ok(3), 2));
+}
+
+#[test]
+fn emptied_store_gets_a_new_base() {
+    let world = World::new();
+    let mut leader = world.leader();
+    std::fs::remove_dir_all(world.path("store").join(ID)).unwrap();
+    world.pass(30_000);
+    world.count(&mut leader, 2);
+    assert_eq!(world.hits_at(None), Ok(2));
+}
+
+#[test]
+fn retention_keeps_its_window_and_fails_a_restore_that_it_overtakes() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_secs(4), Duration::from_secs(5));
+    world.count(&mut world.leader(), 1);
+    world.pass(1_000);
+    // Another timeline.
+    let mut state = initial_state(0, 1);
+    (0..2).for_each(|_| drop(execute(&mut state, increment())));
+    let mut leader = world.node_with(state, 32 << 20, 0);
+    let early_ms = world.count(&mut leader, 2);
+    let (repository, early) = (world.repository(), world.repository().plan(None, Some(early_ms)).unwrap());
+    std::fs::write(world.files("log")[0].with_file_name("notes"), "not from Synod").unwrap();
+    for count in 5..35 {
+        let now_ms = world.count(&mut leader, 1);
+        if count > 10 {
+            assert_eq!(world.hits_at(Some(now_ms - 5_000)), Ok(count - 5));
+        }
+    }
+    let files = ["heads", "bases", "log"].map(|kind| world.files(kind).len());
+    assert!(files[0] == 1 && files[1] <= 5 && files[2] <= 20, "{files:?}");
+    assert!(world.files("log").iter().any(|file| file.ends_with("notes")));
+    assert_fails(restore(&repository, &early, early_ms), "is missing");
+    assert_fails(world.hits_at(Some(early_ms)), "outside the window");
+}
+
+#[test]
+fn failed_retention_is_reported_and_repeated() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_hours(1), Duration::from_hours(1));
+    let mut leader = world.leader();
+    world.store.keeps_all.store(true, SeqCst);
+    for _ in 0..4 {
+        world.pass(3_600_000);
+        world.count(&mut leader, 1);
+    }
+    assert_eq!((leader.status().problem.as_str(), world.hits_at(None)), ("cannot delete", Ok(4)));
+    world.store.keeps_all.store(false, SeqCst);
+    world.pass(60_000);
+    leader.upload();
+    assert_eq!((leader.status().problem.as_str(), world.files("bases").len()), ("", 3));
+}
+
+#[test]
+fn clock_that_jumps_ahead_does_not_delete_the_window() {
+    let world = World::new();
+    let mut leader = world.leader();
+    let mut times = Vec::new();
+    for _ in 0..3 {
+        times.push(world.count(&mut leader, 1));
+        world.pass(86_400_000);
+    }
+    world.pass(365 * 86_400_000);
+    world.count(&mut leader, 2);
+    assert_eq!(times.into_iter().map(|at| world.hits_at(Some(at)).unwrap()).collect::<Vec<_>>(), [1, 2, 3]);
+}
+
+#[test]
+fn new_key_starts_a_base_and_old_objects_need_the_old_key() {
+    let world = World::new();
+    let mut leader = world.leader();
+    leader.propose(large_value("v"));
+    let before_ms = world.count(&mut leader, 2);
+    for file in [world.files("bases"), world.files("log")].concat() {
+        let stored = std::fs::read(file).unwrap();
+        assert!(!stored.windows(16).any(|part| part == [7; 16] || part.starts_with(b"default/")));
+    }
+    std::fs::rename(world.path("keys/key"), world.path("keys/old")).unwrap();
+    world.pass(1_000);
+    assert_fails(leader.round(), "cannot read the encryption key");
+    std::fs::write(world.path("keys/key"), "the second key, which is long enough\n").unwrap();
+    world.count(&mut leader, 2);
+    assert_eq!((world.hits_at(Some(before_ms)), world.files("bases").len()), (Ok(2), 2));
+    std::fs::remove_file(world.path("keys/old")).unwrap();
+    assert_eq!(world.hits_at(None), Ok(4));
+    assert_fails(world.hits_at(Some(before_ms)), "wrong key");
+}

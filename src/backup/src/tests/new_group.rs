@@ -1,0 +1,172 @@
+//! What a restored group keeps of all types, and what it does not.
+
+use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, TransactResponse};
+use synod_proto::samples::typical;
+use synod_proto::types::v1::ChosenSession;
+use synod_proto::{election, indexed_map, lock as locks, map, stream};
+use synod_types::Index;
+
+use super::*;
+
+/// The types with numbers that clients compare.
+const NUMBERED: [PrimitiveKind; 5] = [
+    PrimitiveKind::Map,
+    PrimitiveKind::Lock,
+    PrimitiveKind::Keyspace,
+    PrimitiveKind::Stream,
+    PrimitiveKind::IndexedMap,
+];
+
+fn write(kind: PrimitiveKind, name: &str, number: u64) -> Proposal {
+    match typical::commands(kind, number).0 {
+        Write::LockAcquire(acquire) => {
+            let name = format!("{name}{number}");
+            command(
+                &name,
+                Write::LockAcquire(locks::v1::AcquireRequest { lease_ms: Some(60_000), ..acquire }),
+            )
+        }
+        other => command(name, other),
+    }
+}
+
+/// The version, fencing token, revision, sequence number or index that a write has issued.
+fn issued(kind: PrimitiveKind, outcome: Outcome) -> u64 {
+    let response = outcome.result.unwrap();
+    match kind {
+        PrimitiveKind::Map => map::v1::PutResponse::decode(response).unwrap().version,
+        PrimitiveKind::Lock => match locks::v1::AcquireResponse::decode(response).unwrap().outcome.unwrap() {
+            locks::v1::acquire_response::Outcome::Granted(granted) => granted.fence,
+            queued @ locks::v1::acquire_response::Outcome::Queued(_) => panic!("{queued:?}"),
+        },
+        PrimitiveKind::Keyspace => TransactResponse::decode(response).unwrap().revision.unsigned_abs(),
+        PrimitiveKind::Stream => stream::v1::PublishResponse::decode(response).unwrap().messages[0].sequence,
+        _ => indexed_map::v1::AppendResponse::decode(response).unwrap().index,
+    }
+}
+
+#[test]
+fn numbers_continue_above_those_of_the_old_group_and_of_an_earlier_restore() {
+    for kind in NUMBERED {
+        let world = World::new();
+        let mut leader = world.leader();
+        leader.propose(write(kind, "before", 0));
+        world.pass(1);
+        leader.upload();
+        let (repository, names) = (world.repository(), ["before", "after"]);
+        let plan = repository.plan(None, None).unwrap();
+        // These writes are lost, and the clock of the first restore is behind.
+        let mut highest = names
+            .map(|name| (1..5).map(|it| issued(kind, leader.propose(write(kind, name, it)))).max().unwrap());
+        for now_ms in [START_MS - 60_000, START_MS + 60_000] {
+            let mut machine = restore(&repository, &plan, now_ms).unwrap().remove(0);
+            let next = names.map(|name| issued(kind, execute(&mut machine, write(kind, name, 1))));
+            assert!(next[0] > highest[0] && next[1] > highest[1], "{kind}: {next:?} after {highest:?}");
+            highest = next;
+        }
+    }
+}
+
+#[test]
+fn two_restores_of_a_group_that_was_just_restored_share_no_numbers() {
+    let (first, second) = (World::new(), World::new());
+    first.count(&mut first.leader(), 1);
+    let restored = restore(&first.repository(), &first.repository().plan(None, None).unwrap(), START_MS);
+    second.count(&mut second.node_with(restored.unwrap().remove(0), 1 << 20, 0), 1);
+    let (repository, plan) = (second.repository(), second.repository().plan(None, None).unwrap());
+    let [earlier, later] =
+        [2_000, 3_000].map(|ms| restore(&repository, &plan, START_MS + ms).unwrap()[0].applied());
+    assert!(later.index.get() > earlier.index.get() + 1_000_000, "{later:?} after {earlier:?}");
+}
+
+#[test]
+fn session_that_began_after_the_cut_does_not_continue() {
+    let world = World::new();
+    let now_ms = world.count(&mut world.leader(), 1) + 9_000;
+    let repository = world.repository();
+    let mut machine = restore(&repository, &repository.plan(None, None).unwrap(), now_ms).unwrap().remove(0);
+    let results = [now_ms - 1, now_ms].map(|began_ms| {
+        let uuid = (u128::from(began_ms) << 80 | 7 << 76).to_be_bytes().to_vec().into();
+        let chosen_session = Some(ChosenSession { uuid, timeout_ms: 5_000 });
+        let proposal = Proposal { chosen_session, sequence: 1, user: 3, ..increment() };
+        execute(&mut machine, proposal).result.map(drop).map_err(|error| error.code())
+    });
+    assert_eq!(results, [Err(ErrorCode::SessionNotFound), Ok(())]);
+}
+
+#[test]
+fn locks_sessions_and_watches_end() {
+    let world = World::new();
+    let mut leader = world.leader();
+    let Index(session_id) = leader.propose(open_session()).index;
+    let acquire = |request_id: &str, outlives_session| locks::v1::AcquireRequest {
+        request_id: request_id.into(),
+        mode: locks::v1::Mode::Write.into(),
+        lease_ms: Some(60_000),
+        outlives_session,
+        ..Default::default()
+    };
+    let held = [
+        command("lock", Write::LockAcquire(acquire("holder", true))),
+        command("lock", Write::LockAcquire(acquire("waiter", true))),
+        command(
+            "permits",
+            Write::SemaphoreAcquire(locks::v1::AcquireRequest { limit: 1, ..acquire("holder", false) }),
+        ),
+        write(PrimitiveKind::Election, "election", 0),
+        write(PrimitiveKind::Keyspace, "etcd", 0),
+    ];
+    for (sequence, proposal) in (1..).zip(held) {
+        leader.propose(Proposal { session_id, sequence, ..proposal }).result.unwrap();
+    }
+    leader.propose(command("sessionless", Write::LockAcquire(acquire("holder", false)))).result.unwrap();
+    world.pass(1);
+    leader.upload();
+    let (repository, old) = (world.repository(), lock(&leader.machine).applied());
+    let plan = repository.plan(None, None).unwrap();
+    let [mut machine, other] = [0, 1].map(|_| restore(&repository, &plan, START_MS + 5).unwrap().remove(0));
+    assert_eq!(machine.state_hash(), other.state_hash(), "all members get the same state");
+
+    for (kind, name) in [
+        (PrimitiveKind::Lock, "lock"),
+        (PrimitiveKind::Lock, "sessionless"),
+        (PrimitiveKind::Semaphore, "permits"),
+    ] {
+        let found: locks::v1::GetResponse = query(&machine, id(kind, name), typical::read(kind, 0)).unwrap();
+        assert_eq!((found.holders.len(), found.queue.len(), found.unavailable_ms), (0, 0, 0), "{name}");
+    }
+    let election =
+        query(&machine, id(PrimitiveKind::Election, "election"), typical::read(PrimitiveKind::Election, 0));
+    assert_eq!(
+        election.map(|it: election::v1::GetResponse| it.term.unwrap_or_default()),
+        Ok(Default::default())
+    );
+    let late = execute(&mut machine, Proposal { session_id, sequence: 9, ..increment() });
+    assert_eq!(late.result.unwrap_err().code(), ErrorCode::SessionNotFound);
+    assert!(!machine.history().reaches_back_to(old.position));
+    let changes = Read::KeyspaceChanges(ChangesRequest { after_revision: 2, ..Default::default() });
+    let changes: ChangesResponse = query(&machine, id(PrimitiveKind::Keyspace, "etcd"), changes).unwrap();
+    assert!(changes.compacted_revision > 2, "{changes:?}");
+    assert_eq!(machine.members().iter().map(|member| member.id).collect::<Vec<_>>(), [START_MS + 5]);
+    assert_eq!(machine.configuration().group, format!("default/group-{}", START_MS + 5));
+}
+
+#[test]
+fn new_group_needs_the_same_partitions_and_enough_space() {
+    let world = World::new();
+    world.count(&mut world.leader(), 1);
+    let (repository, plan) = (world.repository(), world.repository().plan(None, None).unwrap());
+    let bytes = repository.replay(&plan, 0, MemoryStore::default(), &mut |_| {}).unwrap().store().bytes();
+    let [tiny, small] = [100, bytes * 3 / 4].map(|state_bytes| {
+        let mut new = bootstrap(0, 1, START_MS);
+        new.configuration.limits.state_bytes = state_bytes;
+        new
+    });
+    for (new, cause) in [
+        (tiny, "or more, but the limit is 100: raise limits.stateBytes"),
+        (small, "bytes, but the limit is"),
+        (bootstrap(0, 2, START_MS), "the backup has 1 partitions, not 2"),
+    ] {
+        assert_fails(repository.restore(&plan, &new, MemoryStore::default(), &mut |_| Ok(())), cause);
+    }
+}

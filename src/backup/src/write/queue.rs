@@ -1,0 +1,129 @@
+//! The applied entries that are not known to be stored. Every replica has them, so that a new leader can continue.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use synod_protocol::SnapshotMetadata;
+use synod_replica::machine::{Applied, AppliedEntry, Machine};
+use synod_replica::wire;
+
+use crate::format::messages::{Entry, Hash, Step};
+
+/// Memory of an entry or a step, in addition to its data.
+const OVERHEAD_BYTES: usize = 160;
+
+/// The wall time in a state differs from the clocks by at most this.
+const WALL_TOLERANCE_MS: u64 = 1_000;
+
+/// A log index, and the hash of the state after it.
+pub(crate) type Point = (u64, Hash);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Queued {
+    pub(crate) entry: Entry,
+    pub(crate) steps: Vec<Step>,
+    /// The higher of index and position after the entry.
+    pub(crate) number: u64,
+}
+
+impl Queued {
+    fn bytes(&self) -> usize {
+        self.entry.data.len() + (1 + self.steps.len()) * OVERHEAD_BYTES
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Queue {
+    /// The point before the first entry.
+    start: Point,
+    entries: VecDeque<Queued>,
+    bytes: usize,
+    pub(super) bytes_max: usize,
+}
+
+pub(crate) fn number(applied: &Applied) -> u64 {
+    applied.index.get().max(applied.position.get())
+}
+
+impl Queue {
+    /// A queue for the entries after the current state. Beyond `bytes_max`, the oldest ones are dropped.
+    pub(crate) fn new(machine: &Machine, bytes_max: usize) -> Self {
+        let start = (machine.applied().log_index.get(), machine.state_hash().into());
+        Self { start, entries: VecDeque::new(), bytes: 0, bytes_max }
+    }
+
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds the next entry. `arrived_ms` is when it has arrived at this replica, or was proposed here if it `is_own`.
+    pub(crate) fn push(&mut self, applied: &AppliedEntry, arrived_ms: u64, is_own: bool) {
+        let AppliedEntry { data, membership, steps, applied: progress, state_hash, .. } = applied;
+        let (log_index, hash) = (progress.log_index.get(), Hash::from(*state_hash));
+        if log_index != self.start.0 + self.entries.len() as u64 + 1 {
+            // A snapshot has replaced the state.
+            *self = Self {
+                start: (log_index, hash),
+                entries: VecDeque::new(),
+                bytes: 0,
+                bytes_max: self.bytes_max,
+            };
+            return;
+        }
+        // After a restart, or on a follower that lags, an entry arrives long after it was acknowledged.
+        let logged_ms =
+            progress.wall_offset_ms.map(|offset| progress.time.get().saturating_add_signed(offset));
+        let time_ms =
+            logged_ms.filter(|ms| !is_own && ms + WALL_TOLERANCE_MS < arrived_ms).unwrap_or(arrived_ms);
+        let members = membership.clone().map(|membership| {
+            Box::new(wire::metadata_to_wire(&SnapshotMetadata { membership, ..SnapshotMetadata::default() }))
+        });
+        // The data can be a part of a much larger buffer.
+        let data = Bytes::copy_from_slice(data);
+        let queued = Queued {
+            entry: Entry { log_index, term: progress.term.get(), time_ms, data, members, hash },
+            steps: steps.iter().map(|step| Step::of(step, log_index, time_ms)).collect(),
+            number: number(progress),
+        };
+        self.bytes += queued.bytes();
+        self.entries.push_back(queued);
+        while self.bytes > self.bytes_max {
+            self.pop();
+        }
+    }
+
+    fn pop(&mut self) {
+        if let Some(oldest) = self.entries.pop_front() {
+            self.bytes -= oldest.bytes();
+            self.start = (oldest.entry.log_index, oldest.entry.hash);
+        }
+    }
+
+    /// The number of entries up to a point. `None` if the point is not in the history that this queue has.
+    fn count_to(&self, (log_index, hash): Point) -> Option<usize> {
+        let count = usize::try_from(log_index.checked_sub(self.start.0)?).ok()?;
+        let own = match count.checked_sub(1) {
+            Some(last) => self.entries.get(last)?.entry.hash,
+            None => self.start.1,
+        };
+        (own == hash).then_some(count)
+    }
+
+    /// Drops the entries up to a point.
+    pub(crate) fn trim(&mut self, stored: Point) {
+        for _ in 0..self.count_to(stored).unwrap_or_default() {
+            self.pop();
+        }
+    }
+
+    /// The entries after a point, up to `last` and to about `bytes_max`. `None` if the queue does not continue the point.
+    pub(crate) fn after(&self, point: Point, last: u64, bytes_max: usize) -> Option<Vec<Queued>> {
+        let mut bytes = 0;
+        let fits = |queued: &&Queued| {
+            let has_space = bytes < bytes_max;
+            bytes += queued.bytes();
+            has_space && queued.entry.log_index <= last
+        };
+        Some(self.entries.range(self.count_to(point)?..).take_while(fits).cloned().collect())
+    }
+}
