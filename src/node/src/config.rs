@@ -58,6 +58,10 @@ pub struct Config {
     pub file_thresholds: FileThresholds,
     /// Time between two background checks of the files of a replica.
     pub check_interval: Duration,
+    /// Where the leaders on this node store the backups of their partitions.
+    pub backup: Option<synod_backup::Settings>,
+    /// The backups from which an administrator can restore a new group.
+    pub restore_from: Option<synod_backup::Location>,
 }
 
 impl Config {
@@ -85,6 +89,8 @@ impl Config {
             wal_segment_bytes: 64 << 20,
             file_thresholds: FileThresholds::default(),
             check_interval: Duration::from_secs(3_600),
+            backup: None,
+            restore_from: None,
         }
     }
 }

@@ -7,6 +7,7 @@
 //! - **outdated**: a newer version wrote its data. It takes no part, and its files stay as they are.
 //! - **stalled**: its disk is full, or it rebuilds a damaged file. It restarts by itself.
 
+pub(crate) mod backup;
 mod check;
 mod delivery;
 pub(crate) mod driver;
@@ -15,6 +16,7 @@ mod identity;
 pub(crate) mod inbox;
 mod recovery;
 mod repair;
+mod restore;
 mod start;
 mod volume;
 
@@ -39,6 +41,7 @@ use crate::config::Config;
 use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::writer::Writer;
 use crate::drain::Drain;
+use crate::host::backup::Backups;
 use crate::host::driver::{Driver, DriverContext, Mail};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running, State};
 use crate::host::inbox::Inbox;
@@ -188,7 +191,7 @@ impl Host {
         let slots = opened.machine.configuration().placement.slots.clone();
         let now = SystemClock.now();
         let protocol = self.start_protocol(identity.member, opened.start)?;
-        let replica = Replica::new(
+        let mut replica = Replica::new(
             now,
             identity.member,
             self.config.replica.clone(),
@@ -216,7 +219,11 @@ impl Host {
             Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
         };
         let writer = Writer::start(&handle.name(), opened.wal, inbox.clone(), metrics).map_err(no_thread)?;
-        let driver = Driver::start(inbox, replica, writer, context);
+        let backup_metrics = || self.metrics.backups.of(handle.group(), handle.partition());
+        let backup = self.config.backup.clone().map(|settings| (settings, backup_metrics()));
+        let backups = Backups::start(backup, &mut replica, inbox.clone())?;
+        let health = self.metrics.health.of(handle.group(), handle.partition());
+        let driver = Driver::start(inbox, replica, writer, backups, health, context);
         handle.set(State::Running(Arc::new(Running::new(identity.member, slots, driver))));
         tracing::info!(replica = handle.name(), member = %identity.member, "replica started");
         Ok(())
@@ -386,13 +393,23 @@ impl Host {
         self.check_limits(&configuration.limits)?;
         let handle = self.handle(&configuration.group, configuration.placement.partition.get())?;
         let _lifecycle = self.lock_lifecycle(&handle)?;
+        let Some(identity) = Self::initial_member(&handle, bootstrap_configuration)? else { return Ok(()) };
+        handle.dir().bootstrap(&identity, bootstrap_configuration, &mut SystemRandom).map_err(Error::from)?;
+        self.start(&handle, &identity)
+    }
+
+    /// The identity of a waiting replica that is an initial member. `None` if it is one and runs already.
+    fn initial_member(
+        handle: &ReplicaHandle,
+        bootstrap_configuration: &BootstrapConfiguration,
+    ) -> Result<Option<Identity>, Error> {
         let is_listed =
             |id: MemberId| bootstrap_configuration.members.iter().any(|member| member.id == id.get());
         // Member IDs are unique. A listed member that has data received it from another member or in an earlier call.
         if let ReplicaStatus::Running(running) = handle.status()
             && is_listed(running.member)
         {
-            return Ok(());
+            return Ok(None);
         }
         let identity = handle.waiting()?;
         if !is_listed(identity.member) {
@@ -400,8 +417,7 @@ impl Host {
                 format!("the replica on this node is member {}, which is not in the list", identity.member);
             return Err(Error::new(ErrorCode::Conflict, message));
         }
-        handle.dir().bootstrap(&identity, bootstrap_configuration, &mut SystemRandom).map_err(Error::from)?;
-        self.start(&handle, &identity)
+        Ok(Some(identity))
     }
 
     /// Notifies all replicas that a node seems to be down.

@@ -3,15 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use synod_primitives::Placement;
 use synod_proto::admin::v1::admin_server::Admin;
 use synod_proto::admin::v1::{
     AddLearnerRequest, AddLearnerResponse, BootstrapRequest, BootstrapResponse,
-    Configuration as WireConfiguration, ConfigureRequest, ConfigureResponse, DiscardRequest, DiscardResponse,
-    MemberStatus, Phase, PrepareRequest, PrepareResponse, PromoteRequest, PromoteResponse,
-    RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest,
-    RemoveResponse, Replica, Role, SetLimitsRequest, SetLimitsResponse, SnapshotRequest, SnapshotResponse,
-    StatusRequest, StatusResponse, TransferLeadershipRequest, TransferLeadershipResponse,
+    Configuration as WireConfiguration, ConfigureRequest, ConfigureResponse, CreateBackupRequest,
+    CreateBackupResponse, DiscardRequest, DiscardResponse, ExportBackupRequest, ExportBackupResponse,
+    MemberStatus, Phase, PlanRestoreRequest, PlanRestoreResponse, PrepareRequest, PrepareResponse,
+    PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest,
+    RecoverResponse, RemoveRequest, RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role,
+    SetLimitsRequest, SetLimitsResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
@@ -24,12 +28,14 @@ use synod_types::{
 };
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::host::Host;
-use crate::host::driver::Mail;
+use crate::host::driver::{Mail, with_current_role};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
+use crate::host::{Host, backup};
 use crate::net::tls::PeerIdentity;
+use crate::service::access::Authenticator;
 use crate::service::status;
 
 /// Maximum time until a change is committed.
@@ -38,6 +44,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The admin service of a node.
 pub(crate) struct AdminService {
     pub(crate) host: Arc<Host>,
+    /// Decides who can read data.
+    pub(crate) authenticator: Authenticator,
 }
 
 #[tonic::async_trait]
@@ -74,11 +82,7 @@ impl Admin for AdminService {
         request: Request<BootstrapRequest>,
     ) -> Result<Response<BootstrapResponse>, Status> {
         let request = authorized(request, |request| &request.group)?;
-        if request.accept_quorum != 0 && self.host.config().protocol != protocol::ProtocolKind::Paxos {
-            let message = "an accept quorum requires protocol Paxos: start the node with --protocol paxos";
-            return Err(status(Error::new(ErrorCode::Invalid, message)));
-        }
-        let bootstrap_configuration = bootstrap_configuration(request).map_err(status)?;
+        let bootstrap_configuration = self.bootstrap_configuration(request).map_err(status)?;
         let host = self.host.clone();
         blocking(move || host.bootstrap(&bootstrap_configuration)).await?;
         Ok(Response::new(BootstrapResponse {}))
@@ -179,6 +183,47 @@ impl Admin for AdminService {
         let log_index = self.command(&group, partition, Command::Snapshot).await?;
         Ok(Response::new(SnapshotResponse { log_index }))
     }
+
+    async fn create_backup(
+        &self,
+        request: Request<CreateBackupRequest>,
+    ) -> Result<Response<CreateBackupResponse>, Status> {
+        let CreateBackupRequest { group, partition } = authorized(request, |request| &request.group)?;
+        let running = self.host.running(&group, partition).map_err(status)?;
+        backup::create(&running).await.map(Response::new).map_err(status)
+    }
+
+    type ExportBackupStream = BoxStream<'static, Result<ExportBackupResponse, Status>>;
+
+    async fn export_backup(
+        &self,
+        request: Request<ExportBackupRequest>,
+    ) -> Result<Response<Self::ExportBackupStream>, Status> {
+        let caller = self.authenticator.authenticate(&request);
+        let ExportBackupRequest { group, partition } = authorized(request, |request| &request.group)?;
+        caller.and_then(|caller| caller.check_reads_all(&group, partition)).map_err(status)?;
+        let running = self.host.running(&group, partition).map_err(status)?;
+        let messages = backup::export(&running).await.map_err(status)?;
+        Ok(Response::new(ReceiverStream::new(messages).map(|message| message.map_err(status)).boxed()))
+    }
+
+    async fn plan_restore(
+        &self,
+        request: Request<PlanRestoreRequest>,
+    ) -> Result<Response<PlanRestoreResponse>, Status> {
+        let PlanRestoreRequest { backup_id, time_ms, .. } = authorized(request, |request| &request.group)?;
+        let host = self.host.clone();
+        let plan = blocking(move || host.plan_restore(&backup_id, time_ms)).await?;
+        Ok(Response::new(PlanRestoreResponse { plan: Some(plan) }))
+    }
+
+    async fn restore(&self, request: Request<RestoreRequest>) -> Result<Response<RestoreResponse>, Status> {
+        let request = request.map(|it| (it.bootstrap.unwrap_or_default(), it.plan.unwrap_or_default()));
+        let (bootstrap, plan) = authorized(request, |(bootstrap, _)| &bootstrap.group)?;
+        let bootstrap = self.bootstrap_configuration(bootstrap).map_err(status)?;
+        let host = self.host.clone();
+        blocking(move || host.restore(bootstrap, plan)).await.map(Response::new)
+    }
 }
 
 /// Returns the message of a request, if its sender can administer the group.
@@ -194,6 +239,14 @@ fn authorized<T>(request: Request<T>, group: impl FnOnce(&T) -> &str) -> Result<
 }
 
 impl AdminService {
+    fn bootstrap_configuration(&self, request: BootstrapRequest) -> Result<BootstrapConfiguration, Error> {
+        if request.accept_quorum != 0 && self.host.config().protocol != protocol::ProtocolKind::Paxos {
+            let message = "an accept quorum requires protocol Paxos: start the node with --protocol paxos";
+            return Err(Error::new(ErrorCode::Invalid, message));
+        }
+        bootstrap_configuration(request)
+    }
+
     async fn command(&self, group: &str, partition: u32, command: Command) -> Result<u64, Status> {
         let running = self.host.running(group, partition).map_err(status)?;
         run_command(&running, command).await.map_err(status)
@@ -276,7 +329,11 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
                 Ok(status) => {
                     let receive_error = handle.receive_error(status.applied);
                     let problem = problem_text(status.snapshot_problem.as_ref().or(receive_error.as_ref()));
-                    Replica { problem, ..running_replica(base, &status) }
+                    Replica {
+                        problem,
+                        backup: backup::status(&running).await,
+                        ..running_replica(base, &status)
+                    }
                 }
                 Err(_) => {
                     let error = Error::new(ErrorCode::Unavailable, "the replica does not respond");
@@ -313,12 +370,8 @@ pub fn running_replica(base: Replica, status: &CoreStatus) -> Replica {
     let members = status.members.iter().map(|member| {
         let id = MemberId(member.id);
         let progress = progress.iter().find(|progress| progress.member == id);
-        let mut member = member.clone();
-        let is_learner = membership.learners.contains(&id) || membership.learners_next.contains(&id);
-        let role = if is_learner { MemberRole::Learner } else { MemberRole::Voter };
-        member.role = role as i32;
         MemberStatus {
-            member: Some(member),
+            member: Some(with_current_role(member.clone(), membership)),
             matched_log_index: progress.map_or(0, |progress| progress.matched.get()),
             active: progress.is_some_and(|progress| progress.active),
         }

@@ -28,7 +28,7 @@ use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
     Newest, Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
 };
-use synod_storage::state::{ChunkDir, Fault, FileThresholds, MemoryStore, StateStore as _};
+use synod_storage::state::{ChunkDir, Fault, FileThresholds, MemoryStore, StateSnapshot, StateStore as _};
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
 use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
 
@@ -178,7 +178,7 @@ impl ReplicaDir {
     }
 
     /// An empty state.
-    fn new_store(&self) -> Result<MemoryStore, ReplicaDirError> {
+    pub(crate) fn new_store(&self) -> Result<MemoryStore, ReplicaDirError> {
         Ok(self.chunk_dir()?.map_or_else(MemoryStore::default, MemoryStore::with_chunks_in))
     }
 
@@ -238,12 +238,21 @@ impl ReplicaDir {
         bootstrap_configuration: &BootstrapConfiguration,
         random: &mut dyn Random,
     ) -> Result<(), ReplicaDirError> {
-        self.clear()?;
         let mut store = MemoryStore::default();
         bootstrap_configuration.write(&mut store)?;
-        let metadata = bootstrap_configuration.metadata();
-        let job =
-            SnapshotJob { metadata: metadata.clone(), state: store.snapshot(), history: History::default() };
+        self.bootstrap_with(identity, bootstrap_configuration.metadata(), store.snapshot(), random)
+    }
+
+    /// As [`ReplicaDir::bootstrap`], with any initial state.
+    pub(crate) fn bootstrap_with(
+        &self,
+        identity: &Identity,
+        metadata: SnapshotMetadata,
+        state: Box<dyn StateSnapshot>,
+        random: &mut dyn Random,
+    ) -> Result<(), ReplicaDirError> {
+        self.clear()?;
+        let job = SnapshotJob { metadata: metadata.clone(), state, history: History::default() };
         self.save_snapshot(job, || {})?;
         self.start_log(identity, &metadata, random)
     }

@@ -1,0 +1,182 @@
+//! Backups of running groups, and restores into new ones.
+
+use synod_backup::{Export, Location, Repository, RestorePlan, Settings};
+use synod_proto::admin::v1::{
+    Configuration, ConfigureRequest, CreateBackupRequest, ExportBackupRequest, PlanRestoreRequest,
+    RestoreRequest,
+};
+use synod_protocol::ProtocolKind;
+use synod_types::Clock as _;
+
+use super::*;
+use crate::SystemClock;
+
+/// Three nodes without replicas.
+async fn nodes(configure: impl Fn(&mut Config) + Send + Sync + 'static) -> Cluster {
+    let mut cluster = Cluster::new(0).await;
+    cluster.configure = Box::new(configure);
+    for number in 0..3 {
+        cluster.start(number).await;
+    }
+    cluster
+}
+
+fn location(path: &std::path::Path) -> Location {
+    Location::new(path.to_str().unwrap())
+}
+
+/// Does what the controller does for protocol Log, and returns the leader.
+async fn elect(cluster: &Cluster, epoch: u64) -> usize {
+    if cluster.nodes.values().any(|node| node.host.config().protocol == ProtocolKind::Log) {
+        let mut members = Vec::new();
+        for number in cluster.nodes.keys() {
+            members.push(cluster.replica(*number).await.member_id);
+        }
+        members.sort_unstable();
+        let configuration = Some(Configuration { epoch, term: epoch + 1, primary: members[0], members });
+        for number in cluster.nodes.keys() {
+            let request =
+                ConfigureRequest { group: GROUP.into(), partition: 0, configuration: configuration.clone() };
+            cluster.admin(*number).await.configure(request).await.unwrap();
+        }
+    }
+    cluster.leader().await
+}
+
+async fn restore(cluster: &Cluster, plan: &RestorePlan) -> Result<(), Status> {
+    let mut members = Vec::new();
+    for number in 0..3 {
+        members.push(cluster.prepare(number, 0).await);
+    }
+    let request = RestoreRequest {
+        bootstrap: Some(cluster.bootstrap_configuration(0, 1, members)),
+        plan: Some(plan.clone()),
+    };
+    let begin = Instant::now();
+    for number in 0..3 {
+        while !cluster.admin(number).await.restore(request.clone()).await?.into_inner().is_done {
+            assert!(begin.elapsed() < TIMEOUT);
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+    Ok(())
+}
+
+async fn plan(cluster: &Cluster, time_ms: Option<u64>) -> Result<RestorePlan, Status> {
+    let request = PlanRestoreRequest { group: GROUP.into(), backup_id: String::new(), time_ms };
+    Ok(cluster.admin(0).await.plan_restore(request).await?.into_inner().plan.unwrap())
+}
+
+/// A time after everything that has happened, and before everything that will.
+async fn boundary_ms() -> u64 {
+    let time_ms = SystemClock.wall_ms() + 2;
+    while SystemClock.wall_ms() <= time_ms + 1 {
+        sleep(Duration::from_millis(1)).await;
+    }
+    time_ms
+}
+
+/// Waits until the backup has all writes so far, and returns the number of its windows.
+async fn stored(cluster: &Cluster, leader: usize) -> usize {
+    let now_ms = boundary_ms().await;
+    let windows = |replica: &Replica| replica.backup.clone().unwrap_or_default().windows;
+    let has_all = |replica: &Replica| windows(replica).last().is_some_and(|window| window.until_ms >= now_ms);
+    windows(&cluster.until(leader, "all writes stored", has_all).await).len()
+}
+
+async fn group_is_restored_to_a_time(protocol: ProtocolKind) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut settings = Settings::new(location(dir.path()), "old");
+    settings.upload_interval = Duration::from_millis(50);
+    let mut old =
+        nodes(move |config| (config.protocol, config.backup) = (protocol, Some(settings.clone()))).await;
+    old.bootstrap(0, 1).await;
+    let mut leader = elect(&old, 1).await;
+    stored(&old, leader).await;
+    increment(&mut old.counter(leader).await, "hits").await.unwrap();
+    old.assert_consistent().await;
+    old.stop(leader).await;
+    leader = elect(&old, 2).await;
+    increment(&mut old.counter(leader).await, "hits").await.unwrap();
+    let time_ms = boundary_ms().await;
+    increment(&mut old.counter(leader).await, "hits").await.unwrap();
+    let base = old
+        .admin(leader)
+        .await
+        .create_backup(CreateBackupRequest { group: GROUP.into(), partition: 0 })
+        .await;
+    assert!(base.unwrap().into_inner().time_ms > time_ms);
+    assert_eq!(stored(&old, leader).await, 1, "the change of the leader leaves no gap");
+    assert!(old.nodes[&leader].host.metrics.page().contains("synod_backup_window_end_timestamp_seconds{"));
+    let last_index = old.replica(leader).await.index;
+
+    let source = location(dir.path());
+    let new =
+        nodes(move |config| (config.protocol, config.restore_from) = (protocol, Some(source.clone()))).await;
+    let error = plan(&new, Some(time_ms + 3_600_000)).await.unwrap_err();
+    assert!(error.message().contains("outside the window"), "{error}");
+    let plan = plan(&new, Some(time_ms)).await.unwrap();
+    let error = restore(&new, &RestorePlan { backup_id: "other".into(), ..plan.clone() }).await.unwrap_err();
+    assert!(error.message().contains("is missing"), "{error}");
+    restore(&new, &plan).await.unwrap();
+    let leader = elect(&new, 1).await;
+    assert_eq!(increment(&mut new.counter(leader).await, "hits").await.unwrap(), 3);
+    assert!(new.replica(leader).await.index > last_index);
+    new.assert_consistent().await;
+
+    restore(&new, &plan).await.unwrap();
+    assert_eq!(count(&mut new.counter(leader).await, "hits").await, 3, "a restore overwrites nothing");
+}
+
+#[tokio::test]
+async fn raft_group_is_restored_to_a_time() {
+    group_is_restored_to_a_time(ProtocolKind::Raft).await;
+}
+
+#[tokio::test]
+async fn paxos_group_is_restored_to_a_time() {
+    group_is_restored_to_a_time(ProtocolKind::Paxos).await;
+}
+
+#[tokio::test]
+async fn log_group_is_restored_to_a_time() {
+    group_is_restored_to_a_time(ProtocolKind::Log).await;
+}
+
+#[tokio::test]
+async fn writes_do_not_wait_for_a_store_that_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("blocked"), "").unwrap();
+    let mut settings = Settings::new(location(&dir.path().join("blocked/store")), "old");
+    settings.upload_interval = Duration::from_millis(50);
+    let cluster = nodes(move |config| config.backup = Some(settings.clone())).await.bootstrapped(1).await;
+    let leader = cluster.leader().await;
+    let fails =
+        |replica: &Replica| replica.backup.as_ref().is_some_and(|it| it.problem.contains("cannot create"));
+    cluster.until(leader, "problem reported", fails).await;
+    assert_eq!(increment(&mut cluster.counter(leader).await, "hits").await.unwrap(), 1);
+    std::fs::remove_file(dir.path().join("blocked")).unwrap();
+    stored(&cluster, leader).await;
+}
+
+#[tokio::test]
+async fn group_without_backup_settings_is_exported_to_a_file() {
+    let (cluster, dir) = (Cluster::of_partitions(1, 2).await, tempfile::tempdir().unwrap());
+    increment(&mut cluster.counter(0).await, "hits").await.unwrap();
+    let (mut export, mut streams) = (Export::new(dir.path(), 2).unwrap(), Vec::new());
+    for partition in 0..2 {
+        let request = ExportBackupRequest { group: GROUP.into(), partition };
+        streams.push(cluster.admin(0).await.export_backup(request).await.unwrap().into_inner());
+    }
+    let mut messages = futures::stream::select_all(streams);
+    while !export.is_complete() {
+        let message = tokio::time::timeout(TIMEOUT, futures::StreamExt::next(&mut messages)).await;
+        export.add(&message.unwrap().unwrap().unwrap()).unwrap();
+    }
+    let file = dir.path().join("group.synod");
+    export.write_file(&file, None, &mut |_| {}).unwrap();
+    let verified =
+        Repository::open(&location(&file)).unwrap().verify(None, None, dir.path(), &mut |_| {}).unwrap();
+    let restored: Vec<_> = verified.partitions.into_iter().map(|partition| partition.keys).collect();
+    assert_eq!(restored, cluster.replicas(0).await.iter().map(|replica| replica.keys).collect::<Vec<_>>());
+}
