@@ -33,6 +33,7 @@ mod host;
 mod memory;
 mod net;
 mod node;
+mod reserve;
 mod service;
 mod telemetry;
 
@@ -48,11 +49,12 @@ pub use node::{Node, StartError};
 pub use service::access::ClientAccess;
 pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
-    client_common_name, is_encrypted, running_replica,
+    call_timeout, client_common_name, is_encrypted, running_replica,
 };
 pub use synod_storage::state::FileThresholds;
 pub use telemetry::audit::AuditLevel;
 pub use telemetry::http::http_paths;
+pub use telemetry::measurements::{Measurements, PeerTraffic};
 pub use telemetry::metrics::sample_metrics;
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Startup, servers and graceful shutdown of a node.
 
+use std::convert::identity;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -34,6 +35,7 @@ use crate::host::handle::ReplicaStatus;
 use crate::memory::{requests, responses, streams};
 use crate::net::accept::{Acceptor, connection_limit};
 use crate::net::dialer::Dialer;
+use crate::net::gateway_server;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
 use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
@@ -131,6 +133,7 @@ impl Node {
         let (lost, lost_nodes) = mpsc::unbounded_channel();
         let runtime = tokio::runtime::Handle::current();
         let counters = Arc::new(Metrics::new(&config.name, env!("CARGO_PKG_VERSION")));
+        counters.add_certificate(tls.clone());
         let links =
             Arc::new(Peers::new(hello, Dialer::new(tls.clone()), runtime.clone(), lost, counters.clone()));
         let host = Arc::new(Host::new(config, disk, links, counters, runtime));
@@ -149,7 +152,7 @@ impl Node {
         let (health, reporting) = health(host.clone()).await;
         servers.spawn(reporting);
         let authenticator = Authenticator::new(tls.as_ref(), host.config().client_access);
-        let routes = client_routes(&host, authenticator, health.clone());
+        let routes = client_routes(&host, authenticator.clone(), health.clone());
         let incoming = |acceptor, side, port| {
             tls::serve(acceptor, tls.clone(), side, host.metrics.handshake_failures(port))
         };
@@ -157,7 +160,7 @@ impl Node {
         serve(&mut servers, server(), routes, from_clients, stopping.clone());
         let from_nodes = incoming(accept(peers, "nodes", NODES_MAX), Port::Nodes, "nodes");
         serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
-        let routes = Routes::new(AdminServer::new(AdminService { host: host.clone() }));
+        let routes = Routes::new(AdminServer::new(AdminService { host: host.clone(), authenticator }));
         let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
         let from_administrators = incoming(acceptor, Port::Administrators, "administrators");
         serve(&mut servers, server(), routes, from_administrators, stopping.clone());
@@ -195,8 +198,7 @@ impl Node {
         name: &'static str,
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
-        let listener = listen(address, name)?;
-        Ok(self.serve_gateway(listener, name, self.tls.clone(), routes))
+        self.add_gateway_with_front(address, name, None, routes, identity).await
     }
 
     /// As [`Node::add_gateway`], for a node without TLS: this port uses the files in `tls_dir`. They encrypt the connections and
@@ -211,10 +213,28 @@ impl Node {
         tls_dir: &Path,
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
-        let own = Arc::new(Tls::open_for_gateway(tls_dir)?);
+        self.add_gateway_with_front(address, name, Some(tls_dir), routes, identity).await
+    }
+
+    /// As [`Node::add_gateway`], or with `tls_dir` as [`Node::add_tls_gateway`]. `front` adds layers to all routes. They come
+    /// before the authentication, so they also see the calls that it rejects.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] and [`StartError::Tls`].
+    pub async fn add_gateway_with_front(
+        &mut self,
+        address: SocketAddr,
+        name: &'static str,
+        tls_dir: Option<&Path>,
+        routes: impl FnOnce(Primitives) -> GatewayRoutes,
+        front: impl FnOnce(axum::Router) -> axum::Router,
+    ) -> Result<SocketAddr, StartError> {
+        let own = tls_dir.map(Tls::open_for_gateway).transpose()?.map(Arc::new);
         let listener = listen(address, name)?;
-        self.servers.spawn(until_shutdown(own.clone().watch_files(), self.shutdown.subscribe()));
-        Ok(self.serve_gateway(listener, name, self.tls.clone().or(Some(own)), routes))
+        if let Some(own) = own.clone() {
+            self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
+        }
+        Ok(self.serve_gateway(listener, name, self.tls.clone().or(own), routes, front))
     }
 
     /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions.
@@ -229,7 +249,7 @@ impl Node {
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
         let listener = listen_on(address, name, true)?;
-        Ok(self.serve_gateway(listener, name, None, routes))
+        Ok(self.serve_gateway(listener, name, None, routes, identity))
     }
 
     fn serve_gateway(
@@ -238,21 +258,24 @@ impl Node {
         name: &'static str,
         tls: Option<Arc<Tls>>,
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
+        front: impl FnOnce(axum::Router) -> axum::Router,
     ) -> SocketAddr {
         let address = bound(&listener);
         let GatewayRoutes { authenticated, open } = routes(Primitives(self.host.clone()));
         let of_node = self.tls.as_ref().filter(|_| tls.is_some());
-        let authenticator = Authenticator::new(of_node, self.host.config().client_access);
+        let authenticator = Authenticator::new(of_node, self.host.config().client_access).for_gateway(name);
         let limit = || MapRequestLayer::new(requests::limit(self.host.buffers.clone()));
         let layers = (InterceptorLayer::new(authenticator), limit(), MapResponseLayer::new(responses::hold));
-        let routes = authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit()));
+        let routes = front(authenticated.layer(layers).merge(open.merge(self.health.clone()).layer(limit())));
         let connections = CLIENTS_MAX.min(connection_limit() / PORTS);
         let acceptor = Acceptor::new(listener, connections, self.host.metrics.connections(name));
         let failures = self.host.metrics.handshake_failures(name);
         let incoming = tls::serve(acceptor, tls, Port::Gateway, failures);
+        let (incoming, http1) = gateway_server::split(incoming, routes.clone(), self.shutdown.subscribe());
+        self.servers.spawn(http1);
         serve(
             &mut self.servers,
-            server().accept_http1(true).initial_stream_window_size(GATEWAY_WINDOW_BYTES),
+            server().initial_stream_window_size(GATEWAY_WINDOW_BYTES),
             routes.into(),
             incoming,
             self.shutdown.subscribe(),
@@ -283,10 +306,13 @@ impl Node {
     /// Shuts the node down gracefully: rejects new calls, hands over leadership, finishes requests in flight and closes
     /// the logs. Takes a few seconds at most.
     pub async fn stop(mut self) {
+        // The next leader might be stopping, too.
+        self.host.flush_backups().await;
         self.host.drain.hand_over();
         self.hand_over().await;
         self.host.drain.close();
         self.finish_requests().await;
+        self.host.flush_backups().await;
         // The servers may have stopped already.
         let _ = self.shutdown.send(true);
         let host = self.host.clone();
@@ -363,6 +389,8 @@ fn listen_on(
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(true)?;
         socket.set_reuseport(is_shared)?;
+        // Ends half-open connections of HTTP/1, which has no pings.
+        socket.set_keepalive(true)?;
         socket.bind(address)?;
         socket.listen(BACKLOG)
     };

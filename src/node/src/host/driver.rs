@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_primitives::UnfinishedTransaction;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
-use synod_proto::types::v1::Member;
+use synod_proto::types::v1::{Member, MemberRole};
 use synod_protocol::{Leadership, Message, Persist};
 use synod_replica::{ClientId, DamagedFile, Effect, Input, Replica, Status, Tag, wire};
 use synod_storage::state::Fault;
@@ -23,13 +23,16 @@ use crate::disk::log::Write;
 use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
+use crate::host::backup::{self, BackupMail, Backups};
 use crate::host::inbox::Inbox;
 use crate::memory::buffers::Buffers;
 use crate::memory::outbox::{Outbox, Outgoing};
 use crate::net::peers::{Address, Peers};
 use crate::service::scans;
 use crate::telemetry::audit::{Audit, AuditLevel, Source};
+use crate::telemetry::health::Health;
 use crate::telemetry::metrics::ReplicaMetrics;
+use crate::telemetry::slow_requests::SlowRequests;
 
 /// Interval for updating counts that are expensive to compute.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,8 +50,8 @@ pub(crate) enum Mail {
     Connect(ClientId, Outbox, Option<Source>),
     /// A new client can use the primitive IDs of release `cd5f0c6`.
     AdmitLegacy(ClientId),
-    /// Requests of a client, and their size in bytes.
-    Requests(ClientId, Vec<Request>, usize),
+    /// Requests of a client, their size in bytes, and the time of their arrival.
+    Requests(ClientId, Vec<Request>, usize, Monotonic),
     /// A client has disconnected.
     Disconnect(ClientId),
     /// The node at this address seems to be down.
@@ -57,6 +60,8 @@ pub(crate) enum Mail {
     Status(oneshot::Sender<Status>),
     /// A request for the timeout of a session in milliseconds.
     SessionTimeout(synod_types::SessionId, oneshot::Sender<Result<Option<u64>, Fault>>),
+    /// A request that concerns the backup.
+    Backup(BackupMail),
     /// A request from an operator.
     Admin(synod_replica::Admin, oneshot::Sender<Result<u64, Error>>),
 }
@@ -93,6 +98,8 @@ impl Driver {
         inbox: Arc<Inbox<Mail>>,
         replica: Replica,
         writer: Writer,
+        backups: Backups,
+        health: Health,
         context: DriverContext,
     ) -> Self {
         let (summary, receiver) = watch::channel(Summary::default());
@@ -103,6 +110,9 @@ impl Driver {
             is_executing: is_executing.clone(),
             replica,
             writer,
+            backups,
+            health,
+            slow: SlowRequests::default(),
             has_failed: false,
             inbox: inbox.clone(),
             audit: Audit::new(context.audit),
@@ -204,6 +214,9 @@ impl EventLoop {
 struct Worker {
     replica: Replica,
     writer: Writer,
+    backups: Backups,
+    health: Health,
+    slow: SlowRequests,
     /// The replica has failed and sends nothing anymore.
     has_failed: bool,
     is_executing: Arc<AtomicBool>,
@@ -228,12 +241,14 @@ impl Worker {
         let begin = SystemClock.now();
         self.replica.set_wall_clock(begin, SystemClock.wall_ms());
         self.context.metrics.step_started(mail.len());
+        self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));
         let writes = self.replica.flush_writes(SystemClock.now());
         self.carry_out(writes);
         self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
+        self.backups.queue_applied(&mut self.replica, &self.unapplied);
         self.carry_out(effects);
         let has_caught_up = self.replica.has_caught_up();
         if self.summary.borrow().has_caught_up != has_caught_up {
@@ -249,6 +264,10 @@ impl Worker {
                 self.writer.push(Write::AbandonSegments);
                 self.replica.handle(now, input);
             }
+            Mail::Input(input @ Input::Persisted(token)) => {
+                self.slow.write_finished(token);
+                self.replica.handle(now, input);
+            }
             Mail::Input(input) => self.replica.handle(now, input),
             Mail::Connect(client, outbox, source) => {
                 self.clients.insert(client, outbox);
@@ -261,7 +280,7 @@ impl Worker {
             }
             // The core would keep reads and watches of a client that is gone.
             Mail::Requests(client, ..) if !self.clients.contains_key(&client) => {}
-            Mail::Requests(client, mut requests, bytes) => {
+            Mail::Requests(client, mut requests, bytes, arrived) => {
                 self.context.metrics.requests(requests.len(), bytes);
                 let name_of = |id| self.replica.name_of(client, id);
                 if let Some(rejected) =
@@ -270,11 +289,13 @@ impl Worker {
                     self.send_to_client(client, rejected);
                 }
                 for request in requests {
+                    self.slow.received(client, &request, arrived);
                     self.replica.handle(now, Input::Request(client, request));
                 }
             }
             Mail::Disconnect(client) => {
                 self.clients.remove(&client);
+                self.slow.disconnected(client);
                 self.audit.disconnected(&self.context.name, client);
                 self.replica.handle(now, Input::Disconnected(client));
             }
@@ -287,6 +308,7 @@ impl Worker {
             // The receiver can be gone if it did not wait.
             Mail::Status(answer) => drop(answer.send(self.replica.status())),
             Mail::SessionTimeout(id, to) => drop(to.send(self.replica.machine().session_timeout_ms(id))),
+            Mail::Backup(mail) => self.backups.process(mail, &mut self.replica),
             Mail::Admin(admin, answer) => {
                 self.last_admin += 1;
                 self.admin.insert(self.last_admin, answer);
@@ -311,10 +333,14 @@ impl Worker {
         let mut outgoing: BTreeMap<ClientId, Outgoing> = BTreeMap::new();
         for effect in effects {
             match effect {
+                Effect::Reply { client: backup::CLIENT, tag, body, .. } => {
+                    self.backups.confirmed(tag, body, &self.replica);
+                }
                 Effect::Reply { client, tag, index, body } => {
                     if let reply::Body::Error(error) = &body {
                         self.context.metrics.error(error.code);
                     }
+                    self.slow.answered((client, tag), &body);
                     self.log_access((client, tag), index, Some(&body));
                     let reply = Reply { tag, index: index.get(), body: Some(body) };
                     let queue = outgoing.entry(client).or_default();
@@ -364,6 +390,7 @@ impl Worker {
         match effect {
             Effect::Persist(persist) => {
                 self.note_entries(&persist);
+                self.slow.write_started(persist.token);
                 self.writer.push(Write::Persist(persist));
             }
             Effect::TruncateLog(index, term) => self.writer.push(Write::Truncate(index, term)),
@@ -395,6 +422,9 @@ impl Worker {
                     .map(|member| (MemberId(member.id), Address::from(member.peer_address.as_str())))
                     .collect();
                 self.unknown_senders.clear();
+                let membership = self.replica.machine().members().membership();
+                let members =
+                    members.into_iter().map(|member| with_current_role(member, membership)).collect();
                 self.summary.send_modify(|summary| summary.members = members);
             }
             Effect::Role { .. } => {
@@ -408,6 +438,7 @@ impl Worker {
                 tracing::error!(replica = self.context.name, %error, "replica failed");
                 self.has_failed = true;
                 self.writer.close();
+                self.health.clear();
                 self.context.metrics.failed();
                 self.summary.send_modify(|summary| {
                     summary.failed = Some(error);
@@ -442,6 +473,9 @@ impl Worker {
     fn measure(&mut self, begin: Monotonic) {
         let (metrics, now) = (&self.context.metrics, SystemClock.now());
         metrics.step_finished(now.since(begin));
+        if let Some(request) = self.slow.step_finished(now) {
+            request.log(&self.context.name);
+        }
         metrics.observe(&self.replica, self.clients.len());
         let applied = self.replica.machine().applied().log_index;
         while let Some((_, arrived)) = self.unapplied.pop_front_if(|(index, _)| *index <= applied) {
@@ -451,6 +485,10 @@ impl Worker {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
             metrics.observe_counts(&status);
+            self.backups.measure(&mut self.replica);
+            if !self.has_failed {
+                self.health.observe(&status, self.replica.machine(), self.context.dir.path());
+            }
             self.context.buffers.set_state_bytes(&self.context.name, status.limits.state_bytes);
             self.warn_of_pressure(&status);
         }
@@ -472,6 +510,14 @@ impl Worker {
             self.unapplied.push_back((last.index, SystemClock.now()));
         }
     }
+}
+
+/// Sets the role of a member. The stored description keeps the role with which the member was added.
+pub(crate) fn with_current_role(member: Member, membership: &synod_protocol::Membership) -> Member {
+    let id = MemberId(member.id);
+    let is_learner = membership.learners.contains(&id) || membership.learners_next.contains(&id);
+    let role = if is_learner { MemberRole::Learner } else { MemberRole::Voter };
+    Member { role: role.into(), ..member }
 }
 
 /// The latest state that the driver has published.

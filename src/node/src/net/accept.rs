@@ -180,11 +180,12 @@ impl Connection {
         self.is_excess
     }
 
-    /// Fails if nothing was received for [`IDLE_TIMEOUT`].
+    /// Fails if nothing was received for [`IDLE_TIMEOUT`]. A caller that continues gets the same time again.
     fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.idle.as_mut().poll(context).is_ready() {
             let until = self.last_read + IDLE_TIMEOUT;
             if until <= Instant::now() {
+                self.last_read = Instant::now();
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
             self.idle.as_mut().reset(until);

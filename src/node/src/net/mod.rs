@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod dialer;
+pub(crate) mod gateway_server;
 pub(crate) mod gateway_stream;
 pub(crate) mod peers;
 pub(crate) mod tls;

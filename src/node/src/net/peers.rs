@@ -43,6 +43,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Messages that have waited longer than this for a connection are dropped: they are obsolete.
 const MESSAGE_AGE_MAX: Duration = Duration::from_millis(200);
 
+/// Interval between measurements of the round-trip time.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(1_000);
 
@@ -169,7 +172,11 @@ impl Link {
                         while messages.try_recv().is_ok() {}
                     }
                     self.metrics.peer_connected();
-                    let broken = self.transmit(channel, &mut messages).await;
+                    let broken = tokio::select! {
+                        biased;
+                        broken = self.transmit(channel.clone(), &mut messages) => broken,
+                        never = self.probe(channel) => match never {},
+                    };
                     self.metrics.peer_disconnected();
                     if broken.is_none() {
                         return;
@@ -186,6 +193,7 @@ impl Link {
                 }
             }
             self.metrics.peer_connection_failed();
+            self.metrics.peer_traffic.failed(&self.address);
             // The receiver is gone when the node is shutting down.
             let _ = self.lost.send(self.address.clone());
             tokio::time::sleep(backoff).await;
@@ -202,8 +210,23 @@ impl Link {
         let is_idle = messages.is_empty();
         if is_idle {
             queues.remove(&self.address);
+            self.metrics.peer_traffic.forget(&self.address);
         }
         is_idle
+    }
+
+    /// Measures the round-trip time with streams that have no messages.
+    async fn probe(&self, channel: Channel) -> std::convert::Infallible {
+        let mut client = client(channel);
+        loop {
+            let started = Instant::now();
+            if let Ok(response) = client.stream(futures::stream::empty::<Frame>()).await {
+                self.metrics.peer_traffic.round_trip(&self.address, started.elapsed());
+                // To drop the stream before its end would reset it.
+                response.into_inner().next().await;
+            }
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
     }
 
     /// Sends messages until the connection breaks. Returns `None` if there will be no more messages.
@@ -223,7 +246,9 @@ impl Link {
                     if received == 0 {
                         return None;
                     }
-                    let (batch, _space): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+                    let (batch, space): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+                    let bytes: usize = space.iter().map(OwnedSemaphorePermit::num_permits).sum();
+                    self.metrics.peer_traffic.sent_bytes.inc_by(bytes as u64);
                     for messages in in_frames(batch) {
                         if frames.send(Frame { hello: None, messages }).await.is_err() {
                             return Some(());

@@ -31,7 +31,7 @@ use tonic::{Extensions, Request, Status};
 
 use crate::host::driver::Mail;
 use crate::host::handle::Running;
-use crate::net::tls::{Memberships, Peer, PeerIdentity, Tls};
+use crate::net::tls::{ETCD, Memberships, Peer, PeerIdentity, Tls};
 use crate::service::status;
 use crate::telemetry::audit::{AuditLevel, Source};
 
@@ -56,6 +56,8 @@ pub enum ClientAccess {
 pub(crate) struct Authenticator {
     /// `None` if every client is accepted.
     verifier: Option<Arc<Verifier>>,
+    /// Whether this is the port for etcd clients, which have certificates of their own.
+    is_for_etcd: bool,
 }
 
 struct Verifier {
@@ -97,10 +99,15 @@ impl Authenticator {
     pub(crate) fn new(tls: Option<&Arc<Tls>>, access: ClientAccess) -> Self {
         let tls = tls.filter(|_| access == ClientAccess::Restricted);
         let verifier = tls.map(|tls| Arc::new(Verifier { tls: tls.clone(), known: Mutex::default() }));
-        Self { verifier }
+        Self { verifier, is_for_etcd: false }
     }
 
-    fn authenticate(&self, request: &Request<()>) -> Result<Caller, Error> {
+    /// The same for the port of the gateway with this name.
+    pub(crate) fn for_gateway(self, name: &str) -> Self {
+        Self { is_for_etcd: name == ETCD, ..self }
+    }
+
+    pub(crate) fn authenticate<T>(&self, request: &Request<T>) -> Result<Caller, Error> {
         let Some(verifier) = &self.verifier else { return Ok(Caller::Connection(PeerIdentity::Unchecked)) };
         if let Some(grant) = request.metadata().get_bin(GRANT_METADATA) {
             let encoded = grant.as_encoded_bytes();
@@ -117,6 +124,10 @@ impl Authenticator {
         let is_stream = request.extensions().get::<SessionStream>().is_some();
         let accepts = if is_stream { Memberships::shares_group } else { Memberships::overlaps };
         match PeerIdentity::of(request) {
+            PeerIdentity::Missing if self.is_for_etcd => Err(verifier.no_etcd_certificate()),
+            PeerIdentity::Certified(other) if self.is_for_etcd && verifier.is_etcd_client(&other) => {
+                Ok(Caller::Connection(PeerIdentity::EtcdClient(other)))
+            }
             PeerIdentity::Missing => Err(Error::new(
                 ErrorCode::Unauthenticated,
                 "the call has neither a grant nor a client certificate: get a grant from the controller and send it \
@@ -162,6 +173,22 @@ impl Interceptor for Authenticator {
 impl Verifier {
     fn known(&self) -> std::sync::MutexGuard<'_, HashMap<Box<[u8]>, Arc<Grant>>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_etcd_client(&self, other: &Memberships) -> bool {
+        self.tls.current().memberships().groups().any(|group| other.is_etcd_client_of(group))
+    }
+
+    /// The error for an etcd client without credentials. These clients cannot send a grant.
+    fn no_etcd_certificate(&self) -> Error {
+        let credentials = self.tls.current();
+        let group = credentials.memberships().groups().next().unwrap_or_default();
+        let name = group.rsplit('/').next().unwrap_or_default();
+        let message = format!(
+            "the call has no client certificate: use the one in the Secret \"{name}-etcd-client-tls\", or another one \
+             with the URI synod://{group}/{ETCD}"
+        );
+        Error::new(ErrorCode::Unauthenticated, message)
     }
 
     fn remember(&self, encoded: Box<[u8]>, grant: Arc<Grant>) {
@@ -212,6 +239,17 @@ impl Caller {
     /// The sender of a call, as the [`Authenticator`] has determined it.
     pub(crate) fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or(Self::Connection(PeerIdentity::Missing))
+    }
+
+    /// Checks that the sender can read the primitives of all applications in a partition.
+    pub(crate) fn check_reads_all(&self, group: &str, partition: u32) -> Result<(), Error> {
+        self.check(group, partition)?;
+        match self {
+            Self::Granted(grant) if grant.user.level.is_none() => {
+                Err(AccessLevel::Read.denial(&grant.user.name, group, None))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A user without permissions.
@@ -276,7 +314,9 @@ impl Caller {
             return None;
         }
         let user = match self {
-            Self::Connection(PeerIdentity::Certified(memberships)) => memberships.to_string(),
+            Self::Connection(
+                PeerIdentity::Certified(memberships) | PeerIdentity::EtcdClient(memberships),
+            ) => memberships.to_string(),
             Self::Connection(_) => String::new(),
             Self::Granted(grant) => grant.user.name.clone(),
         };

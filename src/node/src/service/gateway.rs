@@ -5,6 +5,7 @@
 //!
 //! What must not go here: other protocols.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use crate::memory::outbox::Outgoing;
 use crate::memory::responses::Unread;
 use crate::net::tls::{Peer, PeerIdentity};
 use crate::service::access::{Authenticator, Caller, ClientAccess};
+use crate::telemetry::measurements::Measurements;
 
 /// The routes of a gateway.
 pub struct GatewayRoutes {
@@ -108,6 +110,11 @@ impl Primitives {
         GroupClient::of_node(&self.0, "")
     }
 
+    /// The directory for temporary files without a name, if the replicas can spare this many bytes on its disk.
+    pub fn scratch_dir(&self, bytes: u64) -> Option<&Path> {
+        self.0.has_space_beyond(bytes).then_some(&self.0.config().data_dir)
+    }
+
     /// Whether connections are encrypted.
     pub fn has_tls(&self) -> bool {
         self.0.config().tls_dir.is_some()
@@ -116,6 +123,13 @@ impl Primitives {
     /// The metrics of the node in OpenMetrics text format.
     pub fn metrics(&self) -> String {
         self.0.metrics.page()
+    }
+
+    /// What the node measures, and the replica that stores the primitive with this name.
+    pub fn measurements(&self, name: &str) -> Measurements {
+        let replica = self.0.resolve("").ok().zip(self.partition_of(name).ok());
+        let durations = replica.and_then(|(group, partition)| self.0.metrics.durations(&group, partition));
+        Measurements::new(self.0.metrics.peer_traffic.clone(), durations)
     }
 
     /// Reserves memory for a response until the client has received it: add the result to the extensions of the response.
@@ -159,6 +173,11 @@ pub fn is_encrypted(extensions: &Extensions) -> bool {
     extensions.get::<Peer>().is_some_and(|peer| !matches!(peer.identity, PeerIdentity::Unchecked))
 }
 
+/// The timeout that the sender of a call has set.
+pub fn call_timeout(metadata: &MetadataMap) -> Option<Duration> {
+    super::group_client::timeout_of(metadata)
+}
+
 /// One primitive, for one caller.
 #[derive(Clone)]
 pub struct Primitive(Target);
@@ -174,6 +193,8 @@ pub struct ReplicaView {
     pub term: u64,
     /// How many leaders the replica has had since it started.
     pub leader_changes: u64,
+    /// Whether it receives the log without a vote.
+    pub is_learner: bool,
 }
 
 /// The size and progress of the replica on this node.
@@ -183,6 +204,10 @@ pub struct ReplicaProgress {
     pub state_bytes: u64,
     /// Maximum size of the state in bytes.
     pub state_bytes_max: u64,
+    /// Maximum size of a request in bytes.
+    pub request_bytes_max: u64,
+    /// The last committed log entry.
+    pub committed_index: u64,
     /// The last log entry.
     pub last_index: u64,
     /// The last applied log entry.
@@ -287,6 +312,7 @@ impl Primitive {
             leader: summary.leadership.leader.map(|leader| leader.get()),
             term: summary.leadership.term.get(),
             leader_changes: summary.leader_changes,
+            is_learner: summary.leadership.role == synod_protocol::Role::Learner,
         })
     }
 
@@ -315,6 +341,8 @@ impl Primitive {
         Ok(ReplicaProgress {
             state_bytes: status.state_bytes,
             state_bytes_max: status.limits.state_bytes,
+            request_bytes_max: status.limits.request_bytes,
+            committed_index: status.protocol.commit.get(),
             last_index: status.protocol.last_index.get(),
             applied_index: status.applied.get(),
         })

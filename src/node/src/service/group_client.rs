@@ -324,7 +324,7 @@ fn no_answer() -> Error {
 }
 
 /// The timeout of a call from the header `grpc-timeout`: a number of at most 8 digits and a unit.
-fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
+pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
     let text = metadata.get("grpc-timeout")?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let number: u64 = number.parse().ok().filter(|_| number.len() <= 8)?;

@@ -24,8 +24,8 @@ pub(crate) use admin::{AdminService, reject_on_client_port, run_command};
 pub(crate) use forward::Destination;
 pub(crate) use forward::Forwarder;
 pub use gateway::{
-    GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, Watch, client_common_name,
-    is_encrypted,
+    GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, Watch, call_timeout,
+    client_common_name, is_encrypted,
 };
 pub(crate) use health::health;
 pub(crate) use peer::PeerService;

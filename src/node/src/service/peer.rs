@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
+use prost::Message as _;
 use synod_proto::peer::v1::peer_server::Peer;
 use synod_proto::peer::v1::{Frame, FrameResponse, InstallSnapshotResponse, SnapshotChunk};
 use synod_replica::machine::ADDRESS_BYTES_MAX;
@@ -43,6 +44,7 @@ impl Peer for PeerService {
                     _ = stopping.wait_for(|stopping| *stopping) => None,
                 };
                 let Some(Ok(frame)) = frame else { return None };
+                host.metrics.peer_traffic.received_bytes.inc_by(frame.encoded_len() as u64);
                 if let Some(hello) = frame.hello {
                     tracing::debug!(node = hello.node, address = hello.peer_address, "node connected");
                     reply_to = Some(hello.peer_address)

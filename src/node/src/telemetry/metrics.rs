@@ -1,7 +1,7 @@
 //! The metrics at `/metrics`. All names start with `synod_`. Metrics of a replica have the labels `group` and
 //! `partition`.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -15,14 +15,20 @@ use synod_protocol::Role;
 use synod_replica::{Replica, Status};
 use synod_types::ErrorCode;
 
+use super::backup::BackupFamilies;
+use super::certificate::Expiry;
+use super::health;
+use super::measurements::PeerTraffic;
+use crate::net::tls::Tls;
+
 /// A value that can go up and down.
 pub(crate) type IntGauge = Gauge<i64>;
 
 /// Labels of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Labels {
-    group: String,
-    partition: u32,
+pub(super) struct Labels {
+    pub(super) group: String,
+    pub(super) partition: u32,
 }
 
 /// Labels of a replica and an error code.
@@ -172,8 +178,11 @@ fn register(
 pub(crate) struct Metrics {
     registry: Mutex<Registry>,
     replicas: Families,
+    pub(crate) backups: BackupFamilies,
+    pub(crate) health: health::Families,
     connections: Family<[(&'static str, &'static str); 1], IntGauge>,
     handshake_failures: Family<[(&'static str, &'static str); 1], Counter>,
+    pub(crate) peer_traffic: PeerTraffic,
     peer_connections: IntGauge,
     peer_connection_failures: Counter,
     peer_messages_dropped: Counter,
@@ -189,9 +198,12 @@ impl Metrics {
         registry.register("node_build", "Name and version of this node; always 1", build);
         let replicas = Families::new(&mut registry);
         let metrics = Self {
+            backups: BackupFamilies::new(&mut registry),
+            health: health::Families::new(&mut registry),
             registry: Mutex::new(registry),
             connections: Family::default(),
             handshake_failures: Family::default(),
+            peer_traffic: PeerTraffic::default(),
             peer_connections: IntGauge::default(),
             peer_connection_failures: Counter::default(),
             peer_messages_dropped: Counter::default(),
@@ -248,9 +260,26 @@ impl Metrics {
         registry.register_with_unit("replica_turn", help("replica_step_seconds"), Unit::Seconds, steps);
     }
 
+    /// Adds the expiry of the node's certificate.
+    pub(crate) fn add_certificate(&self, tls: Option<Arc<Tls>>) {
+        let help =
+            "Time at which the certificate of this node or its newest trusted CA expires; 0 without TLS";
+        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        registry.register_with_unit("node_certificate_expiry_timestamp", help, Unit::Seconds, Expiry(tls));
+    }
+
     /// The metrics of one replica.
     pub(crate) fn replica(&self, group: &str, partition: u32) -> ReplicaMetrics {
         self.replicas.of(group, partition)
+    }
+
+    /// The durations of the log syncs and of the steps of a replica, if it has ever run on this node.
+    pub(crate) fn durations(&self, group: &str, partition: u32) -> Option<(Histogram, Histogram)> {
+        let labels = Labels { group: group.to_owned(), partition };
+        Some((
+            self.replicas.sync_seconds.get(&labels)?.clone(),
+            self.replicas.step_seconds.get(&labels)?.clone(),
+        ))
     }
 
     /// The number of open connections on a port.
@@ -301,12 +330,16 @@ pub fn sample_metrics() -> String {
     let replica = metrics.replica("group", 0);
     replica.error(ErrorCode::Invalid.number());
     replica.snapshot(SnapshotOperation::Save, Duration::ZERO, true);
+    metrics.backups.of("group", 0);
+    let mut health = metrics.health.of("group", 0);
+    health.show_examples();
+    metrics.add_certificate(None);
     metrics.connections("clients");
     metrics.handshake_failures("clients");
     metrics.page()
 }
 
-fn number(value: u64) -> i64 {
+pub(super) fn number(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 

@@ -1,5 +1,11 @@
 //! What a node reports about itself: metrics, health and the audit log.
 
 pub(crate) mod audit;
+mod backlogs;
+pub(crate) mod backup;
+mod certificate;
+pub(crate) mod health;
 pub(crate) mod http;
+pub(crate) mod measurements;
 pub(crate) mod metrics;
+pub(crate) mod slow_requests;

@@ -4,7 +4,10 @@
 //! a third of their system calls, on both sides:
 //! - Several HTTP/2 frames with data share a write. The HTTP/2 library would write and flush each one alone.
 //! - The [pings](pings) that the Go client sends after each response are answered late, so it sends fewer.
+//!
+//! Calls with an invalid [authority] are accepted.
 
+mod authority;
 mod pings;
 #[cfg(test)]
 mod tests;

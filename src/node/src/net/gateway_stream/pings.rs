@@ -14,6 +14,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
+use super::authority::Authority;
+
 pub(super) const DELAY: Duration = Duration::from_millis(100);
 
 /// The delay ends when the server has written this much. The client enlarges its window if it receives 43 KiB before the answer.
@@ -45,10 +47,11 @@ enum Position {
 
 const NEXT_FRAME: Position = Position::Header([0; HEADER_BYTES], 0);
 
-/// Takes a ping out of the bytes from a client, and inserts it later.
+/// Takes a ping out of the bytes from a client, and inserts it later. Passes the other frames through [`Authority`].
 pub(super) struct Pings {
     position: Position,
     is_in_header_block: bool,
+    authority: Authority,
     /// Completes when the ping that was taken out is due.
     delayed: Option<Pin<Box<Sleep>>>,
     /// What the server has written during the delay.
@@ -57,7 +60,13 @@ pub(super) struct Pings {
 
 impl Default for Pings {
     fn default() -> Self {
-        Self { position: Position::Preface(0), is_in_header_block: false, delayed: None, written_bytes: 0 }
+        Self {
+            position: Position::Preface(0),
+            is_in_header_block: false,
+            authority: Authority::default(),
+            delayed: None,
+            written_bytes: 0,
+        }
     }
 }
 
@@ -113,7 +122,12 @@ impl Pings {
                 read.copy_within(next + PING.len()..end, next);
                 end -= PING.len();
             } else {
-                next += self.advance(*first, rest.len());
+                let is_payload = matches!(self.position, Position::Payload(_));
+                let passed = self.advance(*first, rest.len());
+                if is_payload {
+                    self.authority.overwrite(read.get_mut(next..next + passed).unwrap_or_default());
+                }
+                next += passed;
             }
         }
         end
@@ -131,10 +145,13 @@ impl Pings {
             }
             Position::Header([high, middle, low, kind, flags, ..], _) => {
                 self.is_in_header_block = matches!(kind, HEADERS | CONTINUATION) && flags & END_HEADERS == 0;
-                match u32::from_be_bytes([0, high, middle, low]) {
-                    0 => (NEXT_FRAME, 1),
-                    bytes => (Position::Payload(bytes as usize), 1),
+                let bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
+                match kind {
+                    HEADERS => self.authority.begin_block(flags, bytes),
+                    CONTINUATION => self.authority.continue_block(bytes),
+                    _ => {}
                 }
+                (if bytes == 0 { NEXT_FRAME } else { Position::Payload(bytes) }, 1)
             }
             Position::Payload(bytes) if bytes > available => {
                 (Position::Payload(bytes - available), available)

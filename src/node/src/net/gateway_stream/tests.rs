@@ -1,4 +1,4 @@
-//! Tests of delayed pings and collected writes.
+//! Tests of delayed pings, overwritten authorities and collected writes.
 
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
@@ -61,6 +61,30 @@ async fn delayed_ping_never_splits_a_frame_or_a_header_block() {
         client.write_all(&block[cut..]).await.unwrap();
         read.extend(available(&mut server));
         assert_eq!(read, [PREFACE, &block, &PING].concat(), "{cut}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_authority_changes_wherever_frames_and_reads_end() {
+    // An indexed field, a size of the table, a long value, a similar name, and three forms of the authority.
+    let block = |plain: &[u8], coded: &[u8]| {
+        let others = [&b"\x83\x3f\xe1\x1f\x44\x7f\x01"[..], &[0x41; 128], b"\0\x0a:authoritx\x01#"].concat();
+        let coded_name = b"\x10\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x02";
+        [&others[..], b"\x41\x83", coded, b"\0\x0a:authority\x02", plain, coded_name, plain].concat()
+    };
+    let (sent, expected) = (block(b"#/", b"123"), block(b"aa", b"\xff\xef\xef"));
+    for cut in 0..=sent.len() {
+        let frames = |block: &[u8]| {
+            // With padding and a priority.
+            let first = frame(1, 0x28, &[b"\x03\x41\x01#\x41\x01", &block[..cut], b"\x41\x01#"].concat());
+            [PREFACE, &first, &frame(9, 4, &block[cut..]), &frame(0, 0, b"\x41\x01#")].concat()
+        };
+        let ((mut client, mut server), mut read) = (connect(1_000), Vec::new());
+        for part in frames(&sent).chunks(cut + 1) {
+            client.write_all(part).await.unwrap();
+            read.extend(available(&mut server));
+        }
+        assert_eq!(read, frames(&expected), "{cut}");
     }
 }
 

@@ -21,7 +21,6 @@ use tonic::transport::server::Connected;
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
 use crate::net::accept::{Acceptor, Connection, reject};
-use crate::net::gateway_stream::GatewayStream;
 use crate::telemetry::metrics::Counter;
 
 /// Maximum duration of a handshake.
@@ -76,13 +75,10 @@ struct Handshaker {
 impl Handshaker {
     async fn accept(self: Arc<Self>, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
         let is_excess = connection.is_excess();
-        let mut connection = self.secure(connection, from).await?;
+        let connection = self.secure(connection, from).await?;
         if is_excess {
             reject(connection).await;
             return None;
-        }
-        if self.port == Port::Gateway {
-            connection.transport = Box::new(GatewayStream::new(connection.transport));
         }
         Some(connection)
     }
@@ -218,6 +214,12 @@ pub(crate) async fn dial(
 pub(crate) struct ServerConnection {
     transport: Box<dyn Transport>,
     peer: Peer,
+}
+
+impl ServerConnection {
+    pub(crate) fn new(transport: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: Peer) -> Self {
+        Self { transport: Box::new(transport), peer }
+    }
 }
 
 trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -2,6 +2,7 @@
 //!
 //! - `synod://<namespace>/<group>/<partition>`: member of one partition.
 //! - `synod://<namespace>/<group>/admin`: administrator of the group, on the port for administrators only.
+//! - `synod://<namespace>/<group>/etcd`: client of the group, on the port for etcd clients only.
 //! - `synod://<namespace>/<group>`: member of all partitions, and administrator.
 
 use std::collections::BTreeSet;
@@ -16,6 +17,9 @@ const SCHEME: &str = "synod://";
 
 /// Follows the group in the URI of administrators.
 const ADMINISTRATION: &str = "admin";
+
+/// Follows the group in the URI of etcd clients, and is the name of their gateway.
+pub(crate) const ETCD: &str = "etcd";
 
 /// The partitions that a certificate is for, and the groups that its owner can administer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,7 +39,15 @@ enum Scope {
     Group,
     /// Only the administration, without access to any partition.
     Administration,
+    /// Only the gateway for etcd clients.
+    Etcd,
     Partition(u32),
+}
+
+impl Scope {
+    const fn has_partition(self) -> bool {
+        matches!(self, Self::Group | Self::Partition(_))
+    }
 }
 
 impl Membership {
@@ -43,6 +55,7 @@ impl Membership {
         let (namespace, rest) = uri.strip_prefix(SCHEME)?.split_once('/')?;
         let (name, scope) = match rest.split_once('/') {
             Some((name, ADMINISTRATION)) => (name, Scope::Administration),
+            Some((name, ETCD)) => (name, Scope::Etcd),
             Some((name, partition)) => (name, Scope::Partition(partition.parse().ok()?)),
             None => (rest, Scope::Group),
         };
@@ -52,7 +65,7 @@ impl Membership {
 
     fn overlaps(&self, other: &Self) -> bool {
         let has_common_partition = match (self.scope, other.scope) {
-            (Scope::Administration, _) | (_, Scope::Administration) => false,
+            (Scope::Administration | Scope::Etcd, _) | (_, Scope::Administration | Scope::Etcd) => false,
             (Scope::Partition(one), Scope::Partition(other)) => one == other,
             (Scope::Group, _) | (_, Scope::Group) => true,
         };
@@ -69,7 +82,7 @@ impl Memberships {
 
     /// Whether a partition is included.
     pub(crate) fn has_partition(&self) -> bool {
-        self.0.iter().any(|membership| membership.scope != Scope::Administration)
+        self.0.iter().any(|membership| membership.scope.has_partition())
     }
 
     /// Whether a partition is in both.
@@ -79,7 +92,7 @@ impl Memberships {
 
     /// The groups of the partitions, as `namespace/name`.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &str> {
-        let partitions = self.0.iter().filter(|membership| membership.scope != Scope::Administration);
+        let partitions = self.0.iter().filter(|membership| membership.scope.has_partition());
         partitions.map(|membership| membership.group.as_str())
     }
 
@@ -87,6 +100,11 @@ impl Memberships {
     pub(crate) fn can_administer(&self, group: &str) -> bool {
         let is_for_administration = |scope| matches!(scope, Scope::Group | Scope::Administration);
         self.0.iter().any(|membership| membership.group == group && is_for_administration(membership.scope))
+    }
+
+    /// Whether the gateway of a group for etcd clients is included by name.
+    pub(crate) fn is_etcd_client_of(&self, group: &str) -> bool {
+        self.0.iter().any(|membership| membership.group == group && membership.scope == Scope::Etcd)
     }
 
     /// Whether both have a partition of the same group.
@@ -111,6 +129,7 @@ impl fmt::Display for Memberships {
             match scope {
                 Scope::Group => {}
                 Scope::Administration => write!(formatter, "/{ADMINISTRATION}")?,
+                Scope::Etcd => write!(formatter, "/{ETCD}")?,
                 Scope::Partition(partition) => write!(formatter, "/{partition}")?,
             }
         }
@@ -127,6 +146,8 @@ pub(crate) enum PeerIdentity {
     Missing,
     /// The peer has a certificate for these partitions.
     Certified(Arc<Memberships>),
+    /// The gateway for etcd clients has accepted the certificate of the peer for one call. No connection has this identity.
+    EtcdClient(Arc<Memberships>),
 }
 
 /// The other end of a connection.
@@ -151,12 +172,13 @@ impl PeerIdentity {
         request.extensions().get::<Peer>().map_or(Self::Missing, |peer| peer.identity.clone())
     }
 
-    /// Whether the peer can send messages of a partition's members. True if identities are not checked.
+    /// Whether the peer can use a partition on the port of its call. True if identities are not checked.
     pub(crate) fn can_act_for(&self, group: &str, partition: u32) -> bool {
         match self {
             Self::Unchecked => true,
             Self::Missing => false,
             Self::Certified(memberships) => memberships.contains(group, partition),
+            Self::EtcdClient(memberships) => memberships.is_etcd_client_of(group),
         }
     }
 
@@ -164,7 +186,7 @@ impl PeerIdentity {
     pub(crate) fn can_administer(&self, group: &str) -> bool {
         match self {
             Self::Unchecked => true,
-            Self::Missing => false,
+            Self::Missing | Self::EtcdClient(_) => false,
             Self::Certified(memberships) => memberships.can_administer(group),
         }
     }

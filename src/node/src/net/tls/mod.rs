@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 pub(crate) use files::Credentials;
 pub use files::TlsError;
 pub(crate) use handshake::{Port, ServerConnection, dial, serve};
-pub(crate) use identity::{Memberships, Peer, PeerIdentity};
+pub(crate) use identity::{ETCD, Memberships, Peer, PeerIdentity};
 
 /// Interval for checking the files. File system notifications are not reliable for mounted volumes.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,0 +1,98 @@
+//! Measurements that gateways publish under the names of their protocols.
+
+use std::time::Duration;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+
+use super::metrics::resident_bytes;
+
+/// The label `To`, with the address of another node.
+type To = [(&'static str, String); 1];
+
+/// Buckets from 100 µs to 3.3 s.
+fn durations() -> Histogram {
+    Histogram::new(exponential_buckets(0.000_1, 2.0, 16))
+}
+
+/// What a node and one of its replicas measure.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Measurements {
+    /// The traffic between this node and the others.
+    pub peers: PeerTraffic,
+    /// Seconds for a sync of the write-ahead log.
+    pub log_syncs: Histogram,
+    /// Seconds for a step of the replica, which applies the committed entries.
+    pub steps: Histogram,
+    /// Resident memory of the process.
+    pub resident_bytes: u64,
+}
+
+impl Measurements {
+    /// `replica` has the durations of syncs and of steps, if there is a replica.
+    pub(crate) fn new(peers: PeerTraffic, replica: Option<(Histogram, Histogram)>) -> Self {
+        let (log_syncs, steps) = replica.unwrap_or_else(|| (durations(), durations()));
+        Self { peers, log_syncs, steps, resident_bytes: resident_bytes().unwrap_or(0) }
+    }
+
+    /// Measurements with a series for each metric. Only the labels have a meaning.
+    pub fn sample() -> Self {
+        let peers = PeerTraffic::default();
+        peers.failed("node");
+        peers.round_trip("node", Duration::ZERO);
+        Self::new(peers, None)
+    }
+}
+
+/// The traffic between a node and the others. Clones share their values.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PeerTraffic {
+    /// Size of the sent messages, without snapshots.
+    pub sent_bytes: Counter,
+    /// Size of the received messages, without snapshots.
+    pub received_bytes: Counter,
+    /// Connections that were lost or could not be established.
+    pub failures: Family<To, Counter>,
+    /// Seconds until another node answers a call.
+    pub round_trips: Family<To, Histogram>,
+}
+
+impl Default for PeerTraffic {
+    fn default() -> Self {
+        Self {
+            sent_bytes: Counter::default(),
+            received_bytes: Counter::default(),
+            failures: Family::default(),
+            round_trips: Family::new_with_constructor(durations),
+        }
+    }
+}
+
+/// Any peer can send addresses, and they must not end the label.
+fn to(address: &str) -> To {
+    [(
+        "To",
+        address.replace(|character: char| !character.is_ascii_graphic() || "\"\\".contains(character), "_"),
+    )]
+}
+
+impl PeerTraffic {
+    pub(crate) fn failed(&self, address: &str) {
+        self.failures.get_or_create(&to(address)).inc();
+    }
+
+    pub(crate) fn round_trip(&self, address: &str, took: Duration) {
+        self.round_trips.get_or_create(&to(address)).observe(took.as_secs_f64());
+        // A counter must exist before its first increase, or that one has no rate.
+        drop(self.failures.get_or_create(&to(address)));
+    }
+
+    /// Removes the series of a node that this one no longer needs.
+    pub(crate) fn forget(&self, address: &str) {
+        self.failures.remove(&to(address));
+        self.round_trips.remove(&to(address));
+    }
+}
