@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Streaming};
 
-use crate::server::{Clients, Synod};
+use crate::server::{Clients, Synod, with_both};
 
 /// An open stream of watches.
 struct Watching {
@@ -245,6 +245,58 @@ async fn local_reads_and_new_watches_reflect_the_writes_through_their_node() {
             assert_eq!(watching.next().await.header.unwrap().revision, written);
         }
     }
+}
+
+#[tokio::test]
+async fn progress_covers_the_writes_through_its_node() {
+    let synod = Synod::start(3).await;
+    for port in synod.ports() {
+        let mut clients = Clients::connect(port).await;
+        let mut watching = Watching::open(&mut clients).await;
+        watching.create(0);
+        assert!(watching.next().await.created);
+        for _ in 0..30 {
+            let written = put(&mut clients, "other").await;
+            watching.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+            let response = watching.next().await;
+            assert_eq!((response.watch_id, response.header.unwrap().revision), (-1, written));
+        }
+    }
+}
+
+#[tokio::test]
+async fn interval_of_progress_and_size_of_requests_are_settings() {
+    let spec = "replicas: 1, limits: {requestBytes: 6291456}, etcd: {progressIntervalMs: 100}";
+    let synod = Synod::with_spec(spec, &[]).await;
+    let mut clients = synod.clients().await;
+    let large = |bytes| PutRequest { key: "k".into(), value: vec![0; bytes].into(), ..Default::default() };
+    let written = clients.kv.put(large(6_290_000)).await.unwrap().into_inner().header.unwrap().revision;
+    let found = clients.kv.range(RangeRequest { key: "k".into(), ..Default::default() }).await.unwrap();
+    assert_eq!(found.into_inner().kvs[0].value.len(), 6_290_000);
+    let rejected = clients.kv.put(large(6_300_000)).await.unwrap_err();
+    assert_eq!(rejected.message(), "etcdserver: request is too large");
+
+    let mut watching = Watching::open(&mut clients).await;
+    let create = WatchCreateRequest { key: "w".into(), progress_notify: true, ..Default::default() };
+    watching.send(RequestUnion::CreateRequest(create));
+    assert!(watching.next().await.created);
+    for _ in 0..2 {
+        let response = watching.next().await;
+        assert_eq!((response.watch_id, response.header.unwrap().revision), (0, written));
+    }
+}
+
+#[tokio::test]
+async fn leases_are_listed_in_the_order_of_their_expiry() {
+    with_both(async |port| {
+        let mut clients = Clients::connect(port).await;
+        for (id, ttl) in [(1, 900), (2, 300), (-3, 600), (4, 100)] {
+            clients.lease.lease_grant(LeaseGrantRequest { id, ttl }).await.unwrap();
+        }
+        let listed = clients.lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
+        assert_eq!(listed.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [4, 2, -3, 1]);
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ async fn port_has_the_grpc_health_service() {
 }
 
 /// The status and the body of the response.
-async fn get(port: u16, path: &str) -> (u16, String) {
+pub(crate) async fn get(port: u16, path: &str) -> (u16, String) {
     let mut connection = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     connection.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.unwrap();
     let mut response = String::new();
@@ -81,7 +81,12 @@ async fn node_without_a_leader_is_live_but_neither_healthy_nor_ready() {
     let health = get_until(port, "/health", 503).await;
     let ready = get_until(port, "/readyz", 503).await;
     let (live, version) = (get(port, "/livez").await, get(port, "/version").await);
+    let mut checks = Vec::new();
+    for path in ["/health?serializable=true", "/readyz/serializable_read", "/readyz/linearizable_read"] {
+        checks.push(get(port, path).await.0);
+    }
     signal_others(Signal::CONT);
+    assert_eq!(checks, [200, 200, 503]);
     assert_eq!(health, (503, r#"{"health":"false","reason":"RAFT NO LEADER"}"#.to_owned()));
     assert_eq!(ready, (503, "no leader\n".to_owned()));
     assert_eq!(live, ok);

@@ -1,6 +1,7 @@
 //! The gateway for etcd clients. Its responses are compared with those of a real etcd: live if the variable `ETCD` is the path
 //! of the program, and otherwise with recorded ones. `.ci/run` builds etcd and sets the variable.
 
+mod authority;
 mod differential;
 mod election;
 mod exact;
@@ -8,7 +9,12 @@ mod histories;
 mod http;
 mod kills;
 mod maintenance;
+mod members;
+mod metrics;
 mod requests;
 mod server;
+mod snapshots;
+mod statuses;
 mod tls;
 mod watches;
+mod websocket;

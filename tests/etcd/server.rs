@@ -1,9 +1,11 @@
 //! Synod and etcd as servers of the same API.
 
 use std::net::TcpListener;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
@@ -62,13 +64,14 @@ impl Synod {
         Self::with_spec(&format!("replicas: {replicas}"), arguments).await
     }
 
-    /// Starts a group with these fields in its `spec`.
+    /// Starts a group with these fields in its `spec`, and by default `etcd: {}`.
     pub(crate) async fn with_spec(fields: &str, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let manifest = dir.path().join("group.yaml");
+        let etcd = if fields.contains("etcd:") { "" } else { ", etcd: {}" };
         let text = format!(
             "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: store}}\nspec: {{partitions: 1, \
-             {fields}, etcd: {{}}}}\n"
+             {fields}{etcd}}}\n"
         );
         std::fs::write(&manifest, text).unwrap();
         let dev =
@@ -96,11 +99,40 @@ pub(crate) struct Etcd {
 impl Etcd {
     /// Starts the program that the variable `ETCD` names, if it is set.
     pub(crate) fn start() -> Option<Self> {
-        let program = std::env::var_os("ETCD")?;
+        Self::start_from(None)
+    }
+
+    /// As [`Etcd::start`], after the `etcdutl` in the same directory has checked and restored a snapshot.
+    pub(crate) fn restore(snapshot: &Path) -> Option<Self> {
+        Self::start_from(Some(snapshot))
+    }
+
+    fn start_from(snapshot: Option<&Path>) -> Option<Self> {
+        let program = PathBuf::from(std::env::var_os("ETCD")?);
         let dir = tempfile::tempdir().unwrap();
         let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let (port, peer_port) = (free(), free());
         let url = |port| format!("http://127.0.0.1:{port}");
+        if let Some(snapshot) = snapshot {
+            let (peer, data) = (url(peer_port), dir.path().to_str().unwrap());
+            let cluster = format!("default={peer}");
+            let restore = [
+                "restore",
+                "--data-dir",
+                data,
+                "--initial-advertise-peer-urls",
+                &peer,
+                "--initial-cluster",
+                &cluster,
+            ];
+            for arguments in [&["status"][..], &restore] {
+                // Before etcd 3.5, these commands are part of `etcdctl`.
+                let etcdutl = Some(program.with_file_name("etcdutl")).filter(|path| path.exists());
+                let mut etcdutl = Command::new(etcdutl.unwrap_or_else(|| program.with_file_name("etcdctl")));
+                let output = etcdutl.arg("snapshot").args(arguments).arg(snapshot).output().unwrap();
+                assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            }
+        }
         let process = Command::new(program)
             .arg("--data-dir")
             .arg(dir.path())
@@ -112,6 +144,17 @@ impl Etcd {
             .spawn()
             .unwrap();
         Some(Self { process, port, _dir: dir })
+    }
+}
+
+/// Runs a check with the port of a new Synod group, and with that of a real etcd if there is one.
+pub(crate) async fn with_both(check: impl AsyncFn(u16)) {
+    let (etcd, synod) = (Etcd::start(), Synod::start(1).await);
+    for (name, port) in etcd.iter().map(|etcd| ("etcd", etcd.port)).chain([("Synod", synod.ports()[0])]) {
+        println!("checking {name}");
+        let range = RangeRequest { key: "a".into(), ..Default::default() };
+        Clients::connect(port).await.kv.range(range).await.unwrap();
+        tokio::time::timeout(TIMEOUT, check(port)).await.expect(name);
     }
 }
 

@@ -3,23 +3,33 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::extract::{Path, State};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get};
 
 use super::VERSION;
+use super::front::NOT_FOUND;
 use super::session::Gateway;
 
 /// The paths and their handlers. Everyone can use them.
-pub(super) fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 5] {
+pub(super) fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 7] {
     [
         ("/health", get(health)),
         ("/readyz", get(ready)),
+        ("/readyz/{check}", get(one_ready_check)),
         ("/livez", get(|| async { "ok\n" })),
+        ("/livez/{check}", get(one_live_check)),
         ("/version", get(version)),
         ("/metrics", get(metrics)),
     ]
+}
+
+/// Whether [`open_routes`] answers a path.
+pub(super) fn has_route(path: &str) -> bool {
+    let check = path.strip_prefix("/readyz/").or_else(|| path.strip_prefix("/livez/"));
+    check.is_some_and(|check| !check.is_empty() && !check.contains('/'))
+        || open_routes().iter().any(|(route, _)| *route == path)
 }
 
 pub(super) fn routes(gateway: Arc<Gateway>) -> Router {
@@ -34,8 +44,15 @@ fn is_healthy(gateway: &Gateway) -> bool {
     replica.is_some_and(|replica| replica.leader.is_some())
 }
 
-async fn health(State(gateway): State<Arc<Gateway>>) -> impl IntoResponse {
-    let (status, body) = if is_healthy(&gateway) {
+fn has_replica(gateway: &Gateway) -> bool {
+    gateway.keyspace().is_ok_and(|keyspace| keyspace.replica().is_ok())
+}
+
+async fn health(State(gateway): State<Arc<Gateway>>, uri: Uri) -> impl IntoResponse {
+    // Liveness probes use it, so that nodes do not restart because the others are down.
+    let is_local =
+        uri.query().unwrap_or_default().split('&').any(|parameter| parameter == "serializable=true");
+    let (status, body) = if is_healthy(&gateway) || (is_local && has_replica(&gateway)) {
         (StatusCode::OK, r#"{"health":"true","reason":""}"#)
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, r#"{"health":"false","reason":"RAFT NO LEADER"}"#)
@@ -49,6 +66,25 @@ async fn ready(State(gateway): State<Arc<Gateway>>) -> (StatusCode, &'static str
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "no leader\n")
     }
+}
+
+async fn one_ready_check(
+    State(gateway): State<Arc<Gateway>>,
+    Path(check): Path<String>,
+) -> (StatusCode, &'static str) {
+    let replica = gateway.keyspace().ok().and_then(|keyspace| keyspace.replica().ok());
+    let has_passed = match check.as_str() {
+        "linearizable_read" => is_healthy(&gateway),
+        // A replica that finds damaged data stops.
+        "serializable_read" | "data_corruption" => replica.is_some(),
+        "non_learner" => replica.is_some_and(|replica| !replica.is_learner),
+        _ => return NOT_FOUND,
+    };
+    if has_passed { (StatusCode::OK, "ok\n") } else { (StatusCode::SERVICE_UNAVAILABLE, "failed\n") }
+}
+
+async fn one_live_check(Path(check): Path<String>) -> (StatusCode, &'static str) {
+    if check == "serializable_read" { (StatusCode::OK, "ok\n") } else { NOT_FOUND }
 }
 
 async fn metrics(State(gateway): State<Arc<Gateway>>) -> impl IntoResponse {

@@ -4,15 +4,17 @@
 //! how, so no call needs code of its own.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::request::Parts;
+use axum::http::{Extensions, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
+use axum::routing::any;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use futures::stream::{self, Stream};
+use futures::stream::{self, BoxStream, Stream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::BodyExt as _;
 use prost::Message as _;
@@ -20,10 +22,19 @@ use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use synod_proto::ETCD_DESCRIPTORS;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
-use super::FRAME_BYTES_MAX;
+use super::{FRAME_BYTES_MAX, websocket};
+
+/// Maximum size of a body: a frame in base64.
+const BODY_BYTES_MAX: usize = FRAME_BYTES_MAX / 3 * 4;
+
+/// A call ends this long before the timeout of its client. The gRPC server would end it with the status 200.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(5);
+
+const JSON: [(header::HeaderName, &str); 1] = [(header::CONTENT_TYPE, "application/json")];
 
 /// The path of each method below `/v3/`, and below `/v3beta/` for older clients.
 const PATHS: [(&str, &str); 51] = [
@@ -80,6 +91,12 @@ const PATHS: [(&str, &str); 51] = [
     ("auth/role/revoke", "etcdserverpb.Auth.RoleRevokePermission"),
 ];
 
+/// Whether [`routes`] answers a path.
+pub(super) fn has_route(path: &str) -> bool {
+    let rest = path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/"));
+    PATHS.iter().any(|(known, _)| Some(*known) == rest)
+}
+
 /// The routes, which call the services of `grpc`.
 pub(super) fn routes(grpc: Router) -> Router {
     let pool = DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap_or_default();
@@ -92,7 +109,7 @@ pub(super) fn routes(grpc: Router) -> Router {
         if let Some(method) = method {
             let call = Arc::new(Call { grpc: grpc.clone(), method });
             for version in ["v3", "v3beta"] {
-                routes = routes.route(&format!("/{version}/{path}"), post(handle).with_state(call.clone()));
+                routes = routes.route(&format!("/{version}/{path}"), any(handle).with_state(call.clone()));
             }
         }
     }
@@ -100,24 +117,58 @@ pub(super) fn routes(grpc: Router) -> Router {
 }
 
 /// A method that can be called.
-struct Call {
+pub(super) struct Call {
     grpc: Router,
     method: MethodDescriptor,
 }
 
+/// The responses of a call as JSON. An error is the last one.
+pub(super) type Texts = BoxStream<'static, Result<String, Status>>;
+
 async fn handle(State(call): State<Arc<Call>>, request: Request) -> Response {
-    let response = call.run(request).await.unwrap_or_else(|status| failure(&status).into_response());
-    ([(header::CONTENT_TYPE, "application/json")], response).into_response()
+    if websocket::is_requested(request.headers()) {
+        return websocket::accept(call, request).unwrap_or_else(|status| failure(&status));
+    }
+    if request.method() != Method::POST {
+        return failure(&Status::unimplemented("Method Not Allowed"));
+    }
+    let timeout = synod_node::call_timeout(&MetadataMap::from_headers(request.headers().clone()));
+    let timeout = timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(TIMEOUT_MARGIN));
+    let expired = || Status::deadline_exceeded("context deadline exceeded");
+    let response = if timeout.is_zero() {
+        Err(expired())
+    } else {
+        tokio::time::timeout(timeout, call.post(request)).await.unwrap_or_else(|_| Err(expired()))
+    };
+    response.unwrap_or_else(|status| (http_status(&status), JSON, call.error_text(&status)).into_response())
 }
 
 impl Call {
-    async fn run(&self, request: Request) -> Result<Response, Status> {
+    async fn post(&self, request: Request) -> Result<Response, Status> {
         let (parts, body) = request.into_parts();
-        let body = to_bytes(body, FRAME_BYTES_MAX).await;
-        let body =
-            body.map_err(|error| Status::invalid_argument(format!("cannot read the body: {error}")))?;
-        let mut request = Request::new(Body::from(frames(&body, &self.method.input())?));
-        *request.method_mut() = axum::http::Method::POST;
+        let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(unreadable_body)?;
+        let (extensions, mut texts) = self.start(parts, Body::from(self.frames(&body)?)).await?;
+        // Its error decides the status, also for a stream.
+        let first = texts.try_next().await?;
+        if !self.method.is_server_streaming() {
+            // The call ends with its status.
+            texts.try_next().await?;
+            let text = first.unwrap_or_else(|| "{}".to_owned());
+            let length = [(header::CONTENT_LENGTH, HeaderValue::from(text.len()))];
+            return Ok((extensions, JSON, length, text).into_response());
+        }
+        let lines = stream::iter(first.map(Ok)).chain(texts).map(|text| {
+            let line = text.unwrap_or_else(|status| stream_error(&status)) + "\n";
+            Ok::<_, std::convert::Infallible>(line)
+        });
+        Ok((extensions, JSON, Body::from_stream(lines)).into_response())
+    }
+
+    /// Starts the call with the headers and the caller of an HTTP request. The extensions of the result contain the memory that
+    /// is reserved until the client has received the response.
+    pub(super) async fn start(&self, parts: Parts, frames: Body) -> Result<(Extensions, Texts), Status> {
+        let mut request = Request::new(frames);
+        *request.method_mut() = Method::POST;
         let path = format!("/{}/{}", self.method.parent_service().full_name(), self.method.name());
         *request.uri_mut() = path.parse().map_err(|_| Status::internal("invalid path"))?;
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
@@ -135,29 +186,46 @@ impl Call {
         if let Some(status) = Status::from_header_map(response.headers()).filter(|it| it.code() != Code::Ok) {
             return Err(status);
         }
-        let output = self.method.output();
-        // They contain the memory that is reserved until the client has received the response.
+        let (output, is_stream) = (self.method.output(), self.method.is_server_streaming());
         let extensions = std::mem::take(response.extensions_mut());
-        let mut messages = Box::pin(messages(response.into_body()));
-        if !self.method.is_server_streaming() {
-            let message = messages.try_next().await?.unwrap_or_default();
-            let text = json(&output, message)?;
-            let length = [(header::CONTENT_LENGTH, HeaderValue::from(text.len()))];
-            return Ok((extensions, length, text).into_response());
-        }
-        let lines = messages.map(move |message| {
-            let line = match message.and_then(|message| json(&output, message)) {
-                Ok(message) => format!("{{\"result\":{message}}}\n"),
-                Err(status) => format!("{{\"error\":{}}}\n", failure(&status).1),
-            };
-            Ok::<_, std::convert::Infallible>(line)
+        let texts = messages(response.into_body()).map(move |message| {
+            let text = json(&output, message?)?;
+            Ok(if is_stream { format!("{{\"result\":{text}}}") } else { text })
         });
-        Ok(Body::from_stream(lines).into_response())
+        Ok((extensions, texts.fuse().boxed()))
+    }
+
+    /// Whether the method takes more than one request.
+    pub(super) fn takes_stream(&self) -> bool {
+        self.method.is_client_streaming()
+    }
+
+    /// Converts the requests in a text.
+    pub(super) fn frames(&self, text: &[u8]) -> Result<Bytes, Status> {
+        frames(text, &self.method.input(), self.takes_stream())
+    }
+
+    /// An error of the method as JSON.
+    pub(super) fn error_text(&self, status: &Status) -> String {
+        if self.method.is_server_streaming() { stream_error(status) } else { error_json(status) }
     }
 }
 
-/// Converts JSON objects to the frames of a gRPC request. An empty body is an empty message.
-fn frames(body: &[u8], input: &MessageDescriptor) -> Result<Bytes, Status> {
+fn unreadable_body(error: axum::Error) -> Status {
+    let error = error.into_inner();
+    if error.is::<http_body_util::LengthLimitError>() {
+        return Status::resource_exhausted(format!(
+            "the request has more than {BODY_BYTES_MAX} bytes: split it"
+        ));
+    }
+    // The node limits the incomplete requests.
+    Status::try_from_error(error)
+        .unwrap_or_else(|error| Status::invalid_argument(format!("cannot read the body: {error}")))
+}
+
+/// Converts JSON objects to the frames of a gRPC request. Unless it `is_stream`, only the first one counts, and an empty body is
+/// an empty message.
+fn frames(body: &[u8], input: &MessageDescriptor, is_stream: bool) -> Result<Bytes, Status> {
     // Each element needs much more memory than its text. Keys and values are in base64, which has neither character.
     if body.iter().filter(|byte| matches!(**byte, b'{' | b',')).count() > synod_proto::REQUEST_PARTS_MAX / 2 {
         return Err(Status::invalid_argument(
@@ -172,12 +240,12 @@ fn frames(body: &[u8], input: &MessageDescriptor) -> Result<Bytes, Status> {
         frames.extend_from_slice(&message.encode_to_vec());
     };
     let options = DeserializeOptions::new().deny_unknown_fields(false);
-    while !body.trim_ascii().is_empty() && reader.end().is_err() {
+    while (is_stream || count == 0) && reader.end().is_err() {
         let message = DynamicMessage::deserialize_with_options(input.clone(), &mut reader, &options);
         add(&message.map_err(|error| Status::invalid_argument(format!("invalid JSON: {error}")))?);
         count += 1;
     }
-    if count == 0 {
+    if count == 0 && !is_stream {
         add(&DynamicMessage::new(input.clone()));
     }
     Ok(frames.freeze())
@@ -221,8 +289,13 @@ fn json(descriptor: &MessageDescriptor, message: Bytes) -> Result<String, Status
 }
 
 /// The response for an error: the HTTP status and a body as in etcd.
-fn failure(status: &Status) -> (StatusCode, String) {
-    let code = match status.code() {
+pub(super) fn failure(status: &Status) -> Response {
+    (http_status(status), JSON, error_json(status)).into_response()
+}
+
+fn http_status(status: &Status) -> StatusCode {
+    match status.code() {
+        Code::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::REQUEST_TIMEOUT),
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
@@ -233,10 +306,17 @@ fn failure(status: &Status) -> (StatusCode, String) {
         Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
-    };
+    }
+}
+
+/// Clients of etcd 3.5 and earlier read the field `error`.
+fn error_json(status: &Status) -> String {
     let message = status.message();
-    let body = serde_json::json!({"error": message, "code": status.code() as i32, "message": message});
-    (code, body.to_string())
+    serde_json::json!({"error": message, "code": status.code() as i32, "message": message}).to_string()
+}
+
+fn stream_error(status: &Status) -> String {
+    format!("{{\"error\":{}}}", error_json(status))
 }
 
 #[cfg(test)]
@@ -260,7 +340,8 @@ mod tests {
         let service = pool.get_service_by_name("etcdserverpb.KV").unwrap();
         let method = service.methods().find(|found| found.name() == "Range").unwrap();
         let grpc: Router = Router::new().fallback(|| async { (axum::Extension(7_u8), "") });
-        let response = handle(State(Arc::new(Call { grpc, method })), Request::new(Body::empty())).await;
+        let request = Request::post("/").body(Body::empty()).unwrap();
+        let response = handle(State(Arc::new(Call { grpc, method })), request).await;
         assert_eq!(response.extensions().get::<u8>(), Some(&7));
     }
 
@@ -269,7 +350,7 @@ mod tests {
         let pool = DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap();
         let input = pool.get_message_by_name("etcdserverpb.TxnRequest").unwrap();
         let body = |count: usize| ["{\"success\":[", "{},".repeat(count).as_str(), "{}]}"].concat();
-        assert!(frames(body(100).as_bytes(), &input).is_ok());
-        assert!(frames(body(100_000).as_bytes(), &input).is_err());
+        assert!(frames(body(100).as_bytes(), &input, false).is_ok());
+        assert!(frames(body(100_000).as_bytes(), &input, false).is_err());
     }
 }

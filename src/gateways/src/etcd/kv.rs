@@ -29,6 +29,9 @@ const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(250);
 /// A response of up to this size needs no reserved memory: its stream is larger, and streams are limited.
 const TINY_BYTES: usize = 128;
 
+/// The memory that is reserved for a chunk of a range.
+const CHUNK_BYTES: usize = 3 << 19;
+
 /// A range that is read page by page, at one revision.
 struct Pages {
     session: Session,
@@ -223,7 +226,7 @@ impl Kv for Gateway {
         let first = chunks.next().await.transpose()?;
         // The node holds one chunk until the client has received it. Only the last one has a header.
         let only = first.as_ref().and_then(|it| it.range_response.as_ref()).filter(|it| it.header.is_some());
-        let bytes = only.map_or(super::REQUEST_BYTES_MAX, Message::encoded_len);
+        let bytes = only.map_or(CHUNK_BYTES, Message::encoded_len);
         let unread = self.primitives.reserve(bytes).map_err(status)?;
         let mut response = Response::new(stream::iter(first.map(Ok::<_, Status>)).chain(chunks).boxed());
         response.extensions_mut().insert(unread);

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use futures::StreamExt as _;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
 use synod_proto::etcd::etcdserverpb::lease_server::Lease;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, Index};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::errors::{etcd, status};
@@ -24,6 +24,9 @@ const TTL_MAX_S: i64 = 9_000_000_000;
 
 /// How many renewals that are waiting on a stream are executed at once.
 const RENEWALS_AT_ONCE: usize = 1_000;
+
+/// How many leases a list reads at once.
+const READS_AT_ONCE: usize = 128;
 
 const fn seconds(ms: u64) -> i64 {
     // At most the longest TTL, so the cast is exact.
@@ -53,6 +56,16 @@ impl Session {
         let answer =
             |(id, ttl_ms): (&i64, u64)| LeaseKeepAliveResponse { header, id: *id, ttl: seconds(ttl_ms) };
         Ok(ids.iter().zip(ttls_ms).map(answer).map(Ok).collect())
+    }
+
+    /// The time until a lease expires and its ID, after this node has applied the index `seen`. 0 if it has ended since.
+    async fn remaining_ms(self, id: i64, seen: Index) -> Result<(u64, i64), Status> {
+        let get = keyspace::GetLeaseRequest { id, without_keys: true, ..Default::default() };
+        match self.read_here::<keyspace::GetLeaseResponse>(Read::KeyspaceGetLease(get), seen).await {
+            Ok(found) => Ok((found.remaining_ms, id)),
+            Err(error) if error.code() == ErrorCode::NotFound => Ok((0, id)),
+            Err(error) => Err(status(error)),
+        }
     }
 
     /// Renews the leases of several requests.
@@ -117,7 +130,7 @@ impl Lease for Gateway {
             let session = session.clone();
             async move { session.keep_alive(requests).await }
         });
-        Ok(Response::new(responses.flat_map(futures::stream::iter).boxed()))
+        Ok(Response::new(responses.flat_map(stream::iter).boxed()))
     }
 
     async fn lease_time_to_live(
@@ -156,6 +169,7 @@ impl Lease for Gateway {
         }
     }
 
+    /// Lists the leases in the order in which they expire.
     async fn lease_leases(
         &self,
         request: Request<LeaseLeasesRequest>,
@@ -165,11 +179,15 @@ impl Lease for Gateway {
         loop {
             let list =
                 Read::KeyspaceListLeases(keyspace::ListLeasesRequest { after_id, ..Default::default() });
-            let (page, _) = session.read::<keyspace::ListLeasesResponse>(list).await.map_err(status)?;
-            self.primitives.reserve_page(&mut unread, 2 * size_of_val(&*page.ids)).map_err(status)?;
+            let (page, seen) =
+                session.renewed().read::<keyspace::ListLeasesResponse>(list).await.map_err(status)?;
+            self.primitives.reserve_page(&mut unread, 4 * size_of_val(&*page.ids)).map_err(status)?;
             after_id = page.ids.last().copied().unwrap_or(after_id);
-            leases.extend(page.ids.into_iter().map(|id| LeaseStatus { id }));
+            let reads = stream::iter(page.ids).map(|id| session.renewed().remaining_ms(id, seen));
+            leases.extend(reads.buffer_unordered(READS_AT_ONCE).try_collect::<Vec<_>>().await?);
             if !page.more {
+                leases.sort_unstable();
+                let leases = leases.into_iter().map(|(_, id)| LeaseStatus { id }).collect();
                 return Ok(reserved(
                     LeaseLeasesResponse { header: session.header(page.revision), leases },
                     unread,

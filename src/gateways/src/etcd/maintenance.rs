@@ -67,7 +67,7 @@ impl Maintenance for Gateway {
             raft_applied_index: progress.applied_index,
             errors,
             db_size_in_use: bytes(progress.state_bytes).max(1),
-            is_learner: false,
+            is_learner: replica.is_learner,
             storage_version: VERSION.to_owned(),
             db_size_quota: bytes(progress.state_bytes_max),
             downgrade_info: Some(DowngradeInfo::default()),
@@ -120,8 +120,11 @@ impl Maintenance for Gateway {
 
     type SnapshotStream = BoxStream<'static, Result<SnapshotResponse, Status>>;
 
-    async fn snapshot(&self, _: Request<SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
-        Err(unsupported("the data is not an etcd database. Read all keys instead"))
+    async fn snapshot(
+        &self,
+        request: Request<SnapshotRequest>,
+    ) -> Result<Response<Self::SnapshotStream>, Status> {
+        self.snapshots.save(self.session(&request)?, self.primitives.clone()).await.map(Response::new)
     }
 
     async fn move_leader(

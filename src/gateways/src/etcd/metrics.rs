@@ -4,26 +4,26 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use synod_node::Measurements;
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{Error, Index};
 
+use super::calls::Calls;
 use super::session::Gateway;
 
 /// The last line of a page.
 const END: &str = "# EOF\n";
 
-/// All metrics in OpenMetrics text format. Without a running replica, only those of the node.
+/// All metrics in OpenMetrics text format. Without a running replica, those of the keyspace are missing.
 pub(super) async fn page(gateway: &Gateway) -> String {
+    let values =
+        values(gateway).await.inspect_err(|error| tracing::debug!(%error, "no metrics of the keyspace"));
+    let registry = registry(values.ok(), &gateway.calls, gateway.primitives.measurements(&gateway.name));
     let mut page = gateway.primitives.metrics();
-    match values(gateway).await {
-        Ok(values) => {
-            page.truncate(page.strip_suffix(END).unwrap_or(&page).len());
-            // Writing to a string does not fail.
-            let _ = encode(&mut page, &registry(&values));
-        }
-        Err(error) => tracing::debug!(%error, "no metrics of the keyspace"),
-    }
+    page.truncate(page.strip_suffix(END).unwrap_or(&page).len());
+    // Writing to a string does not fail.
+    let _ = encode(&mut page, &registry);
     page
 }
 
@@ -35,7 +35,7 @@ fn number(value: u64) -> i64 {
 pub fn sample_metrics() -> String {
     let mut page = String::new();
     // Writing to a string does not fail.
-    let _ = encode(&mut page, &registry(&Values::default()));
+    let _ = encode(&mut page, &registry(Some(Values::default()), &Calls::default(), Measurements::sample()));
     page
 }
 
@@ -44,11 +44,13 @@ pub fn sample_metrics() -> String {
 struct Values {
     has_leader: bool,
     is_leader: bool,
+    is_learner: bool,
     state_bytes: u64,
     state_bytes_max: u64,
     revision: i64,
     compacted_revision: i64,
     leader_changes: u64,
+    committed_index: u64,
     applied_index: u64,
 }
 
@@ -61,6 +63,8 @@ async fn values(gateway: &Gateway) -> Result<Values, Error> {
     Ok(Values {
         has_leader: replica.leader.is_some(),
         is_leader: replica.leader == Some(replica.member),
+        is_learner: replica.is_learner,
+        committed_index: progress.committed_index,
         state_bytes: progress.state_bytes,
         state_bytes_max: progress.state_bytes_max,
         revision: state.revision,
@@ -70,10 +74,42 @@ async fn values(gateway: &Gateway) -> Result<Values, Error> {
     })
 }
 
-fn registry(values: &Values) -> Registry {
+fn gauge(value: i64) -> Gauge {
+    let gauge = Gauge::default();
+    gauge.set(value);
+    gauge
+}
+
+fn registry(values: Option<Values>, calls: &Calls, measured: Measurements) -> Registry {
     let mut registry = Registry::default();
+    // Also if the replica has failed: an alert without its metric is silent.
+    let has_leader = values.as_ref().is_some_and(|values| values.has_leader);
+    registry.register("etcd_server_has_leader", "1 if the replica has a leader", gauge(has_leader.into()));
+    if let Some(values) = &values {
+        register_keyspace(&mut registry, values);
+    }
+    calls.register(&mut registry);
+    let Measurements { peers, log_syncs, steps, resident_bytes, .. } = measured;
+    let help = "Resident memory of the process";
+    registry.register("process_resident_memory_bytes", help, gauge(number(resident_bytes)));
+    let help = "Duration of one sync of the write-ahead log to disk";
+    registry.register("etcd_disk_wal_fsync_duration_seconds", help, log_syncs);
+    let help = "Duration of one step of the replica, which applies committed entries to the state in memory";
+    registry.register("etcd_disk_backend_commit_duration_seconds", help, steps);
+    let help = "Size of the messages to other nodes, without snapshots";
+    registry.register("etcd_network_peer_sent_bytes", help, peers.sent_bytes);
+    let help = "Size of the messages from other nodes, without snapshots";
+    registry.register("etcd_network_peer_received_bytes", help, peers.received_bytes);
+    let help = "Connections to another node that were lost or could not be established, by its address";
+    registry.register("etcd_network_peer_sent_failures", help, peers.failures);
+    let help = "Time until another node answers a call, by its address";
+    registry.register("etcd_network_peer_round_trip_time_seconds", help, peers.round_trips);
+    registry
+}
+
+fn register_keyspace(registry: &mut Registry, values: &Values) {
     for (name, help, value) in [
-        ("etcd_server_has_leader", "1 if the replica has a leader", i64::from(values.has_leader)),
+        ("etcd_server_is_learner", "1 if the replica is a learner", i64::from(values.is_learner)),
         ("etcd_server_is_leader", "1 if the replica is the leader", i64::from(values.is_leader)),
         (
             "etcd_mvcc_db_total_size_in_bytes",
@@ -98,17 +134,15 @@ fn registry(values: &Values) -> Registry {
         ("etcd_debugging_mvcc_current_revision", "Current revision", values.revision),
         ("etcd_debugging_mvcc_compact_revision", "Last compacted revision", values.compacted_revision),
     ] {
-        let gauge = Gauge::<i64>::default();
-        gauge.set(value);
-        registry.register(name, help, gauge);
+        registry.register(name, help, gauge(value));
     }
     for (name, help, value) in [
         ("etcd_server_leader_changes_seen", "Leaders that the replica has had", values.leader_changes),
+        ("etcd_server_proposals_committed", "Committed log entries", values.committed_index),
         ("etcd_server_proposals_applied", "Applied log entries", values.applied_index),
     ] {
         let counter = Counter::<u64>::default();
         counter.inc_by(value);
         registry.register(name, help, counter);
     }
-    registry
 }

@@ -13,15 +13,17 @@
 //!
 //! Users and roles are those of etcd, and apply only to its clients. The permissions of the group apply to them, too.
 //!
-//! Not supported: changes of the membership, and snapshots. They belong to the group, not to its clients.
+//! Not supported: changes of the membership. They belong to the group, not to its clients.
 
 mod auth;
+mod calls;
 mod cluster;
 mod compaction;
 mod election;
 mod errors;
 mod events;
 mod feed;
+mod front;
 mod http;
 mod identity;
 mod json;
@@ -33,16 +35,20 @@ mod metrics;
 mod outbox;
 mod queue;
 mod session;
+mod snapshot;
 mod watch;
 mod watch_memory;
+mod websocket;
 
 #[cfg(test)]
 mod tests;
 
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_node::{GatewayRoutes, Primitives};
+use synod_node::{GatewayRoutes, Node, Primitives, StartError};
 use synod_proto::etcd::etcdserverpb::auth_server::AuthServer;
 use synod_proto::etcd::etcdserverpb::cluster_server::ClusterServer;
 use synod_proto::etcd::etcdserverpb::kv_server::KvServer;
@@ -59,9 +65,6 @@ use self::session::Gateway;
 /// The version of etcd whose API this is. Clients enable features by it.
 const VERSION: &str = "3.6.0";
 
-/// Maximum size of a request, as in etcd.
-const REQUEST_BYTES_MAX: usize = 1_572_864;
-
 /// Maximum size of a frame. Larger than a request, so that the client gets the error of etcd.
 const FRAME_BYTES_MAX: usize = 8 << 20;
 
@@ -76,8 +79,48 @@ pub struct Options {
     pub history: Option<Duration>,
 }
 
-/// The routes that serve a keyspace. Must be called on a tokio runtime.
+/// How a node serves it. The defaults are those of etcd.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The certificates of the port on a node without TLS, as for [`Node::add_tls_gateway`].
+    pub tls_dir: Option<PathBuf>,
+    /// Interval between the progress notifications of a watch without events. At least 100 ms apply.
+    pub progress_interval: Duration,
+    /// Origins of the web pages that can send requests. `*` stands for all.
+    pub allowed_origins: Vec<String>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let (progress_interval, allowed_origins) = (Duration::from_secs(600), vec!["*".to_owned()]);
+        Self { tls_dir: None, progress_interval, allowed_origins }
+    }
+}
+
+/// Serves a keyspace on a port of the node. Returns the bound address.
+///
+/// # Errors
+/// [`StartError::Listen`] and [`StartError::Tls`].
+pub async fn serve(
+    node: &mut Node,
+    address: SocketAddr,
+    options: Options,
+    settings: Settings,
+) -> Result<SocketAddr, StartError> {
+    let Settings { tls_dir, progress_interval, allowed_origins } = settings;
+    let routes = |primitives| routes_with(primitives, options, progress_interval);
+    let front = |routes| front::layer(routes, allowed_origins);
+    node.add_gateway_with_front(address, "etcd", tls_dir.as_deref(), routes, front).await
+}
+
+/// The routes that serve a keyspace. Must be called on a tokio runtime. Prefer [`serve`], which adds CORS, and HTTP statuses
+/// for unknown paths and rejected callers.
 pub fn routes(primitives: Primitives, options: Options) -> GatewayRoutes {
+    routes_with(primitives, options, Settings::default().progress_interval)
+}
+
+fn routes_with(primitives: Primitives, options: Options, progress_interval: Duration) -> GatewayRoutes {
     let gateway = Arc::new(Gateway::new(primitives, options.keyspace, options.port));
     if let Some(max_age) = options.history {
         tokio::spawn(compaction::run(Arc::downgrade(&gateway), max_age));
@@ -90,7 +133,9 @@ pub fn routes(primitives: Primitives, options: Options) -> GatewayRoutes {
     }
     add!(KvServer, LeaseServer, ClusterServer, MaintenanceServer, AuthServer, LockServer);
     routes.add_service(ElectionServer::new(Elections(gateway.clone())));
-    let watch = axum::routing::post(watch::serve).with_state(gateway.clone());
+    let progress_interval = progress_interval.max(Duration::from_millis(100));
+    let watch = axum::routing::post(watch::serve).with_state((gateway.clone(), progress_interval));
     let grpc = routes.routes().into_axum_router().route("/etcdserverpb.Watch/Watch", watch);
+    let grpc = calls::counted(grpc, gateway.calls.clone());
     GatewayRoutes { authenticated: json::routes(grpc.clone()).merge(grpc), open: http::routes(gateway) }
 }

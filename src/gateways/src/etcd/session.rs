@@ -17,34 +17,52 @@ use synod_proto::primitive::v1::{command, query};
 use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
 use tonic::{Code, Request, Status};
 
-use super::REQUEST_BYTES_MAX;
-use super::errors::{etcd, status};
+use super::calls::Calls;
+use super::errors::{etcd, is_too_large, status};
 use super::feed::Feed;
 use super::identity::{self, Credentials, TokenKey};
+use super::snapshot::Snapshots;
 use super::watch_memory::WatchMemory;
 
 /// Maximum time that a local read waits for its replica. It must also work on a node that is cut off.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For a request that exceeds the limit by more than this, etcd returns the error of its transport.
+const TRANSPORT_EXTRA_BYTES: u64 = 512 << 10;
 
 /// The keyspace that a node serves.
 pub(super) struct Gateway {
     pub(super) primitives: Primitives,
-    name: String,
+    pub(super) name: String,
     /// The port on which this node serves it.
     pub(super) port: u16,
     keyspace: OnceLock<Primitive>,
     feed: Mutex<Weak<Feed>>,
     token_key: Arc<TokenKey>,
     pub(super) watch_memory: WatchMemory,
+    pub(super) snapshots: Snapshots,
     /// The highest index of the responses that this node has returned. A follower returns them before it applies them.
     returned: Arc<AtomicU64>,
+    pub(super) calls: Arc<Calls>,
 }
 
 impl Gateway {
     pub(super) fn new(primitives: Primitives, name: String, port: u16) -> Self {
         let (keyspace, feed, token_key) = (OnceLock::new(), Mutex::default(), Arc::default());
         let (watch_memory, returned) = (WatchMemory::new(primitives.buffers()), Arc::default());
-        Self { primitives, name, port, keyspace, feed, token_key, watch_memory, returned }
+        let snapshots = Snapshots::default();
+        Self {
+            primitives,
+            name,
+            port,
+            keyspace,
+            feed,
+            token_key,
+            watch_memory,
+            snapshots,
+            returned,
+            calls: Arc::default(),
+        }
     }
 
     /// The keyspace, for requests of the gateway itself.
@@ -80,7 +98,13 @@ impl Gateway {
         let keyspace = self.keyspace()?.for_call(metadata, request.extensions()).map_err(status)?;
         let requires_leader = metadata.get("hasleader").is_some_and(|value| value == "true");
         let credentials = Credentials::of(request, self.keyspace()?, &self.token_key);
-        Ok(Session { keyspace, requires_leader, credentials, returned: self.returned.clone() })
+        Ok(Session {
+            keyspace,
+            requires_leader,
+            credentials,
+            returned: self.returned.clone(),
+            calls: self.calls.clone(),
+        })
     }
 
     /// The latest changes of the keyspace.
@@ -103,6 +127,7 @@ pub(super) struct Session {
     requires_leader: bool,
     credentials: Credentials,
     returned: Arc<AtomicU64>,
+    calls: Arc<Calls>,
 }
 
 /// A request to the keyspace.
@@ -117,9 +142,15 @@ enum Operation {
 impl Session {
     /// The same caller with a new deadline, for another request of a stream.
     pub(super) fn renewed(&self) -> Self {
-        let Self { keyspace, requires_leader, credentials, returned } = self;
+        let Self { keyspace, requires_leader, credentials, returned, calls } = self;
         let (keyspace, credentials) = (keyspace.with_new_deadline(), credentials.clone());
-        Self { keyspace, requires_leader: *requires_leader, credentials, returned: returned.clone() }
+        Self {
+            keyspace,
+            requires_leader: *requires_leader,
+            credentials,
+            returned: returned.clone(),
+            calls: calls.clone(),
+        }
     }
 
     fn has_leader(&self) -> bool {
@@ -181,7 +212,11 @@ impl Session {
         match operation {
             Operation::Write(mut write) => {
                 identity::add_to_write(&mut write, client)?;
-                self.keyspace.write(write).await.inspect(remember)
+                self.keyspace
+                    .write(write)
+                    .await
+                    .inspect(remember)
+                    .inspect_err(|error| self.calls.write_failed(error))
             }
             Operation::Read(mut read) => {
                 identity::add_to_read(&mut read, client)?;
@@ -225,6 +260,12 @@ impl Session {
         Ok(self.send(Operation::ReadHere(query, seen)).await?.0)
     }
 
+    /// As [`Session::read_here`] without an index, but `None` if the replica cannot catch up.
+    pub(super) async fn read_caught_up<R: Message + Default>(&self, query: query::Operation) -> Option<R> {
+        let read = Operation::ReadHere(query, Index(self.returned.load(Ordering::Relaxed)));
+        Some(tokio::time::timeout(CATCH_UP_TIMEOUT, self.send(read)).await.ok()?.ok()?.0)
+    }
+
     /// Checks who the caller is, on this node. Returns the current revision of the replica.
     pub(super) async fn require(&self, requirement: Requirement) -> Result<i64, Status> {
         let check = CheckIdentityRequest { identity: None, requirement: requirement.into() };
@@ -234,14 +275,26 @@ impl Session {
     }
 
     pub(super) async fn transact(&self, transaction: TxnRequest) -> Result<TxnResponse, Status> {
-        if transaction.encoded_len() > REQUEST_BYTES_MAX - 256 {
-            return Err(etcd(Code::InvalidArgument, "request is too large"));
-        }
-        let transaction = Some(transaction);
+        let (bytes, transaction) = (transaction.encoded_len() as u64, Some(transaction));
         let transact =
             command::Operation::KeyspaceTransact(TransactRequest { transaction, ..Default::default() });
-        let TransactResponse { revision, succeeded, responses } = self.write(transact).await?;
-        Ok(TxnResponse { header: self.header(revision), succeeded, responses })
+        match self.send(Operation::Write(transact)).await {
+            Ok((TransactResponse { revision, succeeded, responses }, _)) => {
+                Ok(TxnResponse { header: self.header(revision), succeeded, responses })
+            }
+            Err(error) if is_too_large(error.message()) => Err(Box::pin(self.too_large(bytes, error)).await),
+            Err(error) => Err(status(error)),
+        }
+    }
+
+    /// The error of etcd for a request above the limit of the partition.
+    async fn too_large(&self, bytes: u64, error: Error) -> Status {
+        match self.keyspace.progress().await.map(|it| it.request_bytes_max + TRANSPORT_EXTRA_BYTES) {
+            Ok(max) if bytes > max => Status::resource_exhausted(format!(
+                "grpc: received message larger than max ({bytes} vs. {max})"
+            )),
+            _ => status(error),
+        }
     }
 
     /// Executes a single operation.
@@ -266,6 +319,7 @@ impl Gateway {
             requires_leader: false,
             credentials: Credentials::Nothing,
             returned: self.returned.clone(),
+            calls: self.calls.clone(),
         }
     }
 }

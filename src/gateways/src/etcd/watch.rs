@@ -19,7 +19,7 @@ use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{ErrorCode, Index};
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 use tonic::{Code, Request, Status, Streaming};
 
 use super::FRAME_BYTES_MAX;
@@ -27,11 +27,8 @@ use super::errors::status;
 use super::events::{Revision, WatchDecoder};
 use super::feed::{Feed, Progress};
 use super::outbox::{End, Outbox};
-use super::session::{Gateway, Session};
+use super::session::{CATCH_UP_TIMEOUT, Gateway, Session};
 use super::watch_memory::{Held, WatchMemory};
-
-/// Interval of progress notifications.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How often to check that there is a leader, and how often it can be missing in a row.
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,18 +46,22 @@ const WATCHES_MAX: usize = 100_000;
 
 /// Serves a stream. The generated server would encode each event again for each watch.
 pub(super) async fn serve(
-    State(gateway): State<Arc<Gateway>>,
+    State((gateway, progress_interval)): State<(Arc<Gateway>, Duration)>,
     request: axum::extract::Request,
 ) -> axum::response::Response {
     let request = request.map(|body| Streaming::new_request(WatchDecoder, body, None, Some(FRAME_BYTES_MAX)));
-    match gateway.watch(Request::from_http(request)) {
+    match gateway.watch(Request::from_http(request), progress_interval) {
         Ok(body) => ([(CONTENT_TYPE, "application/grpc")], body).into_response(),
         Err(status) => status.into_http::<Body>(),
     }
 }
 
 impl Gateway {
-    fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Body, Status> {
+    fn watch(
+        &self,
+        request: Request<Streaming<WatchRequest>>,
+        progress_interval: Duration,
+    ) -> Result<Body, Status> {
         if request.metadata().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
             return Err(Status::unimplemented("compressed requests are not supported: turn compression off"));
         }
@@ -73,7 +74,7 @@ impl Gateway {
         let watches =
             Watches { session, feed, progress, outbox, watches, memory, next_id, users_index, next_min: 0 };
         tokio::spawn(async move {
-            let (outbox, status) = watches.run(request.into_inner()).await;
+            let (outbox, status) = watches.run(request.into_inner(), progress_interval).await;
             outbox.end(status).await;
         });
         Ok(body)
@@ -107,16 +108,25 @@ struct Watches {
 
 impl Watches {
     /// Serves the stream, and frees its watches. Returns the status that ends it.
-    async fn run(mut self, requests: Streaming<WatchRequest>) -> (Outbox, Status) {
-        let error = self.serve(requests).await.err().flatten();
+    async fn run(
+        mut self,
+        requests: Streaming<WatchRequest>,
+        progress_interval: Duration,
+    ) -> (Outbox, Status) {
+        let error = self.serve(requests, progress_interval).await.err().flatten();
         (self.outbox, error.map_or_else(|| Status::ok(""), resumable))
     }
 
-    async fn serve(&mut self, mut requests: Streaming<WatchRequest>) -> Result<(), End> {
+    async fn serve(
+        &mut self,
+        mut requests: Streaming<WatchRequest>,
+        progress_interval: Duration,
+    ) -> Result<(), End> {
         // Watches start at the revision of the feed, so it must have started.
         let started = self.progress.wait_for(|progress| progress.revision > 0 || progress.error.is_some());
         started.await.map_err(|_| None)?;
-        let mut notifications = interval_at(Instant::now() + PROGRESS_INTERVAL, PROGRESS_INTERVAL);
+        let mut notifications = interval_at(Instant::now() + progress_interval, progress_interval);
+        notifications.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leader_checks = interval_at(Instant::now() + LEADER_INTERVAL, LEADER_INTERVAL);
         leader_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut missing, mut has_requests) = (0, true);
@@ -164,8 +174,7 @@ impl Watches {
                 self.send(WatchResponse { header, watch_id, canceled, ..Default::default() }).await
             }
             Some(RequestUnion::ProgressRequest(_)) => {
-                // The feed can be ahead of it by now, but those events were not sent yet.
-                let revision = self.deliver().await?;
+                let Some(revision) = self.deliver_acknowledged().await? else { return Ok(()) };
                 // A notification is for all watches, so it must wait for those that start later.
                 let is_different = self.watches.values().any(|watcher| watcher.next != revision + 1);
                 if self.watches.is_empty() || is_different {
@@ -244,6 +253,19 @@ impl Watches {
             self.cancel_compacted(id, watcher.next).await?;
         }
         Ok(())
+    }
+
+    /// Sends all events up to the writes that this node has acknowledged, and returns the revision for a progress notification.
+    /// `None` if there is no watch, or the replica lags behind: a notification must not be older than a write of its client.
+    async fn deliver_acknowledged(&mut self) -> Result<Option<i64>, End> {
+        let Some(watcher) = self.watches.values().next() else { return Ok(None) };
+        let (query, session) = (changes_after(i64::MAX, &watcher.request), self.session.renewed());
+        let Some(current) = session.read_caught_up::<ChangesResponse>(query).await else { return Ok(None) };
+        let fed = self.progress.wait_for(|feed| feed.revision >= current.revision || feed.error.is_some());
+        if timeout(CATCH_UP_TIMEOUT, fed).await.is_err() {
+            return Ok(None);
+        }
+        self.deliver().await.map(Some)
     }
 
     /// Sends all events up to the revision of the feed, and returns that revision.
@@ -380,14 +402,15 @@ impl Watches {
         after_revision: i64,
         range: &WatchCreateRequest,
     ) -> Result<ChangesResponse, Status> {
-        let (key, range_end) = (range.key.clone(), range.range_end.clone());
-        let request = ChangesRequest { after_revision, key, range_end, ..Default::default() };
-        self.session.renewed().read_here(Operation::KeyspaceChanges(request), Index(0)).await.map_err(status)
+        self.session.renewed().read_here(changes_after(after_revision, range), Index(0)).await.map_err(status)
     }
 
     /// Sends progress notifications to the watches that have requested them, and had no events since the last ones.
     async fn notify(&mut self) -> Result<(), End> {
-        let revision = self.deliver().await?;
+        if !self.watches.values().any(|watcher| watcher.request.progress_notify) {
+            return Ok(());
+        }
+        let Some(revision) = self.deliver_acknowledged().await? else { return Ok(()) };
         let mut idle = Vec::new();
         for (id, watcher) in &mut self.watches {
             let was_idle = std::mem::replace(&mut watcher.is_idle, true);
@@ -401,6 +424,11 @@ impl Watches {
         }
         Ok(())
     }
+}
+
+fn changes_after(after_revision: i64, range: &WatchCreateRequest) -> Operation {
+    let (key, range_end) = (range.key.clone(), range.range_end.clone());
+    Operation::KeyspaceChanges(ChangesRequest { after_revision, key, range_end, ..Default::default() })
 }
 
 /// The error that ends a stream. Clients resume their watches only after `Unavailable`, so other codes are only

@@ -30,7 +30,8 @@ const RULES: &[(&str, Option<AccessLevel>, &str)] = &[
     ("etcdserverpb.Cluster", Some(Read), "MemberList"),
     ("etcdserverpb.Cluster", None, "MemberAdd MemberRemove MemberUpdate MemberPromote"),
     ("etcdserverpb.Maintenance", Some(Read), "Alarm Status Defragment Hash HashKV"),
-    ("etcdserverpb.Maintenance", None, "Snapshot MoveLeader Downgrade"),
+    ("etcdserverpb.Maintenance", Some(Administer), "Snapshot"),
+    ("etcdserverpb.Maintenance", None, "MoveLeader Downgrade"),
     ("etcdserverpb.Auth", Some(Read), "AuthStatus Authenticate UserGet UserList RoleGet RoleList"),
     ("etcdserverpb.Auth", Some(Administer), "AuthEnable AuthDisable UserAdd UserDelete"),
     ("etcdserverpb.Auth", Some(Administer), "UserChangePassword UserGrantRole UserRevokeRole"),
@@ -87,7 +88,10 @@ fn every_rpc_and_open_route_of_etcd_has_a_rule() {
     }
     assert_eq!(existing, rules().map(|(path, _)| path).collect::<BTreeSet<_>>());
     let open = crate::etcd::http::open_routes().map(|(path, _)| path);
-    assert_eq!(open, ["/health", "/readyz", "/livez", "/version", "/metrics"]);
+    assert_eq!(
+        open,
+        ["/health", "/readyz", "/readyz/{check}", "/livez", "/livez/{check}", "/version", "/metrics"]
+    );
 }
 
 /// A watch that starts before the first write gets all later changes.

@@ -99,7 +99,8 @@ impl Server {
             found = Some(primitives.clone());
             routes(primitives, options())
         };
-        let address = node.add_gateway(any, "etcd", gateway).await.unwrap();
+        let front = |routes| super::front::layer(routes, Vec::new());
+        let address = node.add_gateway_with_front(any, "etcd", None, gateway, front).await.unwrap();
         Self { node, address, primitives: found.unwrap(), _dir: dir }
     }
 

@@ -6,13 +6,20 @@ use rcgen::{CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
+use synod_proto::admin::v1::RaiseFeatureLevelRequest;
+use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::etcd::etcdserverpb::*;
-use synod_types::AccessLevel;
+use synod_proto::peer::v1::Frame;
+use synod_proto::peer::v1::peer_client::PeerClient;
+use synod_proto::session::v1::session_client::SessionClient;
+use synod_proto::session::v1::{ClientFrame, Hello};
+use synod_types::{AccessLevel, FeatureLevel};
 use tempfile::TempDir;
 use tokio_stream::StreamExt as _;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Request};
+use tower::ServiceExt as _;
 
 use super::{Clients, GROUP, Server, TIMEOUT};
 
@@ -102,6 +109,51 @@ async fn common_name_of_a_certificate_is_the_user() {
     assert_eq!(alice.put("", "a").await.unwrap_err().code(), Code::PermissionDenied);
     let get = AuthUserGetRequest { name: "alice".into() };
     assert!(alice.auth.user_get(get).await.is_ok(), "a user can read its own roles");
+}
+
+#[tokio::test]
+async fn certificate_for_etcd_clients_works_only_on_their_port_and_for_its_group() {
+    let server = TlsServer::start().await;
+    let own = certificate(&server.ca, format!("synod://{GROUP}/etcd"), "synod");
+    let mut clients = server.clients(Some(&own));
+    clients.put("", "a").await.unwrap();
+    assert_eq!(clients.get("", "a", "").await.unwrap(), 1);
+
+    let other = certificate(&server.ca, "synod://default/other/etcd".to_owned(), "synod");
+    assert_eq!(server.clients(Some(&other)).put("", "a").await.unwrap_err().code(), Code::PermissionDenied);
+    let missing = server.clients(None).put("", "a").await.unwrap_err();
+    assert!(missing.message().contains("the Secret \"sample-etcd-client-tls\""), "{missing}");
+
+    let (node, all) = (&server.server.node, certificate(&server.ca, format!("synod://{GROUP}"), "synod"));
+    for (certificate, is_accepted) in [(&own, false), (&all, true)] {
+        let channel = |address| connect(&server.ca.pem(), address, Some(certificate));
+        let hello = ClientFrame {
+            hello: Some(Hello { group: GROUP.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        let session =
+            SessionClient::new(channel(node.client_address())).stream(tokio_stream::iter([hello])).await;
+        assert_eq!(session.err().map(|it| it.code()), (!is_accepted).then_some(Code::PermissionDenied));
+        let peer = PeerClient::new(channel(node.peer_address())).stream(tokio_stream::empty::<Frame>()).await;
+        assert_eq!(peer.is_ok(), is_accepted);
+        let raise =
+            RaiseFeatureLevelRequest { group: GROUP.into(), partition: 0, level: FeatureLevel::LATEST.get() };
+        let raised = AdminClient::new(channel(node.admin_address())).raise_feature_level(raise).await;
+        assert_eq!(raised.is_ok(), is_accepted);
+    }
+}
+
+#[tokio::test]
+async fn rejected_json_request_has_an_http_status() {
+    let server = TlsServer::start().await;
+    let other = certificate(&server.ca, "synod://default/other/etcd".to_owned(), "synod");
+    for (own, path, status) in
+        [(None, "/v3/kv/put", 401), (Some(&other), "/v3/kv/put", 403), (None, "/v2/keys", 404)]
+    {
+        let request = axum::http::Request::post(path).body(tonic::body::Body::empty()).unwrap();
+        let response = connect(&server.ca.pem(), server.server.address, own).oneshot(request).await.unwrap();
+        assert_eq!(response.status(), status, "{path}");
+    }
 }
 
 /// A stream without requests, with a grant that expires within 3 seconds.

@@ -1,0 +1,185 @@
+//! Counts the calls of clients, with the metrics of a gRPC server in Go. Calls of the JSON gateway count, too.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::HeaderMap;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::Registry;
+use prost_reflect::{DescriptorPool, MethodDescriptor};
+use synod_proto::ETCD_DESCRIPTORS;
+use synod_types::{Error, ErrorCode};
+use tonic::Code;
+
+type Labels = Vec<(&'static str, String)>;
+
+/// Upper bounds of the buckets for durations, in seconds.
+const BUCKETS: [f64; 12] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+
+/// Unary methods that wait for other clients. Their durations would look like those of a slow server.
+const WAITING: [&str; 2] = ["Lock", "Campaign"];
+
+/// The metrics of all calls.
+pub(super) struct Calls {
+    /// By path. Only methods that exist have series.
+    methods: HashMap<String, Arc<Method>>,
+    started: Family<Labels, Counter>,
+    handled: Family<Labels, Counter>,
+    seconds: Family<Labels, Histogram>,
+    received_bytes: Counter,
+    sent_bytes: Counter,
+    failed_writes: Counter,
+}
+
+/// The series of one method.
+struct Method {
+    labels: Labels,
+    started: Counter,
+    succeeded: Counter,
+    seconds: Option<Histogram>,
+}
+
+impl Default for Calls {
+    fn default() -> Self {
+        let mut calls = Self {
+            methods: HashMap::new(),
+            started: Family::default(),
+            handled: Family::default(),
+            seconds: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
+            received_bytes: Counter::default(),
+            sent_bytes: Counter::default(),
+            failed_writes: Counter::default(),
+        };
+        for service in DescriptorPool::decode(ETCD_DESCRIPTORS).unwrap_or_default().services() {
+            for method in service.methods() {
+                let series = Arc::new(calls.series(&method));
+                calls.methods.insert(format!("/{}/{}", service.full_name(), method.name()), series);
+            }
+        }
+        calls
+    }
+}
+
+impl Calls {
+    fn series(&self, method: &MethodDescriptor) -> Method {
+        let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
+            (false, false) => "unary",
+            (false, true) => "server_stream",
+            (true, false) => "client_stream",
+            (true, true) => "bidi_stream",
+        };
+        let labels = vec![
+            ("grpc_method", method.name().to_owned()),
+            ("grpc_service", method.parent_service().full_name().to_owned()),
+            ("grpc_type", kind.to_owned()),
+        ];
+        let is_timed = kind == "unary" && !WAITING.contains(&method.name());
+        let seconds = is_timed.then(|| self.seconds.get_or_create(&labels).clone());
+        let started = self.started.get_or_create(&labels).clone();
+        Method { started, succeeded: self.handled(&labels, Code::Ok), seconds, labels }
+    }
+
+    fn handled(&self, labels: &[(&'static str, String)], code: Code) -> Counter {
+        let name = match code {
+            Code::Ok => "OK".to_owned(),
+            Code::Cancelled => "Canceled".to_owned(),
+            code => format!("{code:?}"),
+        };
+        let labels: Labels = [("grpc_code", name)].into_iter().chain(labels.iter().cloned()).collect();
+        self.handled.get_or_create(&labels).clone()
+    }
+
+    /// Counts a write that has failed, unless the keyspace has rejected it.
+    pub(super) fn write_failed(&self, error: &Error) {
+        if matches!(error.code(), ErrorCode::Timeout | ErrorCode::NotLeader | ErrorCode::Unavailable) {
+            self.failed_writes.inc();
+        }
+    }
+
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register("grpc_server_started", "Calls that have started", self.started.clone());
+        registry.register("grpc_server_handled", "Calls that have ended", self.handled.clone());
+        let help = "Duration of unary calls, except Lock and Campaign";
+        registry.register("grpc_server_handling_seconds", help, self.seconds.clone());
+        for (name, help, counter) in [
+            (
+                "etcd_network_client_grpc_received_bytes",
+                "Size of the requests of clients",
+                &self.received_bytes,
+            ),
+            ("etcd_network_client_grpc_sent_bytes", "Size of the responses to clients", &self.sent_bytes),
+            ("etcd_server_proposals_failed", "Writes that timed out or found no leader", &self.failed_writes),
+        ] {
+            registry.register(name, help, counter.clone());
+        }
+    }
+}
+
+/// Counts the calls of the services.
+pub(super) fn counted(services: Router, calls: Arc<Calls>) -> Router {
+    services.layer(from_fn_with_state(calls, count))
+}
+
+async fn count(State(calls): State<Arc<Calls>>, request: Request, next: Next) -> Response {
+    let Some(method) = calls.methods.get(request.uri().path()).cloned() else {
+        return next.run(request).await;
+    };
+    method.started.inc();
+    let received = calls.received_bytes.clone();
+    let mut call = Call { calls, method, started: Instant::now(), code: Code::Cancelled };
+    let request = request.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            received.inc_by(frame.data_ref().map_or(0, Bytes::len) as u64);
+            frame
+        }))
+    });
+    let response = next.run(request).await;
+    call.note(None, Some(response.headers()));
+    response.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            call.note(frame.data_ref(), frame.trailers_ref());
+            frame
+        }))
+    })
+}
+
+/// A call. It ends when it is dropped.
+struct Call {
+    calls: Arc<Calls>,
+    method: Arc<Method>,
+    started: Instant,
+    /// Without a status, the client has canceled the call.
+    code: Code,
+}
+
+impl Call {
+    /// Takes a part of the response.
+    fn note(&mut self, data: Option<&Bytes>, headers: Option<&HeaderMap>) {
+        self.calls.sent_bytes.inc_by(data.map_or(0, Bytes::len) as u64);
+        if let Some(code) = headers.and_then(|headers| headers.get("grpc-status")) {
+            self.code = Code::from_bytes(code.as_bytes());
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        match self.code {
+            Code::Ok => self.method.succeeded.inc(),
+            code => self.calls.handled(&self.method.labels, code).inc(),
+        };
+        if let Some(seconds) = &self.method.seconds {
+            seconds.observe(self.started.elapsed().as_secs_f64());
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The metrics that the alerts and the dashboard of etcd read.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use rustix::process::{Signal, kill_process};
+use synod_proto::etcd::etcdserverpb::{PutRequest, WatchRequest};
+use tokio::time::{Instant, sleep};
+
+use crate::http::get;
+use crate::server::{Synod, TIMEOUT};
+use crate::statuses::send;
+
+/// Those of `contrib/mixin` in etcd 3.7 that are above 0 on a healthy node.
+const PUBLISHED: [&str; 16] = [
+    "etcd_disk_backend_commit_duration_seconds_bucket",
+    "etcd_disk_wal_fsync_duration_seconds_bucket",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_network_client_grpc_received_bytes_total",
+    "etcd_network_client_grpc_sent_bytes_total",
+    "etcd_network_peer_received_bytes_total",
+    "etcd_network_peer_round_trip_time_seconds_bucket",
+    "etcd_network_peer_sent_bytes_total",
+    "etcd_server_has_leader",
+    "etcd_server_leader_changes_seen_total",
+    "etcd_server_quota_backend_bytes",
+    "grpc_server_handled_total",
+    "grpc_server_handling_seconds_bucket",
+    "grpc_server_started_total",
+    "process_resident_memory_bytes",
+];
+
+/// Waits until the sum of the series that start with a text has a property.
+async fn until(port: u16, start: &str, is_expected: impl Fn(f64) -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let (_, page) = get(port, "/metrics").await;
+        let series = page.lines().filter(|line| line.starts_with(start));
+        let sum =
+            series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).reduce(|a, b| a + b);
+        if sum.is_some_and(&is_expected) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{start} is {sum:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+#[tokio::test]
+async fn metrics_of_the_published_alerts_follow_calls_and_failures() {
+    let synod = Synod::start(3).await;
+    let (port, mut clients) = (synod.ports()[0], synod.clients().await);
+    let put = PutRequest { key: "a".into(), ..Default::default() };
+    clients.kv.put(put.clone()).await.unwrap();
+    send(port, "POST /v3/kv/put", "", r#"{"key":"aw=="}"#).await;
+    clients.kv.put(PutRequest::default()).await.unwrap_err();
+    for name in PUBLISHED {
+        until(port, name, |sum| sum > 0.0).await;
+    }
+    let handled = |code: &str, method: &str| {
+        format!(r#"grpc_server_handled_total{{grpc_code="{code}",grpc_method="{method}""#)
+    };
+    let started =
+        r#"grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
+    until(port, started, |sum| sum == 3.0).await;
+    until(port, &handled("OK", "Put"), |sum| sum == 2.0).await;
+    until(port, &handled("InvalidArgument", "Put"), |sum| sum == 1.0).await;
+    until(port, "etcd_server_proposals_failed_total", |sum| sum == 0.0).await;
+    drop(clients.watch.watch(futures::stream::empty::<WatchRequest>().boxed()).await.unwrap());
+    until(port, &handled("Canceled", "Watch"), |sum| sum == 1.0).await;
+
+    // Otherwise, `synod dev` would restart the nodes.
+    synod.dev.signal(Signal::STOP);
+    let _continued = Continued(&synod);
+    for node in ["node-1", "node-2"] {
+        kill_process(synod.dev.node_pid("store", node).unwrap(), Signal::KILL).unwrap();
+    }
+    until(port, "etcd_network_peer_sent_failures_total{To=", |sum| sum > 2.0).await;
+    until(port, "etcd_server_has_leader", |sum| sum == 0.0).await;
+    let writes = async {
+        loop {
+            let mut request = tonic::Request::new(put.clone());
+            request.set_timeout(Duration::from_millis(100));
+            clients.kv.put(request).await.unwrap_err();
+        }
+    };
+    tokio::select! {
+        () = writes => {}
+        () = until(port, "etcd_server_proposals_failed_total", |sum| sum > 0.0) => {}
+    }
+}
+
+/// Lets `synod dev` continue, so that it can stop.
+struct Continued<'a>(&'a Synod);
+
+impl Drop for Continued<'_> {
+    fn drop(&mut self) {
+        self.0.dev.signal(Signal::CONT);
+    }
+}

@@ -1,0 +1,104 @@
+//! HTTP statuses and CORS.
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::server::{Synod, with_both};
+
+const KEY: &str = r#"{"key":"aw=="}"#;
+const TEXT: &str = "404 page not found";
+
+/// The whole response, in lower case. `start` is the method and the path.
+pub(crate) async fn send(port: u16, start: &str, headers: &str, body: &str) -> String {
+    let mut connection = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    let length = body.len();
+    let head =
+        format!("{start} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}");
+    connection.write_all(format!("{head}\r\n{body}").as_bytes()).await.unwrap();
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await.unwrap();
+    response.to_lowercase()
+}
+
+async fn check(port: u16, cases: &[(&str, &str, &str, u16, &str)]) {
+    for (start, headers, body, status, part) in cases {
+        let response = send(port, start, headers, body).await;
+        for expected in [&*format!("http/1.1 {status} "), "access-control-allow-origin: *", part] {
+            assert!(response.contains(expected), "{start} lacks {expected}: {response}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn bug_unknown_paths_and_methods_do_not_look_like_success() {
+    let cases = [
+        ("POST /v3alpha/kv/put", "", KEY, 404, TEXT),
+        ("POST /v3/kv/putt", "", KEY, 404, r#""message":"not found""#),
+        ("POST /v3beta/kv/putt", "", KEY, 404, r#""code":5"#),
+        ("PUT /v2/keys/k", "", "value=v", 404, TEXT),
+        ("GET /healthz", "", "", 404, TEXT),
+        ("GET /", "", "", 404, TEXT),
+        ("GET /v3", "", "", 307, "location: /v3/"),
+        ("GET /readyz/other", "", "", 404, TEXT),
+        ("GET /readyz/linearizable_read", "", "", 200, "ok"),
+        ("GET /livez/serializable_read", "", "", 200, "ok"),
+        ("POST /etcdserverpb.KV/Put", "Content-Type: application/grpc\r\n", "", 404, TEXT),
+        ("PUT /v3/kv/put", "", KEY, 501, "method not allowed"),
+        ("GET /v3/kv/range", "", "", 501, r#""code":12"#),
+        ("POST /health", "", "", 405, "allow: get"),
+        (
+            "OPTIONS /v3/kv/put",
+            "Origin: http://a\r\n",
+            "",
+            200,
+            "allow-headers: accept, content-type, authorization",
+        ),
+        ("POST /v3/kv/range", "", KEY, 200, r#""revision":"1""#),
+    ];
+    with_both(async |port| check(port, &cases).await).await;
+}
+
+#[tokio::test]
+async fn errors_have_the_http_statuses_of_etcd() {
+    let put = |bytes: usize| format!(r#"{{"key":"aw==","value":"{}"}}"#, "AAAA".repeat(bytes / 3));
+    let (large, larger, lease) = (put(1_600_000), put(2_200_000), r#"{"ID":7,"TTL":100}"#);
+    let cases = [
+        ("POST /v3/kv/put", "", "{", 400, r#""code":3"#),
+        ("POST /v3/kv/put", "", "", 400, "key is not provided"),
+        ("POST /v3/kv/put", "", r#"{"key":"aw=="}x"#, 200, r#""revision":"2""#),
+        ("POST /v3/kv/put", "", r#"{"key":"aw==","lease":5}"#, 404, "requested lease not found"),
+        ("POST /v3/kv/put", "", &large, 400, "etcdserver: request is too large"),
+        ("POST /v3/kv/put", "", &larger, 429, "grpc: received message larger than max"),
+        ("POST /v3/kv/range", "", r#"{"key":"aw==","revision":99}"#, 400, "future revision"),
+        ("POST /v3/lease/grant", "", lease, 200, r#""id":"7""#),
+        ("POST /v3/lease/grant", "", lease, 400, "lease already exists"),
+        ("POST /v3/election/leader", "", r#"{"name":"aw=="}"#, 500, "election: no leader"),
+        ("POST /v3/kv/range", "Grpc-Timeout: 1n\r\n", KEY, 504, r#""code":4"#),
+        ("POST /v3/auth/user/add", "", r#"{"name":"root","options":{"no_password":true}}"#, 200, "header"),
+        ("POST /v3/auth/user/grant", "", r#"{"user":"root","role":"root"}"#, 200, "header"),
+        ("POST /v3/auth/enable", "", "", 200, "header"),
+        ("POST /v3/kv/range", "", KEY, 400, "user name is empty"),
+        ("POST /v3/kv/range", "Authorization: x\r\n", KEY, 401, "invalid auth token"),
+        // A stream that fails before its first response.
+        ("POST /v3/lease/keepalive", "", r#"{"ID":7}"#, 400, r#"{"error":{"#),
+    ];
+    with_both(async |port| check(port, &cases).await).await;
+}
+
+#[tokio::test]
+async fn only_pages_of_allowed_origins_can_send_requests() {
+    let synod =
+        Synod::with_spec("replicas: 1, etcd: {allowedOrigins: ['http://a', 'http://b:80']}", &[]).await;
+    let port = synod.ports()[0];
+    let upgrade = "Origin: http://c\r\nUpgrade: websocket\r\n";
+    for (start, headers) in [("POST /v3/kv/put", "Origin: http://c\r\n"), ("GET /v3/watch", upgrade)] {
+        let denied = send(port, start, headers, KEY).await;
+        assert!(denied.starts_with("http/1.1 403") && !denied.contains("access-control"), "{denied}");
+    }
+    let allowed = send(port, "POST /v3/kv/range", "Origin: http://b:80\r\n", KEY).await;
+    assert!(
+        allowed.contains("allow-origin: http://b:80") && allowed.contains(r#""revision":"1""#),
+        "{allowed}"
+    );
+    assert!(send(port, "POST /v3/kv/put", "", KEY).await.starts_with("http/1.1 200"));
+}
