@@ -76,3 +76,39 @@ fn bug_certificates_are_valid_after_a_group_is_created_again_and_while_it_is_pau
     plane.wait("secret/sample-ca", |secret| secret["metadata"]["ownerReferences"].is_array());
     assert_eq!(plane.find("secret/sample-ca").unwrap()["data"], ca);
 }
+
+#[test]
+fn etcd_clients_get_a_certificate_of_their_own_that_is_renewed() {
+    const SECRET: &str = "secret/sample-etcd-client-tls";
+    let plane = ControlPlane::start();
+    let _operator = plane.start_operator("first");
+    plane.apply(GROUP);
+    plane.wait("partitiongroup/sample", |group| group["status"]["caPem"].is_string());
+    assert!(plane.find(SECRET).is_none());
+
+    plane.apply(&GROUP.replace("partitions: 1", "partitions: 1, etcd: {allowedOrigins: ['http://a']}"));
+    plane.wait(SECRET, |secret| secret["type"] == "kubernetes.io/tls");
+    let names = || {
+        let read = format!(r"kubectl get {SECRET} -o 'jsonpath={{.data.tls\.crt}}' | base64 -d");
+        plane.shell(&format!("{read} | openssl x509 -noout -ext subjectAltName | tail -n 1")).unwrap()
+    };
+    assert_eq!(names().trim(), "URI:synod://default/sample/etcd");
+    let of_replicas = plane.find("secret/sample-p0-tls").unwrap()["data"].clone();
+    assert_eq!(plane.find(SECRET).unwrap()["data"]["ca.crt"], of_replicas["ca.crt"]);
+
+    // Like an expired certificate, this one is not valid for the client.
+    let patch = serde_json::json!({"data": of_replicas}).to_string();
+    plane.kubectl(&["patch", SECRET, "--type=merge", "--patch", &patch]);
+    plane.wait(SECRET, |secret| secret["data"]["tls.key"] != of_replicas["tls.key"]);
+    assert_eq!(names().trim(), "URI:synod://default/sample/etcd");
+
+    plane.kubectl(&["create", "secret", "generic", "other-etcd-client-tls", "--from-literal=own=abc"]);
+    plane.apply(&GROUP.replace("sample", "other").replace("partitions: 1", "partitions: 1, etcd: {}"));
+    plane.wait("partitiongroup/other", |group| group["status"]["caPem"].is_string());
+    let status = plane.find("partitiongroup/other").unwrap()["status"].to_string();
+    assert!(!status.contains("other-etcd-client-tls"), "{status}");
+    assert_eq!(
+        plane.find("secret/other-etcd-client-tls").unwrap()["data"],
+        serde_json::json!({"own": "YWJj"})
+    );
+}

@@ -59,6 +59,7 @@ pub(super) async fn adopt(
     found |= adopter.adopt(&cache.services, name).await?;
     found |= adopter.adopt(&cache.secrets, &names::ca_secret(name)).await?;
     found |= adopter.adopt(&cache.secrets, &names::admin_secret(name)).await?;
+    found |= adopter.adopt(&cache.secrets, &names::etcd_client_secret(name)).await?;
     for id in (0..group.spec.partitions).map(PartitionId) {
         let partition = names::partition(name, id);
         found |= adopter.adopt(&cache.secrets, &names::tls_secret(name, id)).await?;

@@ -64,6 +64,54 @@ fn pods_comply_with_restricted_pod_security() {
 }
 
 #[test]
+fn pods_inherit_from_the_operator_what_their_group_does_not_set() {
+    let cluster = crate::kubernetes::ClusterSettings {
+        image_pull_policy: Some(synod_api::PullPolicy::Never),
+        image_pull_secrets: vec!["regcred".into()],
+        assigns_user_ids: true,
+        ..Default::default()
+    };
+    let scope =
+        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1".into(), data_of: "1".into() };
+    let pod = |text: &str| {
+        let spec = with_operator_defaults(spec(text), "image", &cluster);
+        json_of(&pods::template(&scope, &spec, "image", PartitionId(0)).spec)
+    };
+    let inherits = pod("{partitions: 1}");
+    assert_eq!(inherits["imagePullSecrets"], json!([{"name": "regcred"}]));
+    assert_eq!(inherits["containers"][0]["imagePullPolicy"], "Never");
+    let without_ids = json!({
+        "runAsNonRoot": true, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"},
+    });
+    assert_eq!(inherits["securityContext"], without_ids);
+
+    let own = pod(
+        "{partitions: 1, pod: {image: own, imagePullSecrets: [{name: own}], securityContext: {runAsUser: 7}}}",
+    );
+    assert_eq!(own["imagePullSecrets"], json!([{"name": "own"}]));
+    assert_eq!(own["containers"][0]["imagePullPolicy"], Value::Null);
+    assert_eq!(own["securityContext"], json!({"runAsUser": 7}));
+}
+
+#[test]
+fn load_balancer_keeps_client_addresses_unless_only_some_pods_serve_etcd() {
+    for (fields, expected) in [
+        ("partitions: 2", "Local"),
+        ("partitions: 1, etcd: {}", "Local"),
+        ("partitions: 2, etcd: {}", "Cluster"),
+    ] {
+        let service = json_of(&built(&format!("{{{fields}, service: {{type: LoadBalancer}}}}")).services[0]);
+        assert_eq!(service["spec"]["externalTrafficPolicy"], expected, "{fields}");
+    }
+}
+
+#[test]
+fn log_level_keeps_the_audit_log() {
+    let set = json_of(&built("{partitions: 2, pod: {logLevel: Warn}}").sets[0]);
+    assert_eq!(environment(&set)["SYNOD_LOG"], "warn,synod::audit=info");
+}
+
+#[test]
 fn replicas_of_a_partition_prefer_other_nodes_and_zones_and_require_none() {
     let set = json_of(&built("{partitions: 2}").sets[1]);
     let pod = &set["spec"]["template"]["spec"];
@@ -126,6 +174,15 @@ fn name_of_the_keyspace_is_not_expanded() {
     let objects = built("{partitions: 2, etcd: {keyspace: 'a$$b$(SYNOD_POD)'}}");
     let name = objects.sets.iter().find_map(|set| environment(&json_of(set)).remove("SYNOD_ETCD_KEYSPACE"));
     assert_eq!(name.as_deref(), Some("a$$$$b$$(SYNOD_POD)"));
+}
+
+#[test]
+fn settings_for_etcd_clients_reach_the_replicas() {
+    let objects =
+        built("{partitions: 1, etcd: {progressIntervalMs: 5000, allowedOrigins: ['http://a', 'http://b']}}");
+    let variables = environment(&json_of(&objects.sets[0]));
+    assert_eq!(variables["SYNOD_ETCD_PROGRESS_INTERVAL_MS"], "5000");
+    assert_eq!(variables["SYNOD_ETCD_ALLOWED_ORIGINS"], "http://a,http://b");
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //!   Secret of the user ──┘
 //! ```
 //!
-//! The CA of the group always signs the certificates of the operator and of administrators. So if the user provides the
+//! The CA of the group always signs the certificates of the operator, administrators and etcd clients. So if the user provides the
 //! certificate of the replicas, they trust two CAs.
 //!
 //! Invariants:
@@ -32,7 +32,7 @@ use kube::{Api, ResourceExt as _};
 use synod_api::{PartitionGroup, TlsType, labels, names as objects};
 use synod_types::PartitionId;
 
-use self::names::{Names, Operator};
+use self::names::{Client, Names};
 use super::super::apply::{ApplyError, Writer};
 use super::super::cache::Cache;
 use super::super::certificates::{
@@ -88,12 +88,13 @@ pub(super) async fn reconcile(
     };
     let store = CertificateStore { scope, cache: &context.cache, writer, now };
     let mut certificates = Certificates::default();
-    let authority = if is_read_only { Ok(None) } else { store.ca().await.map(|ca| Some(Source::Issued(ca))) };
-    let authority = authority.unwrap_or_else(|error| {
+    let ca = if is_read_only { Ok(None) } else { store.ca().await.map(Some) };
+    let ca = ca.unwrap_or_else(|error| {
         certificates.error = Some(error);
         None
     });
-    let (name, subject) = (objects::admin_secret(&scope.name), Operator::of(scope));
+    let authority = ca.clone().map(Source::Issued);
+    let (name, subject) = (objects::admin_secret(&scope.name), Client::operator(scope));
     let of_group = labels::of_group(&scope.name);
     let operator = store.latest(&name, of_group, &subject, authority.as_ref(), &mut certificates.error).await;
     let source = match &group.spec.security.tls.secret_name {
@@ -119,12 +120,22 @@ pub(super) async fn reconcile(
     let mut trusted = CaBundle::default();
     for id in partitions {
         let (name, subject) = (objects::tls_secret(&scope.name, id), Names::of(scope, [id]));
+        let subject = subject.in_cluster(&context.cluster, &group.spec);
         let of_partition = labels::of_partition(&scope.name, id);
         let latest =
             store.latest(&name, of_partition, &subject, source.as_ref(), &mut certificates.error).await;
         match latest {
             Some(credentials) => trusted = trusted.with(&CaBundle::of(&credentials.ca)),
             None => drop(certificates.without_certificate.insert(id)),
+        }
+    }
+    if group.spec.etcd.is_some() && !trusted.is_empty() {
+        let (name, subject) = (objects::etcd_client_secret(&scope.name), Client::etcd(scope));
+        let source = ca.map(|ca| Source::IssuedForClient(ca, trusted.clone()));
+        match store.certificate(&name, labels::of_group(&scope.name), &subject, source.as_ref()).await {
+            // The user can keep a certificate under this name. The group does not need it.
+            Ok(_) | Err(ApplyError::NotOwned { .. }) => {}
+            Err(error) => certificates.error = certificates.error.or(Some(error)),
         }
     }
     certificates.operator =

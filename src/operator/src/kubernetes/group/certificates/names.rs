@@ -1,30 +1,36 @@
-//! Names in the certificates of replicas. Pure.
+//! Names in the certificates of a group. Pure.
 
-use synod_api::names;
+use synod_api::{PartitionGroupSpec, names};
 use synod_grants::signer_uri;
 use synod_types::PartitionId;
 
+use super::super::super::ClusterSettings;
 use super::super::super::certificates::Subject;
 use super::super::Scope;
 
-/// The URIs in the certificate of the operator for a group. The first one covers all partitions and their
-/// administration, the second one allows signing grants.
-pub(super) struct Operator([String; 2]);
+/// The URIs in the certificate of a client of the replicas.
+pub(super) struct Client(Vec<String>);
 
-impl Operator {
-    pub(super) fn of(Scope { namespace, name, .. }: &Scope) -> Self {
+impl Client {
+    /// The first URI covers all partitions and their administration, the second one allows signing grants.
+    pub(super) fn operator(Scope { namespace, name, .. }: &Scope) -> Self {
         let group = format!("{namespace}/{name}");
-        Self([format!("synod://{group}"), signer_uri(&group)])
+        Self(vec![format!("synod://{group}"), signer_uri(&group)])
+    }
+
+    /// Replicas accept this URI only on their port for etcd clients.
+    pub(super) fn etcd(Scope { namespace, name, .. }: &Scope) -> Self {
+        Self(vec![format!("synod://{namespace}/{name}/etcd")])
     }
 }
 
-impl Subject for Operator {
+impl Subject for Client {
     fn dns(&self) -> Vec<String> {
         Vec::new()
     }
 
     fn uris(&self) -> Vec<String> {
-        self.0.to_vec()
+        self.0.clone()
     }
 
     fn missing(&self, _: &dyn Fn(&str) -> bool, uris: &[&str]) -> Vec<String> {
@@ -72,6 +78,13 @@ impl Names {
             [service.clone(), format!("{service}.{namespace}"), format!("{full}.cluster.local"), full]
         };
         Self { group_uri, partitions, services: services.iter().flat_map(forms).collect() }
+    }
+
+    /// Adds the names in the domain of the cluster, and those for clients outside of it.
+    pub(super) fn in_cluster(mut self, cluster: &ClusterSettings, spec: &PartitionGroupSpec) -> Self {
+        self.services.extend(cluster.in_domain(&self.dns()));
+        self.services.extend(spec.service.iter().flat_map(|service| service.dns_names.clone()));
+        self
     }
 }
 

@@ -5,6 +5,7 @@ use time::OffsetDateTime;
 
 use super::super::super::certificates::PROPAGATION_SECONDS;
 use super::*;
+use crate::kubernetes::ClusterSettings;
 
 const NOW: i64 = 1_800_000_000;
 const DAY: i64 = 24 * 3_600;
@@ -80,7 +81,7 @@ fn issued_certificate_is_valid_for_90_days_and_only_for_its_partition() {
 
 #[test]
 fn certificate_of_the_operator_has_the_uris_for_the_group_and_for_grants() {
-    let (source, operator) = (issued(), Operator::of(&scope()));
+    let (source, operator) = (issued(), Client::operator(&scope()));
     let credentials = source.next_version(None, 0, &operator, NOW).unwrap().unwrap();
     credentials.check(&operator, NOW).unwrap();
     let of_user = UserCa::new().issue(Request::default());
@@ -153,6 +154,26 @@ fn assert_mutual_trust(history: &[(i64, TlsCredentials)], names: &Names, now: i6
 }
 
 #[test]
+fn certificate_is_issued_again_when_its_additional_names_change() {
+    let cluster = ClusterSettings { domain: Some("k8s.example".into()), ..ClusterSettings::default() };
+    let spec = serde_json::json!({"partitions": 1, "service": {"dnsNames": ["synod.example.com"]}});
+    let more = names_of(&[0]).in_cluster(&cluster, &serde_json::from_value(spec).unwrap());
+    let source = Source::Issued(CertificateAuthority::generate("sample", NOW).unwrap());
+    let next = |current: Option<&TlsCredentials>, names: &Names| {
+        source.next_version(current, NOW, names, NOW + PROPAGATION_SECONDS).unwrap()
+    };
+    let first = next(None, &names_of(&[0])).unwrap();
+    assert!(first.check(&more, NOW).is_ok(), "it stays valid until it is replaced");
+    let second = next(Some(&first), &more).unwrap();
+    for name in ["synod.example.com", "sample.shop.svc.k8s.example", "*.sample-p0-peers.shop.svc.k8s.example"]
+    {
+        assert!(more.dns().contains(&name.to_owned()), "{name}");
+    }
+    assert!(next(Some(&second), &more).is_none());
+    assert!(next(Some(&second), &names_of(&[0])).is_some(), "a removed name");
+}
+
+#[test]
 fn replicas_trust_each_other_during_two_years_of_renewals() {
     let names = names_of(&[0]);
     let mut ca = CertificateAuthority::generate("sample", NOW).unwrap();
@@ -180,6 +201,52 @@ fn replicas_trust_each_other_during_two_years_of_renewals() {
     assert!((12..=18).contains(&certificates.len()), "{} certificates", certificates.len());
     let last = &history.last().unwrap().1;
     assert_eq!(CaBundle::of(&last.ca), CaBundle::of(&ca.certificate), "old CAs are no longer trusted");
+}
+
+#[test]
+fn etcd_client_and_replicas_trust_each_other_during_two_years_of_renewals() {
+    let (names, client) = (names_of(&[0]), Client::etcd(&scope()));
+    let of_user = UserCa::new().issue(Request { days: (-1, 900), ..Request::default() });
+    for is_provided in [false, true] {
+        let mut ca = CertificateAuthority::generate("sample", NOW).unwrap();
+        // The operator, the replicas and the client.
+        let mut histories: [Vec<(i64, TlsCredentials)>; 3] = Default::default();
+        let mut now = NOW;
+        while now < NOW + 800 * DAY {
+            if ca.needs_renewal(now) {
+                ca = CertificateAuthority::generate("sample", now).unwrap();
+            }
+            let mut step = |which: usize, source: Source, subject: &dyn Subject| {
+                let history = &mut histories[which];
+                let (since, current) = history.last().map_or((0, None), |(since, it)| (*since, Some(it)));
+                let next = source.next_version(current, since, subject, now).unwrap();
+                history.extend(next.map(|credentials| (now, credentials)));
+                CaBundle::of(&history.last().unwrap().1.ca)
+            };
+            let own = step(0, Source::Issued(ca.clone()), &Client::operator(&scope()));
+            let provided =
+                TlsCredentials { ca: CaBundle::of(&of_user.ca).with(&own).pem(), ..of_user.clone() };
+            let source = if is_provided { Source::Provided(provided) } else { Source::Issued(ca.clone()) };
+            let trusted = step(1, source, &names);
+            step(2, Source::IssuedForClient(ca.clone(), trusted), &client);
+            for (_, of_replica) in versions_in_use(&histories[1], now) {
+                for (_, of_client) in versions_in_use(&histories[2], now) {
+                    TlsCredentials { ca: of_client.ca.clone(), ..of_replica.clone() }
+                        .check(&names, now)
+                        .unwrap();
+                    TlsCredentials { ca: of_replica.ca.clone(), ..of_client.clone() }
+                        .check(&client, now)
+                        .unwrap();
+                }
+            }
+            let is_fresh = histories.iter().flatten().any(|(at, _)| now - at < 3 * PROPAGATION_SECONDS);
+            now += if is_fresh { PROPAGATION_SECONDS / 2 } else { 5 * DAY };
+        }
+        assert!(histories[2].len() < 40, "{} versions", histories[2].len());
+        let last = &histories[2].last().unwrap().1;
+        assert!(last.check(&Client::operator(&scope()), now).is_err() && last.check(&names, now).is_err());
+        assert_eq!(CaBundle::of(&last.ca), CaBundle::of(&histories[1].last().unwrap().1.ca));
+    }
 }
 
 #[test]
