@@ -12,7 +12,7 @@ use crate::client::{Client, Shared};
 use crate::connection::controller_tls::POD_DIRECTORY;
 use crate::connection::credentials::{Credentials, POD_TOKEN};
 use crate::connection::pool::Connections;
-use crate::connection::resolver::{ControllerResolver, Resolver, TrustOverride};
+use crate::connection::resolver::{AddressResolver, ControllerResolver, Resolver, TrustOverride};
 use crate::connection::runtime::Runtime;
 use crate::connection::trust::Trust;
 use crate::controller::{Controller, ControllerCa};
@@ -36,6 +36,8 @@ pub struct ClientBuilder {
     controller_ca_pem: Option<String>,
     credentials: Option<Credentials>,
     resolver: Option<Arc<dyn Resolver>>,
+    addresses: Option<Vec<String>>,
+    tls_dir: Option<PathBuf>,
     namespace: Option<String>,
     group: Option<String>,
     application: Option<String>,
@@ -54,6 +56,8 @@ impl ClientBuilder {
             controller_ca_pem: None,
             credentials: None,
             resolver: None,
+            addresses: None,
+            tls_dir: None,
             namespace: None,
             group: None,
             application: None,
@@ -97,6 +101,26 @@ impl ClientBuilder {
     #[must_use]
     pub fn credentials(mut self, credentials: Credentials) -> Self {
         self.credentials = Some(credentials);
+        self
+    }
+
+    /// Connects to the nodes of a group on plain machines, instead of a controller. Each is `host` or `host:port`. One node that
+    /// responds is enough.
+    ///
+    /// Defaults to `SYNOD_ADDRESSES`, separated by commas, unless a controller is set.
+    #[must_use]
+    pub fn addresses(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.addresses = Some(addresses.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Sets the directory with `ca.crt`, `tls.crt` and `tls.key` for the nodes at [`ClientBuilder::addresses`], instead of
+    /// [`ClientBuilder::ca`]. The client loads renewed files while it runs.
+    ///
+    /// Defaults to `SYNOD_TLS_DIR`.
+    #[must_use]
+    pub fn tls_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.tls_dir = Some(dir.into());
         self
     }
 
@@ -173,7 +197,7 @@ impl ClientBuilder {
     /// # Errors
     /// [`ErrorCode::Invalid`] if a setting is out of bounds or malformed. The message names the setting and the allowed
     /// values.
-    pub async fn build(self) -> Result<Client> {
+    pub async fn build(mut self) -> Result<Client> {
         check_duration(
             "session_timeout",
             self.session_timeout,
@@ -184,6 +208,7 @@ impl ClientBuilder {
             self.request_timeout,
             (Duration::from_millis(1), Duration::from_secs(86_400)),
         )?;
+        self.resolve_by_addresses()?;
         let client_name = self.client_name.unwrap_or_else(program_name);
         if client_name.len() > CLIENT_NAME_BYTES_MAX {
             let message =
@@ -236,6 +261,25 @@ impl ClientBuilder {
         let groups = Mutex::new(HashMap::new());
         Ok(Client::new(Shared { resolver, controller, namespace, group, application, environment, groups }))
     }
+
+    /// Sets the resolver, if there are addresses of nodes.
+    fn resolve_by_addresses(&mut self) -> Result<()> {
+        let has_controller = self.controller.is_some() || variable("SYNOD_CONTROLLER").is_some();
+        let listed = variable("SYNOD_ADDRESSES").filter(|_| !has_controller);
+        let addresses =
+            self.addresses.take().or_else(|| Some(listed?.split(',').map(str::to_owned).collect()));
+        if let (Some(addresses), None) = (addresses, &self.resolver) {
+            let tls_dir = self.tls_dir.take().or_else(|| variable("SYNOD_TLS_DIR").map(PathBuf::from));
+            let trust = self.ca_pem.take().map(Trust::ca).transpose()?.unwrap_or_default();
+            let resolver = AddressResolver::new(&addresses, self.namespace.clone(), tls_dir, trust)?;
+            self.resolver = Some(Arc::new(resolver));
+        }
+        Ok(())
+    }
+}
+
+fn variable(name: &'static str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 fn check_duration(field: &str, given: Duration, (min, max): (Duration, Duration)) -> Result<()> {
@@ -286,7 +330,6 @@ struct EnvironmentDefaults {
 
 impl EnvironmentDefaults {
     fn read() -> Self {
-        let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
         let pod = std::fs::read_to_string(Path::new(POD_DIRECTORY).join("namespace"))
             .ok()
             .map(|namespace| namespace.trim().to_owned());
@@ -331,6 +374,10 @@ mod tests {
             (ClientBuilder::new().application(""), "application"),
             (ClientBuilder::new().client_name("x".repeat(256)), "client_name"),
             (ClientBuilder::new().controller("no address"), "no address"),
+            (ClientBuilder::new().addresses([""; 0]), "addresses is empty"),
+            (ClientBuilder::new().addresses(["a", "[::1]:1", "https://b:1"]), "\"https://b:1\": use HOST"),
+            (ClientBuilder::new().addresses(["a:99999"]), "use HOST or HOST:PORT"),
+            (ClientBuilder::new().addresses(["a:1"]).tls_dir("missing"), "missing/ca.crt"),
             (ClientBuilder::new().credentials(Credentials::Token("two words".into())), "token"),
             (ClientBuilder::new().ca("rubbish"), "provide PEM-encoded certificates"),
             (

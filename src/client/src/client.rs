@@ -52,6 +52,8 @@ impl Client {
     /// | `SYNOD_CONTROLLER` | address of the controller | `https://synod-controller.synod-system:5679` in a pod, else `http://127.0.0.1:5679` |
     /// | `SYNOD_CONTROLLER_CA` | PEM file of trusted CA certificates for the controller | in a pod, the CA certificate that the operator publishes |
     /// | `SYNOD_TOKEN`, `SYNOD_TOKEN_FILE` | token for the controller, or a file that contains it | in a pod, `/var/run/secrets/synod.dev/token`, if it exists |
+    /// | `SYNOD_ADDRESSES` | nodes of a group without a controller, separated by commas | none |
+    /// | `SYNOD_TLS_DIR` | directory with the certificates for these nodes | none |
     /// | `SYNOD_NAMESPACE` | namespace of the groups | the namespace of the pod, else `default` |
     /// | `SYNOD_GROUP` | the group of [`Client::default_group`] | the only group of the namespace |
     pub fn builder() -> ClientBuilder {
@@ -126,7 +128,7 @@ impl Client {
         })
     }
 
-    /// The controller, or `None` if the client was built with a resolver.
+    /// The controller, or `None` if the client was built with a resolver or with addresses.
     pub fn controller(&self) -> Option<&Controller> {
         self.shared.controller.as_ref()
     }
