@@ -70,7 +70,7 @@ func (c *controller) call(ctx context.Context, method string, request, response 
 	if e != nil {
 		return e
 	}
-	conn, e := dial(pod.DialAddress(c.address), ca, grpc.WithAuthority(c.address))
+	conn, e := dial(pod.DialAddress(c.address), ca, nil, grpc.WithAuthority(c.address))
 	if e != nil {
 		return e
 	}

@@ -36,11 +36,14 @@ func certificates(pem []byte) *x509.CertPool {
 	return pool
 }
 
+// identity returns the certificate of the client.
+type identity func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
+
 // dial returns a connection that is established on first use, with TLS if there are CA certificates.
-func dial(address string, ca []byte, options ...grpc.DialOption) (*grpc.ClientConn, *Error) {
+func dial(address string, ca []byte, own identity, options ...grpc.DialOption) (*grpc.ClientConn, *Error) {
 	transport := insecure.NewCredentials()
 	if len(ca) > 0 {
-		transport = credentials.NewTLS(&tls.Config{RootCAs: certificates(ca)})
+		transport = credentials.NewTLS(&tls.Config{RootCAs: certificates(ca), GetClientCertificate: own})
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
 		grpc.WithTransportCredentials(transport), grpc.WithNoProxy(), grpc.WithDisableRetry(),
@@ -67,8 +70,8 @@ type node struct {
 	batch atomic.Pointer[batch]
 }
 
-func newNode(ctx context.Context, address string, ca []byte, grants *grants) (*node, *Error) {
-	conn, e := dial(address, ca)
+func newNode(ctx context.Context, address string, ca []byte, own identity, grants *grants) (*node, *Error) {
+	conn, e := dial(address, ca, own)
 	if e != nil {
 		return nil, e
 	}

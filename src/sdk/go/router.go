@@ -60,7 +60,7 @@ func (r *router) advance() (*node, *Error) {
 	n := r.nodes[address]
 	if n == nil || n.ctx.Err() != nil {
 		var e *Error
-		if n, e = newNode(r.ctx, address, r.ca, r.grants); e != nil {
+		if n, e = newNode(r.ctx, address, r.ca, r.settings.clientCertificate, r.grants); e != nil {
 			return nil, e
 		}
 		r.nodes[address] = n

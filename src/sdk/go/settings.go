@@ -2,6 +2,7 @@ package synod
 
 import (
 	"cmp"
+	"crypto/tls"
 	"crypto/x509"
 	"net"
 	"os"
@@ -21,6 +22,7 @@ type settings struct {
 	direct                        bool // The addresses replace discovery.
 	controller                    string
 	controllerCA, ca              []byte
+	tlsDir                        string
 	token, tokenFile              string
 	namespace, group, application string
 	timeout                       time.Duration
@@ -46,6 +48,10 @@ func WithControllerCA(pem []byte) ConnectOption { return func(s *settings) { s.c
 // WithCA sets the CA certificates that verify the nodes. Defaults to the file SYNOD_CA, or to those that the controller
 // provides.
 func WithCA(pem []byte) ConnectOption { return func(s *settings) { s.ca = pem } }
+
+// WithTLSDir sets the directory with ca.crt, tls.crt and tls.key, for the nodes of a group on plain machines. Each new
+// connection reads the certificate and its key again.
+func WithTLSDir(path string) ConnectOption { return func(s *settings) { s.tlsDir = path } }
 
 // WithToken sets the ServiceAccount token for the controller. Defaults to SYNOD_TOKEN.
 func WithToken(token string) ConnectOption { return func(s *settings) { s.token = token } }
@@ -83,7 +89,7 @@ func readSettings(options []ConnectOption) (*settings, *Error) {
 	}
 	s.namespace = cmp.Or(s.namespace, os.Getenv("SYNOD_NAMESPACE"))
 	return s, cmp.Or(
-		s.checkAddresses(), s.readTimeout(), s.findController(),
+		s.checkAddresses(), s.readTimeout(), s.findController(), s.readTLSDir(),
 		readCA(&s.ca, "SYNOD_CA"), readCA(&s.controllerCA, "SYNOD_CONTROLLER_CA"),
 	)
 }
@@ -146,6 +152,29 @@ func (s *settings) findController() *Error {
 		s.controller = "http://127.0.0.1:5679"
 	}
 	return nil
+}
+
+func (s *settings) readTLSDir() *Error {
+	if s.tlsDir == "" {
+		return nil
+	}
+	_, err := s.clientCertificate(nil)
+	if err == nil && s.ca == nil {
+		s.ca, err = os.ReadFile(filepath.Join(s.tlsDir, "ca.crt"))
+	}
+	if err != nil {
+		return errorf(ErrInvalid, "invalid certificates in %q: %w", s.tlsDir, err)
+	}
+	return nil
+}
+
+// clientCertificate returns an empty certificate if there is no directory.
+func (s *settings) clientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	if s.tlsDir == "" {
+		return &tls.Certificate{}, nil
+	}
+	pair, err := tls.LoadX509KeyPair(filepath.Join(s.tlsDir, "tls.crt"), filepath.Join(s.tlsDir, "tls.key"))
+	return &pair, err
 }
 
 // readCA checks the certificates, after reading them from the file that a variable names if there are none.

@@ -23,11 +23,11 @@ def controller(node: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[Controll
     """Turns the process into a pod."""
     open_channel = transport.open_channel
 
-    def resolve(target: str, ca: str | None) -> grpc.aio.Channel:
+    def resolve(target: str, ca: str | None, identity: tuple[bytes, ...] = ()) -> grpc.aio.Channel:
         """Stands in for the DNS of the cluster. The certificate must still have the name of the Service."""
         if target != f"{CONTROLLER_HOST}:5679":
             assert target.startswith("127.0.0.1:")
-            return open_channel(target, ca)
+            return open_channel(target, ca, identity)
         options = [("grpc.ssl_target_name_override", CONTROLLER_HOST), *transport._OPTIONS]
         return grpc.aio.secure_channel(controller.address, grpc.ssl_channel_credentials(ca.encode()), options)
 

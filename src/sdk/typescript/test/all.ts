@@ -6,4 +6,5 @@ import "./ownership.js";
 import "./faults.js";
 import "./input.js";
 import "./pod.js";
+import "./machines.js";
 import "./programs.js";

@@ -5,7 +5,7 @@ import * as grpc from "@grpc/grpc-js";
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { Failure, fromStatus } from "./failure.js";
-import type { Endpoint } from "./settings.js";
+import type { Endpoint, Identity } from "./settings.js";
 import { now, type Pending } from "./waiting.js";
 
 export type Method<I extends DescMessage = DescMessage, O extends DescMessage = DescMessage> = Omit<
@@ -83,10 +83,12 @@ export class Connection {
     ca: string | undefined,
     readonly peer: string,
     private readonly onClose?: () => void,
+    identity?: Identity,
   ) {
     const secure = tls || ca !== undefined;
+    const { key = null, certificate: own = null } = identity ?? {};
     const credentials = secure
-      ? grpc.credentials.createSsl(ca === undefined ? null : Buffer.from(ca), null, null, {
+      ? grpc.credentials.createSsl(ca === undefined ? null : Buffer.from(ca), key, own, {
           checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
         })
       : grpc.credentials.createInsecure();

@@ -9,7 +9,7 @@ import { Connection } from "./connection.js";
 import { Controller } from "./controller.js";
 import { Failure } from "./failure.js";
 import { encode } from "./messages.js";
-import { endpoint, type Endpoint, type Settings } from "./settings.js";
+import { endpoint, identity, type Endpoint, type Settings } from "./settings.js";
 import { now, within } from "./waiting.js";
 
 /** A node that responds with errors is used at least this long, so that they cause no flood of connections. */
@@ -118,8 +118,12 @@ export class Nodes {
     this.#last = node.target;
     const grant = await this.#anyGrant();
     const request = encode(Group.method.describe.input, { group: this.group });
-    const connection: Connection = new Connection(node, this.#ca, `node ${node.target}`, () =>
-      this.#connections.delete(connection),
+    const connection: Connection = new Connection(
+      node,
+      this.#ca,
+      `node ${node.target}`,
+      () => this.#connections.delete(connection),
+      identity(this.settings.tlsDir),
     );
     this.#connections.add(connection);
     try {

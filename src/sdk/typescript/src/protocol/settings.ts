@@ -19,6 +19,8 @@ export interface ConnectOptions {
   controllerCa?: string;
   /** CA certificates of the nodes, in PEM. Default: those that the controller provides. */
   ca?: string;
+  /** A directory with `ca.crt`, `tls.crt` and `tls.key`, for the nodes of a group on plain machines. */
+  tlsDir?: string;
   /** The token for the controller. Default: `SYNOD_TOKEN`. */
   token?: string;
   /** A file with the token, read for each use. Default: `SYNOD_TOKEN_FILE`, or the pod's token for Synod. */
@@ -65,6 +67,7 @@ export interface Settings {
   addresses: Endpoint[];
   controller?: ControllerSettings;
   ca?: string;
+  tlsDir?: string;
   namespace?: string;
   group: string;
   application: string;
@@ -72,7 +75,7 @@ export interface Settings {
 }
 
 const OPTIONS =
-  "addresses controller controllerCa ca token tokenFile namespace group application timeoutMs signal".split(" ");
+  "addresses controller controllerCa ca tlsDir token tokenFile namespace group application timeoutMs signal".split(" ");
 
 export function endpoint(name: string, address: string): Endpoint {
   const [, scheme, host, port] = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-f:.]+\]):(\d{1,5})\/?$/i.exec(address) ?? [];
@@ -103,12 +106,16 @@ export function resolveSettings(options: ConnectOptions, env = process.env, secr
   const namespaceFile = join(account, "namespace");
   const pod = existsSync(namespaceFile) ? readFileSync(namespaceFile, "utf8").trim() : undefined;
   const podTokenFile = join(secrets, "synod.dev/token");
+  const { tlsDir } = options;
+  identity(tlsDir);
+  const ca = options.ca ?? (tlsDir === undefined ? undefined : readTlsFile(tlsDir, "ca.crt").toString());
   return {
     addresses,
     controller: direct
       ? undefined
       : controller(options, variables, { account, podTokenFile, inPod: pod !== undefined }),
-    ca: options.ca === undefined ? undefined : certificates("ca", options.ca),
+    ca: ca === undefined ? undefined : certificates("ca", ca),
+    tlsDir,
     namespace: options.namespace ?? variables.SYNOD_NAMESPACE ?? pod,
     group: options.group ?? variables.SYNOD_GROUP ?? "",
     application: options.application ?? variables.SYNOD_APPLICATION ?? "default",
@@ -150,6 +157,25 @@ function controller(
     return { ...settings, ca: { host, port: Number(port), directory: account, namespace } };
   const next = "set SYNOD_CONTROLLER_CA to a PEM file, or in a pod use https://synod-controller.NAMESPACE:5679";
   throw new SynodError("INVALID", `no CA certificate for the controller at "${address}": ${next}`);
+}
+
+export interface Identity {
+  key: Buffer;
+  certificate: Buffer;
+}
+
+/** The certificate of the client for a new connection, if there is a directory. */
+export function identity(tlsDir: string | undefined): Identity | undefined {
+  if (tlsDir === undefined) return undefined;
+  return { key: readTlsFile(tlsDir, "tls.key"), certificate: readTlsFile(tlsDir, "tls.crt") };
+}
+
+function readTlsFile(directory: string, name: string): Buffer {
+  try {
+    return readFileSync(join(directory, name));
+  } catch (cause) {
+    throw new SynodError("INVALID", `cannot read ${name} in tlsDir: ${messageOf(cause)}`, { cause });
+  }
 }
 
 function readCa(path: string): string {

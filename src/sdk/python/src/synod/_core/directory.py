@@ -104,6 +104,10 @@ class Directory:
         await self._load.result(seconds, lambda: Failure.silence(controller.name, sent=False))
         return True
 
+    def identity(self) -> tuple[bytes, ...]:
+        """Returns the key and the certificate for a new connection, if there are any."""
+        return () if self._options.tls_dir is None else settings.identity(self._options.tls_dir)
+
     def next_address(self) -> str:
         """Returns the nodes in turn. After all of them, it asks the controller again without waiting for it."""
         if not self._untried:

@@ -150,7 +150,7 @@ class Node:
         address = directory.next_address()
         self.name = f"the node at {address}"
         self.directory, self.tasks = directory, tasks
-        self.channel = transport.open_channel(address, directory.ca)
+        self.channel = transport.open_channel(address, directory.ca, directory.identity())
         self.description: group_pb2.DescribeResponse | None = None
         self.retired = False
         self._describe = Shared(tasks, self._ask_description)

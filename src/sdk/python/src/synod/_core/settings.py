@@ -62,6 +62,12 @@ def certificates(source: Certificates, what: str, code: Code = Code.INVALID) -> 
     return pem
 
 
+def identity(directory: Path) -> tuple[bytes, bytes]:
+    """Returns the private key and the certificate of the client."""
+    key, certificate = (read_file(directory / name, "file", Code.INVALID) for name in ("tls.key", "tls.crt"))
+    return key.encode(), certificate.encode()
+
+
 def bearer(token: str, what: str, code: Code = Code.UNAUTHENTICATED) -> str:
     """Returns the value of the header `authorization`."""
     if not isinstance(token, str) or not re.fullmatch("[!-~]+", token.strip()):
@@ -135,6 +141,7 @@ class Settings:
     group: str
     application: str
     timeout: float
+    tls_dir: Path | None = None
 
     @classmethod
     def read(
@@ -146,8 +153,13 @@ class Settings:
         group: str | None,
         application: str | None,
         timeout: Duration,
+        tls_dir: os.PathLike[str] | str | None = None,
     ) -> "Settings":
         """Checks the arguments, and adds the defaults."""
+        directory = None if tls_dir is None else Path(tls_dir)
+        if directory is not None:
+            identity(directory)
+            ca = ca if ca is not None else directory / "ca.crt"
         nodes = [Address.parse(text) for text in ([addresses] if isinstance(addresses, str) else addresses or ())]
         if addresses is not None and not nodes:
             raise SynodError(Code.INVALID, "the list of addresses is empty: name a node, or pass None")
@@ -174,4 +186,4 @@ class Settings:
         targets = tuple(node.target for node in nodes)
         if pem is None and any(node.scheme == "https" for node in nodes):
             pem = ""  # TLS is required, and the controller provides the CA.
-        return cls(targets, controller, pem, namespace or "", group, application, limit)
+        return cls(targets, controller, pem, namespace or "", group, application, limit, directory)

@@ -79,11 +79,11 @@ class Failure(SynodError):
         return cls(Code.TIMEOUT, f"no response from {server}", sent)
 
 
-def open_channel(target: str, ca: str | None) -> grpc.aio.Channel:
-    """Returns a channel, with TLS if there is a CA."""
+def open_channel(target: str, ca: str | None, identity: tuple[bytes, ...] = ()) -> grpc.aio.Channel:
+    """Returns a channel, with TLS if there is a CA. `identity` is the key and the certificate of the client."""
     if ca is None:
         return grpc.aio.insecure_channel(f"dns:///{target}", _OPTIONS)
-    return grpc.aio.secure_channel(f"dns:///{target}", grpc.ssl_channel_credentials(ca.encode()), _OPTIONS)
+    return grpc.aio.secure_channel(f"dns:///{target}", grpc.ssl_channel_credentials(ca.encode(), *identity), _OPTIONS)
 
 
 async def unary(

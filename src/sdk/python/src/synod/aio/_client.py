@@ -179,6 +179,7 @@ async def connect(
     token: str | None = None,
     token_file: str | os.PathLike[str] | None = None,
     ca: Certificates | None = None,
+    tls_dir: str | os.PathLike[str] | None = None,
     namespace: str | None = None,
     group: str | None = None,
     application: str | None = None,
@@ -194,6 +195,7 @@ async def connect(
         token: Token for the controller. Defaults to `SYNOD_TOKEN`.
         token_file: File with the token, read for each call. Defaults to `SYNOD_TOKEN_FILE`, then to that of the pod.
         ca: CA certificates of the nodes, as PEM text or a path. Defaults to those that the controller provides.
+        tls_dir: Directory with `ca.crt`, `tls.crt` and `tls.key`, for the nodes of a group on plain machines.
         namespace: Defaults to `SYNOD_NAMESPACE`, then to the namespace of the pod, then to "default".
         group: "name" or "namespace/name". Defaults to `SYNOD_GROUP`, then to the only group of the namespace.
         application: A separate set of names within the group.
@@ -205,6 +207,6 @@ async def connect(
         access = None
     else:
         raise SynodError(Code.INVALID, "a token and controller_ca are only for a controller: also pass `controller`")
-    link = Link(Settings.read(addresses, access, ca, namespace, group, application, timeout))
+    link = Link(Settings.read(addresses, access, ca, namespace, group, application, timeout, tls_dir))
     await run(None, link.connect(), undo=lambda _: link.close())
     return Client(Connection(link))
