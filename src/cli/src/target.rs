@@ -1,5 +1,7 @@
 //! The options that select a group, and the connection to it.
 
+pub(crate) mod direct;
+
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -50,6 +52,9 @@ pub struct Target {
         value_parser = input::duration
     )]
     timeout: Duration,
+
+    #[command(flatten)]
+    direct: direct::Direct,
 }
 
 /// The option that selects an application.
@@ -148,6 +153,7 @@ impl Target {
     /// Returns a client builder with these options.
     pub(crate) fn builder(&self) -> ClientBuilder {
         let mut builder = Client::builder().request_timeout(self.timeout).client_name(process_name());
+        builder = self.direct.configure(builder);
         if let Some(controller) = non_empty(self.controller.as_ref()) {
             builder = builder.controller(controller);
         }
@@ -182,8 +188,9 @@ impl Target {
 
     /// Builds a client. Under `kubectl synod`, it uses the controller of the cluster, unless the options name one.
     pub(crate) async fn connect(&self, builder: ClientBuilder) -> Result<Client, Failure> {
-        let has_controller = non_empty(self.controller.as_ref()).is_some();
-        let builder = if has_controller { builder } else { kubectl::attach(builder).await? };
+        self.check_one_source()?;
+        let has_address = non_empty(self.controller.as_ref()).is_some() || self.is_direct();
+        let builder = if has_address { builder } else { kubectl::attach(builder).await? };
         Ok(builder.build().await?)
     }
 
@@ -205,7 +212,8 @@ impl Target {
     }
 
     async fn find(&self, client: &Client) -> Result<Group, Failure> {
-        let waiting = async || "waiting for the controller".to_owned();
+        let waiting =
+            async || format!("waiting for the {}", if self.is_direct() { "nodes" } else { "controller" });
         let found = progress::with_messages(waiting, client.default_group()).await;
         found.map_err(|error| self.unreachable(error))
     }
@@ -217,7 +225,9 @@ impl Target {
     ) -> Result<T, Failure> {
         let client = self.client().await?;
         let Some(controller) = client.controller() else {
-            return Err(Failure::new(Exit::FAULT, "the client has no controller"));
+            return Err(Failure::usage(
+                "this command needs a controller, and a group on plain machines has none",
+            ));
         };
         let response = tokio::time::timeout(self.timeout, request(controller, client.namespace()));
         let waiting = async || "waiting for the controller".to_owned();
@@ -232,6 +242,9 @@ impl Target {
 
     /// Returns the description of the group from the controller. The option `--ca` replaces its CA certificates.
     pub(crate) async fn describe(&self) -> Result<controller::Group, Failure> {
+        if self.is_direct() {
+            return self.describe_nodes().await;
+        }
         let name = self.group_name();
         let mut group =
             self.query(async |controller, namespace| controller.group(namespace, &name).await).await?;
@@ -244,12 +257,18 @@ impl Target {
     /// Returns the description of the group, and how to connect to the admin service of its replicas.
     pub(crate) async fn administer(&self) -> Result<(controller::Group, Trust), Failure> {
         let group = self.describe().await?;
+        if self.is_direct() {
+            return Ok((group, self.node_trust()?));
+        }
         let trust = self.query(async |controller, _| controller.admin_trust(&group).await).await?;
         Ok((group, trust))
     }
 
     /// Returns the groups of the namespace, or of all namespaces.
     pub(crate) async fn groups(&self, of_all_namespaces: bool) -> Result<Vec<controller::Group>, Failure> {
+        if self.is_direct() {
+            return Ok(vec![self.describe_nodes().await?]);
+        }
         let list = async |controller: &Controller, namespace: &str| {
             controller.groups(if of_all_namespaces { "" } else { namespace }).await
         };
@@ -266,6 +285,7 @@ impl Target {
     fn controller_hint(&self) -> String {
         match non_empty(self.controller.as_ref()) {
             Some(address) => format!("check that the controller is running at {address}"),
+            None if self.is_direct() => "check the nodes with `synod status`".to_owned(),
             None if kubectl::has_cluster() => "check that the operator is running".to_owned(),
             None if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() => {
                 "check that the operator is running, and that the pod has the files of its ServiceAccount in \

@@ -1,6 +1,7 @@
 //! `synod group`.
 
 use super::description::{Group, MemberRow};
+use super::machines::GroupVerb;
 use crate::exit::{Exit, Failure};
 use crate::manifests::ManifestArgument;
 use crate::output::Printing;
@@ -47,6 +48,8 @@ enum Verb {
         /// Name of the group.
         name: String,
     },
+    #[command(flatten)]
+    OnMachines(GroupVerb),
 }
 
 impl Arguments {
@@ -91,6 +94,7 @@ impl Arguments {
                 };
                 target.query(delete).await?;
             }
+            Verb::OnMachines(verb) => verb.run(&target, printing).await?,
         }
         Ok(Exit::SUCCESS)
     }

@@ -11,6 +11,7 @@ use synod_types::MemberId;
 use tokio::time::{Instant, sleep};
 
 use super::description::{Group, MemberRow};
+use super::machines::MemberVerb;
 use crate::exit::{Exit, Failure};
 use crate::output::{Printing, Row};
 use crate::progress;
@@ -25,8 +26,8 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// Inspect and change the members of partitions.
 ///
 /// The operator and `synod dev` manage members automatically, and revert changes that do not match the spec of the
-/// group. Every command needs one of them as the controller. To add or remove replicas permanently, change
-/// `spec.replicas` instead of using join, promote and remove.
+/// group. To add or remove their replicas permanently, change `spec.replicas`. For nodes that run without them, on plain
+/// machines, set --config, and use replace after the loss of a node.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -39,7 +40,7 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Subcommand)]
 enum Verb {
-    /// List the members of the group, as reported by the controller.
+    /// List the members of the group, with their roles and problems.
     List,
     /// List the replicas of the group, as reported by their nodes.
     Status,
@@ -89,6 +90,8 @@ enum Verb {
         /// ID or node name of the member.
         member: String,
     },
+    #[command(flatten)]
+    OnMachines(MemberVerb),
 }
 
 /// The option `--partition`.
@@ -210,7 +213,9 @@ impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let Self { target, printing, verb } = self;
         let waiting = async || "waiting for the members".to_owned();
-        progress::with_messages(waiting, run(&target, printing, verb)).await?;
+        let has_own_messages = matches!(verb, Verb::OnMachines(_));
+        let running = run(&target, printing, verb);
+        if has_own_messages { running.await } else { progress::with_messages(waiting, running).await }?;
         Ok(Exit::SUCCESS)
     }
 }
@@ -266,6 +271,7 @@ async fn run(target: &Target, printing: Printing, verb: Verb) -> Result<(), Fail
             };
             with_leader(target, partition, remove).await
         }
+        Verb::OnMachines(verb) => verb.run(target, printing).await,
     }
 }
 

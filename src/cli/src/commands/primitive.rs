@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde_json::Value;
 use synod_client::PrimitiveKind;
 use synod_client::controller::{self, Options, PrimitiveAddress};
+use synod_types::DEFAULT_APPLICATION;
 
 use crate::exit::{Exit, Failure};
 use crate::output::{Encoding, Printing, Row};
@@ -132,11 +133,25 @@ impl Arguments {
                 let list = async |controller: &controller::Controller, namespace: &str| {
                     controller.primitives(namespace, &group, &application).await
                 };
-                let found = target.query(list).await?;
+                let found = if target.is_direct() {
+                    from_nodes(&target, &owner, &application).await?
+                } else {
+                    target.query(list).await?
+                };
                 let is_listed =
                     |found: &controller::Primitive| kind.is_none_or(|kind| found.kind == kind.as_str());
                 let found: Vec<_> = found.into_iter().filter(is_listed).map(Primitive::from).collect();
                 printer.table(&found, &found)?;
+            }
+            Verb::Get { kind, name } if target.is_direct() => {
+                let application = if application.is_empty() { DEFAULT_APPLICATION } else { &application };
+                let all = from_nodes(&target, &owner, application).await?;
+                let found = all.into_iter().find(|found| found.kind == kind.as_str() && found.name == name);
+                let missing = || {
+                    Failure::not_found(format!("{kind} {name:?} not found in application {application:?}"))
+                };
+                let found = Primitive::from(found.ok_or_else(missing)?);
+                printer.table(&found, std::slice::from_ref(&found))?;
             }
             Verb::Get { kind, name } => {
                 let kind = kind.as_str().to_owned();
@@ -160,6 +175,29 @@ impl Arguments {
         }
         Ok(Exit::SUCCESS)
     }
+}
+
+/// Lists primitives without a controller: those of an application, or all if its name is empty.
+async fn from_nodes(
+    target: &Target,
+    owner: &Owner,
+    application: &str,
+) -> Result<Vec<controller::Primitive>, Failure> {
+    let list = async |group: synod_client::Group| {
+        let topology = group.topology();
+        let found =
+            group.primitives(Some(application)).await?.into_iter().map(|found| controller::Primitive {
+                namespace: topology.namespace.clone(),
+                group: topology.name.clone(),
+                application: found.application,
+                kind: found.kind.as_str().to_owned(),
+                name: found.name,
+                partitions: found.partitions.into_iter().map(|partition| partition.get()).collect(),
+                options: found.options.map(|options| Options { of_type: Some(options) }),
+            });
+        Ok(found.collect())
+    };
+    target.with_group(owner, None, list).await
 }
 
 #[cfg(test)]

@@ -1,0 +1,70 @@
+//! The status of a group, in the format of the controller service.
+
+use synod_controller::membership::{Observation, Replica, Step};
+use synod_controller::message::summarize;
+use synod_controller::service::{GroupView, PartitionView};
+use synod_proto::controller::v1::{Group, Member};
+use synod_types::{Error, FeatureLevel, slot_count};
+
+use crate::address::Address;
+use crate::steps::plan_existing;
+use crate::survey::{Machines, Survey};
+
+impl Machines {
+    /// Asks all nodes, and describes the group as a controller would.
+    ///
+    /// # Errors
+    /// If an address or a certificate is invalid.
+    pub async fn describe(&mut self) -> Result<Group, Error> {
+        let survey = self.survey().await?;
+        let steps: Vec<_> = survey.partitions.iter().map(pending).collect();
+        let partitions = survey.partitions.iter().zip(&steps);
+        let (namespace, name) = self.group.split_once('/').unwrap_or_default();
+        let view = GroupView {
+            namespace,
+            name,
+            protocol: self.protocol.clone(),
+            replicas: u32::try_from(self.listed.len()).unwrap_or(u32::MAX),
+            slots: slot_count(self.partitions)?,
+            partitions: partitions.map(|(observation, step)| PartitionView { observation, step }).collect(),
+        };
+        let mut group = view.describe();
+        for (partition, observation) in group.partitions.iter_mut().zip(&survey.partitions) {
+            partition.members.iter_mut().for_each(|member| complete(member, observation, &survey));
+        }
+        group.message = summarize("", &view.problems(&group.partitions));
+        group.ca_pem = self.tls.as_ref().map(|tls| tls.ca_pem.clone()).unwrap_or_default();
+        Ok(group)
+    }
+}
+
+/// What a partition waits for. Actions are left out, because only a command executes them.
+fn pending(observation: &Observation) -> Step {
+    match plan_existing(observation, Some(FeatureLevel::FIRST)) {
+        Step::Act { .. } | Step::Bootstrap { .. } => Step::Nothing,
+        step => step,
+    }
+}
+
+/// Adds the address for administrators, and the command that the member needs.
+fn complete(member: &mut Member, observation: &Observation, survey: &Survey) {
+    if let Ok(address) = member.endpoint.parse::<Address>() {
+        member.admin_endpoint = address.with_port(address.admin_port());
+    }
+    let Some(node) = observation.node(&member.node) else { return };
+    let is_replaced = match &node.replica {
+        Replica::Uninitialized => true,
+        Replica::Waiting { member: id, .. } => id.get() != member.id,
+        Replica::Running(running) => running.member.get() != member.id,
+        Replica::Unreachable | Replica::Failed { .. } | Replica::Stalled { .. } => false,
+    };
+    if let Some(why) = survey.silent.get(&node.name) {
+        member.message.clone_from(why);
+    } else if is_replaced && observation.leader().is_some() {
+        member.message = format!("data lost: run `synod member replace {}`", node.name);
+    } else if is_replaced && survey.with_data().is_none() && survey.silent.is_empty() {
+        member.message = "no data: if this is a new group, run `synod group init`".to_owned();
+    } else if is_replaced {
+        member.message = "no data".to_owned();
+    }
+}

@@ -1,0 +1,204 @@
+//! Connections to the nodes of a group, and what they report.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::join_all;
+use synod_controller::channel::{ClientCertificate, NodeTls};
+use synod_controller::membership::{AdminChannel, Member, Node, Nodes, Observation, Replica};
+use synod_proto::admin::v1::StatusResponse;
+use synod_types::{Error, ErrorCode, MemberId, PartitionId};
+
+use crate::address::Address;
+use crate::file::GroupFile;
+use crate::invalid;
+
+/// A node that takes longer to report its status counts as unreachable.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Reads `ca.crt`, `tls.crt` and `tls.key`.
+///
+/// # Errors
+/// [`ErrorCode::Invalid`] if a file cannot be read.
+pub fn read_tls_dir(dir: &Path) -> Result<NodeTls, Error> {
+    let read = |name| {
+        let path = dir.join(name);
+        std::fs::read_to_string(&path).map_err(|error| {
+            let next =
+                "issue certificates with `synod group certificates`, or set their directory with --tls-dir";
+            invalid(format!("cannot read \"{}\": {error}: {next}", path.display()))
+        })
+    };
+    let ca_pem = read("ca.crt")?;
+    let client = ClientCertificate { certificate: read("tls.crt")?, key: read("tls.key")? };
+    Ok(NodeTls { ca_pem, server_name: None, client: Some(client) })
+}
+
+/// The nodes of one group.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Machines {
+    /// `namespace/name`.
+    pub(crate) group: String,
+    pub(crate) partitions: u32,
+    /// As in manifests. Empty if there is no file.
+    pub(crate) protocol: String,
+    /// The nodes that should have members.
+    pub(crate) listed: BTreeMap<String, Address>,
+    pub(crate) tls: Option<NodeTls>,
+    /// By name, for the steps of the planner.
+    pub(crate) nodes: Nodes,
+    /// By address.
+    channels: BTreeMap<String, AdminChannel>,
+}
+
+/// The state of all partitions at about one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// Each has the listed nodes in the order of their names, then the nodes of other members.
+    pub(crate) partitions: Vec<Observation>,
+    /// Why a listed node has not responded.
+    pub(crate) silent: BTreeMap<String, String>,
+    /// The number of partitions that each listed node is configured for.
+    pub(crate) hosted: BTreeMap<String, usize>,
+    /// The index of the state of each member on a listed node.
+    pub(crate) indexes: BTreeMap<MemberId, u64>,
+}
+
+impl Survey {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.partitions.iter().flat_map(|observation| &observation.nodes)
+    }
+
+    /// A node that has data of any partition, usable or not.
+    pub(crate) fn with_data(&self) -> Option<&Node> {
+        let has_data = |node: &&Node| {
+            !matches!(node.replica, Replica::Unreachable | Replica::Uninitialized | Replica::Waiting { .. })
+        };
+        self.nodes().find(has_data)
+    }
+}
+
+/// The members of a partition, as its leader knows them, or else the replica that has applied most.
+pub(crate) fn members(observation: &Observation) -> &[Member] {
+    let newest = || observation.running().max_by_key(|(_, running)| running.applied);
+    observation.leader().or_else(newest).map_or(&[], |(_, running)| running.members.as_slice())
+}
+
+impl Machines {
+    /// The group of a file. Does not connect yet.
+    pub fn of_file(file: &GroupFile, tls: Option<NodeTls>) -> Self {
+        Self {
+            group: file.group(),
+            partitions: file.spec.partitions,
+            protocol: format!("{:?}", file.spec.protocol.protocol),
+            listed: file.nodes.clone(),
+            ..Self::unknown(tls)
+        }
+    }
+
+    fn unknown(tls: Option<NodeTls>) -> Self {
+        let (group, protocol, listed, nodes, channels) = Default::default();
+        Self { group, partitions: 0, protocol, listed, tls, nodes, channels }
+    }
+
+    /// Finds a group and its members through some of its nodes.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unavailable`] if no node with data responds.
+    pub async fn discover(addresses: &[Address], tls: Option<NodeTls>) -> Result<Self, Error> {
+        let mut machines = Self::unknown(tls);
+        let statuses = machines.ask(addresses.iter()).await?;
+        let replicas = || statuses.iter().flatten().flat_map(|status| &status.replicas);
+        let newest = replicas().filter(|it| !it.members.is_empty()).max_by_key(|it| it.applied_log_index);
+        let Some(newest) = newest else {
+            let problems = addresses.iter().zip(&statuses).map(|(address, status)| match status {
+                Ok(_) => format!("{address} has no data"),
+                Err(error) => format!("{address}: {}", error.message()),
+            });
+            let message = format!("cannot find the group: {}", problems.collect::<Vec<_>>().join("; "));
+            return Err(Error::new(ErrorCode::Unavailable, message));
+        };
+        let of_group = replicas().filter(|replica| replica.group == newest.group);
+        machines.partitions = of_group.map(|replica| replica.partition.saturating_add(1)).max().unwrap_or(1);
+        machines.group.clone_from(&newest.group);
+        for member in newest.members.iter().filter_map(|status| status.member.as_ref()) {
+            machines.listed.insert(member.node.clone(), member.client_address.parse().map_err(invalid)?);
+        }
+        Ok(machines)
+    }
+
+    pub(crate) fn channel(&mut self, address: &Address) -> Result<AdminChannel, Error> {
+        let address = address.with_port(address.admin_port());
+        if let Some(channel) = self.channels.get(&address) {
+            return Ok(channel.clone());
+        }
+        let channel = AdminChannel::with_tls(&address, self.tls.as_ref())?;
+        self.channels.insert(address, channel.clone());
+        Ok(channel)
+    }
+
+    async fn ask<'a>(
+        &mut self,
+        addresses: impl Iterator<Item = &'a Address>,
+    ) -> Result<Vec<Result<StatusResponse, Error>>, Error> {
+        let channels: Vec<_> = addresses.map(|address| self.channel(address)).collect::<Result<_, _>>()?;
+        Ok(join_all(channels.iter().map(|channel| channel.status(STATUS_TIMEOUT))).await)
+    }
+
+    /// Asks the listed nodes, then the nodes of members that are not listed.
+    pub(crate) async fn survey(&mut self) -> Result<Survey, Error> {
+        let partitions = (0..self.partitions).map(|_| Observation::default()).collect();
+        let mut survey = Survey { partitions, ..Survey::default() };
+        self.observe(&mut survey, self.listed.clone(), true).await?;
+        let mut others = BTreeMap::new();
+        for member in survey.partitions.iter().flat_map(members) {
+            if !self.listed.contains_key(&member.node) {
+                others.insert(member.node.clone(), member.client_address.parse().map_err(invalid)?);
+            }
+        }
+        self.observe(&mut survey, others, false).await?;
+        Ok(survey)
+    }
+
+    async fn observe(
+        &mut self,
+        survey: &mut Survey,
+        nodes: BTreeMap<String, Address>,
+        desired: bool,
+    ) -> Result<(), Error> {
+        let statuses = self.ask(nodes.values()).await?;
+        for ((name, address), status) in nodes.into_iter().zip(statuses) {
+            let status = status.map_err(|error| error.message().to_owned()).and_then(|status| {
+                if status.node == name { Ok(status) } else { Err(format!("node {} runs there", status.node)) }
+            });
+            match &status {
+                Ok(status) if desired => {
+                    let hosted = status.replicas.iter().filter(|replica| replica.group == self.group);
+                    survey.hosted.insert(name.clone(), hosted.clone().count());
+                    survey.indexes.extend(hosted.map(|replica| (MemberId(replica.member_id), replica.index)));
+                }
+                Err(why) if desired => {
+                    survey
+                        .silent
+                        .insert(name.clone(), format!("node {name} does not respond at {address} ({why})"));
+                }
+                _ => {}
+            }
+            for (id, observation) in (0..).zip(&mut survey.partitions) {
+                let of_status = |status| Replica::of_status(status, &self.group, PartitionId(id));
+                observation.nodes.push(Node {
+                    name: name.clone(),
+                    peer_address: address.with_port(address.peer_port()),
+                    client_address: address.to_string(),
+                    desired,
+                    replica: status.as_ref().map_or(Replica::Unreachable, of_status),
+                });
+            }
+            let channel = self.channel(&address)?;
+            self.nodes.insert(name, channel);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,191 @@
+//! `synod node --config`: the options that come from the file of a group on plain machines.
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, anyhow, bail};
+use clap::{Args as _, FromArgMatches as _, ValueEnum};
+use synod_machines::{GroupFile, read_tls_dir};
+use synod_node::Node;
+use synod_signals::SignalReceiver;
+use synod_types::{PartitionId, shortened};
+
+use super::{Access, Arguments};
+use crate::backup;
+
+/// The options that the file replaces.
+const REPLACED: [&str; 31] = [
+    "client_listen",
+    "peer_listen",
+    "admin_listen",
+    "metrics_listen",
+    "etcd_listen",
+    "etcd_tls_dir",
+    "etcd_keyspace",
+    "etcd_history_hours",
+    "etcd_progress_interval_ms",
+    "etcd_allowed_origins",
+    "client_address",
+    "peer_address",
+    "partition_addresses",
+    "volume_dir",
+    "client_access",
+    "audit",
+    "protocol",
+    "reads",
+    "heartbeat_ms",
+    "election_timeout_ms",
+    "snapshot_log_bytes",
+    "log_tail_bytes",
+    "backup_url",
+    "backup_id",
+    "backup_credentials",
+    "backup_keys",
+    "backup_base_interval_seconds",
+    "backup_retention_seconds",
+    "restore_url",
+    "restore_credentials",
+    "restore_keys",
+];
+
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct Options {
+    /// File of a group on plain machines, which sets the addresses and settings of this node.
+    ///
+    /// The certificates are in the directory tls next to it, unless --tls-dir is set. A node without data waits for
+    /// `synod group init` or `synod member replace`.
+    #[arg(long, value_name = "FILE", env = "SYNOD_CONFIG", conflicts_with_all = REPLACED)]
+    config: Option<PathBuf>,
+
+    /// With --config: the IP address on which all ports listen [default: all addresses].
+    #[arg(long, value_name = "IP", env = "SYNOD_NODE_LISTEN", requires = "config")]
+    listen: Option<IpAddr>,
+}
+
+/// The group of a node that has a file.
+pub(super) struct Declared {
+    path: PathBuf,
+    file: GroupFile,
+}
+
+impl Arguments {
+    /// Reads the file, if there is one, and sets the options from it.
+    pub(super) fn read_group_file(&mut self) -> anyhow::Result<Option<Declared>> {
+        let Some(path) = self.group_file.config.clone() else { return Ok(None) };
+        let file = GroupFile::read(&path).map_err(|error| anyhow!("{}", error.message()));
+        let file = file.and_then(|file| self.set_from(&file).map(|()| file));
+        Ok(Some(Declared { file: file.with_context(|| path.display().to_string())?, path }))
+    }
+
+    fn set_from(&mut self, file: &GroupFile) -> anyhow::Result<()> {
+        let Some(address) = file.nodes.get(&self.name) else {
+            let names = file.nodes.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            bail!(
+                "nodes: there is no node \"{}\": add it, or set --name to one of {names}",
+                shortened(&self.name)
+            );
+        };
+        if !file.has_tls && self.tls_dir.is_some() {
+            bail!("tls: it is false, but --tls-dir is set: remove one of them");
+        }
+        self.tls_dir = self.tls_dir.take().or_else(|| file.tls_dir());
+        if let Some(dir) = &self.tls_dir {
+            read_tls_dir(dir).map_err(|error| anyhow!("tls: {}", error.message()))?;
+            synod_node::check_gateway_certificates(dir).context("tls")?;
+        }
+        let ip = self.group_file.listen.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
+        let listen = |port| SocketAddr::new(ip, port);
+        self.client_listen = listen(address.client_port());
+        self.peer_listen = listen(address.peer_port());
+        self.admin_listen = listen(address.admin_port());
+        self.metrics_listen = listen(address.metrics_port());
+        self.client_address = Some(address.to_string());
+        self.peer_address = Some(address.with_port(address.peer_port()));
+        let spec = &file.spec;
+        self.client_access = if file.is_open { Access::Open } else { Access::Restricted };
+        self.audit = value(spec.security.audit.as_str())?;
+        self.protocol = value(spec.protocol.protocol.as_str())?;
+        if let Some(reads) = spec.protocol.reads {
+            self.reads = value(reads.as_str())?;
+        }
+        if let Some(options) = spec.protocol.options() {
+            self.heartbeat_ms = Some(options.heartbeat_ms.into());
+            self.election_timeout_ms = Some(options.election_timeout_ms.into());
+            self.snapshot_log_bytes = Some(options.snapshot_log_bytes);
+            self.log_tail_bytes = Some(options.log_tail_bytes);
+        }
+        // Without `..`, so that a new field cannot be forgotten here.
+        if let Some(etcd) = spec.etcd.clone() {
+            let synod_api::EtcdSpec { keyspace, history_hours, progress_interval_ms, allowed_origins } = etcd;
+            if let Some(interval) = progress_interval_ms {
+                self.etcd_progress_interval_ms = interval.into();
+            }
+            if let Some(origins) = allowed_origins {
+                self.etcd_allowed_origins = origins;
+            }
+            self.etcd_listen = Some(listen(address.etcd_port()));
+            self.etcd_keyspace = keyspace;
+            self.etcd_history_hours = history_hours;
+        }
+        let command = backup::Arguments::augment_args(clap::Command::new("node").no_binary_name(true));
+        self.backup =
+            backup::Arguments::from_arg_matches(&command.try_get_matches_from(file.backup_options())?)?;
+        Ok(())
+    }
+}
+
+fn value<T: ValueEnum>(name: &str) -> anyhow::Result<T> {
+    T::from_str(name, false).map_err(anyhow::Error::msg)
+}
+
+impl Declared {
+    /// Checks that the data of the node fits the file. Then waits until the node has data, because the gateways must not start before:
+    /// clients of etcd avoid a closed port, but do not retry a rejected write. Returns false after a signal.
+    pub(super) async fn wait_for_data(
+        &self,
+        node: &Node,
+        signals: [&mut SignalReceiver; 2],
+    ) -> anyhow::Result<bool> {
+        let (group, spec) = (self.file.group(), &self.file.spec);
+        let reserved = node.reserve(&group, spec.partitions);
+        reserved.map_err(|error| anyhow!("{}: {}", self.path.display(), error.message()))?;
+        let partition = (0..spec.partitions).find(|id| spec.etcd_of(PartitionId(*id)).is_some()).unwrap_or(0);
+        let running = || node.until_running(&group, partition);
+        tokio::select! {
+            biased;
+            () = running() => return Ok(true),
+            () = std::future::ready(()) => {}
+        }
+        tracing::info!(group, "no usable data, waiting for `synod group init` or `synod member replace`");
+        let [terminate, interrupt] = signals;
+        Ok(tokio::select! {
+            () = running() => true,
+            () = terminate.recv() => false,
+            () = interrupt.recv() => false,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_option_is_replaced_by_the_file_or_belongs_to_one_node() {
+        let command = Arguments::augment_args(clap::Command::new("node"));
+        let ids = command.get_arguments().map(|argument| argument.get_id().as_str());
+        let of_one_node = [
+            "name",
+            "data_dir",
+            "config",
+            "listen",
+            "atomix_2019_listen",
+            "tls_dir",
+            "wal_segment_bytes",
+            "exit_with_parent",
+            "simulated_version",
+        ];
+        assert_eq!(ids.filter(|id| !REPLACED.contains(id)).collect::<Vec<_>>(), of_one_node);
+    }
+}

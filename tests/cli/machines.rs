@@ -1,0 +1,343 @@
+//! Groups on plain machines: three processes of `synod node --config` on loopback, with TLS.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use serde_json::Value;
+use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
+use synod_client::{Client, PartitionId, Trust};
+use synod_tests::running::{binary, eventually};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+use crate::synod::{Output, TIMEOUT, words};
+
+/// The ports of a node, as distances from its port for clients.
+const PORTS: [i16; 4] = [0, 2, 3, 3_412];
+
+struct Machines {
+    running: BTreeMap<&'static str, Child>,
+    dir: TempDir,
+    /// An address of this process alone, so that no other test takes the port of a stopped node.
+    host: String,
+    ports: BTreeMap<&'static str, u16>,
+}
+
+impl Machines {
+    /// Writes the file for the nodes a to c, and issues their certificates.
+    async fn new(partitions: u32) -> Self {
+        static NEXT: AtomicU16 = AtomicU16::new(3_310);
+        let [_, high, middle, low] = std::process::id().to_be_bytes();
+        let host = format!("127.{}.{middle}.{low}", high + 1);
+        let is_free = |port: &u16| {
+            PORTS.iter().all(|distance| {
+                TcpListener::bind((host.as_str(), port.wrapping_add_signed(*distance))).is_ok()
+            })
+        };
+        let free = || std::iter::repeat_with(|| NEXT.fetch_add(10, Ordering::Relaxed)).find(is_free).unwrap();
+        let ports = ["a", "b", "c", "d"].map(|name| (name, free())).into();
+        let machines = Self { running: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), host, ports };
+        machines.write("group.yaml", "abc", &format!("partitions: {partitions}"));
+        machines.ok("group certificates --client shop --etcd-client apiserver").await;
+        machines
+    }
+
+    fn address(&self, node: &str, distance: u16) -> String {
+        format!("{}:{}", self.host, self.ports[node] + distance)
+    }
+
+    fn write(&self, file: &str, nodes: &str, more: &str) {
+        let nodes = nodes.chars().map(|name| format!("  {name}: {}\n", self.address(&name.to_string(), 0)));
+        let text = format!("group: main\nnodes:\n{}{more}\n", nodes.collect::<String>());
+        fs::write(self.dir.path().join(file), text).unwrap();
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(binary());
+        command.env_clear().env("SYNOD_TIMEOUT", "60s").args(words(line)).current_dir(self.dir.path());
+        if !line.contains("--addresses") {
+            command.env("SYNOD_CONFIG", "group.yaml");
+        }
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        command
+    }
+
+    /// Starts nodes, and waits until they have loaded their data.
+    async fn start(&mut self, nodes: &'static str) {
+        for node in nodes.matches(char::is_alphabetic) {
+            let options = format!("--data-dir data/{node} --tls-dir nodes/{node} --listen {}", self.host);
+            let mut command = self.command(&format!("node --name {node} {options} --wal-segment-bytes 8Mi"));
+            let log = self.dir.path().join(format!("{node}.log"));
+            self.running.insert(node, command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
+            let has_started = || {
+                let log = fs::read_to_string(&log).unwrap();
+                assert!(!log.contains("error: "), "{log}");
+                log.contains("node started")
+            };
+            eventually("the node starts", has_started).await;
+        }
+    }
+
+    async fn kill(&mut self, node: &str) {
+        self.running.remove(node).unwrap().kill().await.unwrap();
+    }
+
+    async fn wipe_and_start(&mut self, node: &'static str) {
+        self.kill(node).await;
+        fs::remove_dir_all(self.dir.path().join("data").join(node)).unwrap();
+        self.start(node).await;
+    }
+
+    async fn run(&self, line: &str) -> Output {
+        let output = timeout(TIMEOUT, self.command(line).output()).await.expect(line).unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        Output { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
+    }
+
+    async fn ok(&self, line: &str) -> String {
+        let output = self.run(line).await;
+        assert_eq!(output.code, 0, "{line}: {output:?}");
+        output.out
+    }
+
+    /// Runs a command that must fail. With a short timeout, a busy host can be another reason for exit code 5, so it tries again.
+    async fn fails(&self, line: &str, code: i32, message: &str) {
+        let expected = async {
+            loop {
+                let output = self.run(line).await;
+                assert_eq!(output.code, code, "{line}: {output:?}");
+                if output.err.contains(message) || output.out.contains(message) {
+                    return;
+                }
+                assert_eq!(code, 5, "{line}: {output:?}");
+            }
+        };
+        timeout(TIMEOUT, expected).await.unwrap_or_else(|_| panic!("{line} never reports {message:?}"));
+    }
+
+    /// Waits until the group is ready. Returns the nodes of the members of each partition.
+    async fn members(&self) -> Vec<String> {
+        let groups: Value = serde_json::from_str(&self.ok("status --wait 60s -o json").await).unwrap();
+        let nodes = |partition: &Value| {
+            let members = partition["members"].as_array().unwrap().iter();
+            let mut nodes: Vec<_> = members.map(|member| member["node"].as_str().unwrap()).collect();
+            nodes.sort_unstable();
+            nodes.concat()
+        };
+        groups[0]["partitions"].as_array().unwrap().iter().map(nodes).collect()
+    }
+
+    fn admin(&self, node: &str) -> Admin {
+        let read = |name| fs::read_to_string(self.dir.path().join("tls").join(name)).unwrap();
+        let trust = Trust::ca(read("ca.crt")).unwrap().with_certificate(&read("tls.crt"), &read("tls.key"));
+        Admin::with_trust(&trust, &self.address(node, 3)).unwrap()
+    }
+
+    async fn assert_no_member_id(&self, nodes: &str) {
+        for node in nodes.matches(char::is_alphabetic) {
+            let replicas = self.admin(node).status().await.unwrap().replicas;
+            assert!(replicas.iter().all(|replica| replica.member_id == 0), "{node}: {replicas:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
+    let mut machines = Machines::new(2).await;
+    machines.start("abc").await;
+    machines.fails("status", 5, "synod group init").await;
+    machines.ok("group init").await;
+    machines.fails("group init", 4, "already exists").await;
+    let addresses = ["a", "b", "c"].map(|node| machines.address(node, 0));
+    let builder = Client::builder().addresses(addresses.clone()).request_timeout(TIMEOUT);
+    let client = builder.tls_dir(machines.dir.path().join("clients/shop")).build().await.unwrap();
+    let hits = client.default_group().await.unwrap().counter("hits");
+    assert_eq!(hits.increment(1).await.unwrap(), 1);
+    let to = format!("--addresses {}", addresses.join(","));
+    machines.fails(&format!("counter get hits {to} --ca tls/ca.crt"), 7, "client certificate").await;
+    assert!(machines.ok(&format!("primitive list {to} --tls-dir clients/shop")).await.contains("hits"));
+    machines
+        .fails(&format!("counter get hits {to} --tls-dir etcd-clients/apiserver"), 7, "certificate")
+        .await;
+    machines.ok(&format!("status --wait 60s {to} --tls-dir clients/shop")).await;
+
+    machines.wipe_and_start("a").await;
+    assert_eq!(machines.ok("counter increment hits").await, "2\n");
+    machines.fails("status", 5, "synod member replace a").await;
+    machines.ok("member replace a").await;
+
+    machines.kill("c").await;
+    machines.fails("member replace c --timeout 1s", 5, "node c does not respond").await;
+    machines.write("outdated.yaml", "abc", "partitions: 2");
+    machines.write("group.yaml", "abd", "partitions: 2\nlimits: {waiters: 7}");
+    machines.ok("group certificates").await;
+    machines.start("d").await;
+    machines.fails("group apply", 4, "lacks the member on node c").await;
+    machines.ok("member replace c").await;
+    assert_eq!(machines.members().await, ["abd"; 2]);
+    machines.start("c").await;
+    machines.fails("member replace c --config outdated.yaml", 4, "lacks the member on node d").await;
+    machines.kill("c").await;
+
+    // Only the two new members remain.
+    machines.kill("b").await;
+    assert_eq!(hits.increment(1).await.unwrap(), 3);
+    machines.ok("group apply").await;
+    let statuses = [machines.admin("a").status().await.unwrap(), machines.admin("d").status().await.unwrap()];
+    let mut replicas = statuses.iter().flat_map(|status| &status.replicas);
+    assert!(replicas.any(|it| it.limits.as_ref().unwrap().waiters == 7 && it.feature_level > 1));
+}
+
+#[tokio::test]
+async fn wiped_majority_forms_no_second_group() {
+    let mut machines = Machines::new(1).await;
+    machines.start("abc").await;
+    machines.ok("group init").await;
+    machines.ok("value set motto kept").await;
+    // The other two can have acknowledged the write without a.
+    let admin = machines.admin("a");
+    let mut committed = 0;
+    for node in ["a", "b", "c"] {
+        committed = committed.max(machines.admin(node).status().await.unwrap().replicas[0].commit_log_index);
+    }
+    let applied = async { while admin.status().await.unwrap().replicas[0].applied_log_index < committed {} };
+    timeout(TIMEOUT, applied).await.unwrap();
+    admin.snapshot(ReplicaName { group: "default/main", partition: PartitionId(0) }).await.unwrap();
+
+    machines.kill("a").await;
+    machines.wipe_and_start("b").await;
+    machines.wipe_and_start("c").await;
+    for command in ["group init", "member recover --accept-data-loss"] {
+        machines.fails(&format!("{command} --timeout 1s"), 5, "node a does not respond").await;
+    }
+    for command in ["member replace b c", "group apply"] {
+        machines.fails(&format!("{command} --timeout 1s"), 5, "waiting for a").await;
+    }
+    machines.fails("value set motto second --timeout 1s", 5, "cannot find the group").await;
+
+    machines.start("a").await;
+    machines.fails("group init", 4, "node a has its data").await;
+    machines.fails("member replace b c --timeout 1s", 5, "majority is permanently lost").await;
+    machines.assert_no_member_id("bc").await;
+    machines.ok("member recover --accept-data-loss").await;
+    assert_eq!(machines.members().await, ["abc"]);
+    assert_eq!(machines.ok("value get motto").await, "kept\n");
+}
+
+/// The first node has the configuration of an earlier command, with another time and other limits.
+#[tokio::test]
+async fn interrupted_init_continues_with_the_same_initial_state() {
+    let mut machines = Machines::new(1).await;
+    machines.start("abc").await;
+    let (replica, mut members) =
+        (ReplicaName { group: "default/main", partition: PartitionId(0) }, Vec::new());
+    for node in ["a", "b", "c"] {
+        let id = machines.admin(node).prepare(replica).await.unwrap().member.get();
+        let (client_address, peer_address) = (machines.address(node, 0), machines.address(node, 2));
+        members.push(Member { id, node: node.to_owned(), client_address, peer_address, role: 0 });
+    }
+    let request = BootstrapRequest {
+        group: replica.group.to_owned(),
+        members,
+        partitions: 1,
+        slots: synod_types::slot_count(1).unwrap(),
+        limits: Some((&synod_types::Limits { waiters: 7, ..Default::default() }).into()),
+        bootstrapped_ms: 1_700_000_000_123,
+        ..BootstrapRequest::default()
+    };
+    machines.admin("a").bootstrap(request).await.unwrap();
+    machines.ok("group init").await;
+    let agreed = async {
+        loop {
+            let mut replicas = Vec::new();
+            for node in ["a", "b", "c"] {
+                replicas.extend(machines.admin(node).status().await.unwrap().replicas);
+            }
+            if replicas.iter().all(|it| it.applied_log_index == replicas[0].applied_log_index) {
+                return replicas;
+            }
+        }
+    };
+    let replicas = timeout(TIMEOUT, agreed).await.unwrap();
+    assert!(replicas.iter().all(|it| it.state_hash == replicas[0].state_hash), "{replicas:?}");
+    assert_eq!(
+        (replicas[1].index >> 10, replicas[1].limits.as_ref().unwrap().waiters),
+        (1_700_000_000_123, 7)
+    );
+}
+
+#[tokio::test]
+async fn lost_group_is_restored_from_its_backup_which_no_new_group_overwrites() {
+    let mut machines = Machines::new(2).await;
+    let dir = machines.dir.path().to_owned();
+    fs::create_dir_all(dir.join("secrets/backup-key")).unwrap();
+    fs::write(dir.join("secrets/backup-key/key"), "k".repeat(32)).unwrap();
+    let (store, key) =
+        (format!("{{url: 'file://{}/store'}}", dir.display()), "encryption: {secretName: backup-key}");
+    let backup = |id: &str| format!("partitions: 2\nbackup: {{id: {id}, destination: {store}, {key}}}\n");
+    let restored = format!("{}bootstrap: {{fromBackup: {{id: one, source: {store}, {key}}}}}", backup("two"));
+    machines.write("group.yaml", "a", &backup("one"));
+    machines.start("a").await;
+    machines.ok("group init").await;
+    machines.ok("value set motto kept").await;
+    machines.ok("backup create").await;
+    machines.fails("backup restore copy --from store", 2, "run `synod group init`").await;
+    machines.wipe_and_start("a").await;
+    machines.fails("group init", 4, "backup.id: \"one\" has the backup of an earlier group").await;
+    machines.assert_no_member_id("a").await;
+    machines.kill("a").await;
+
+    // With damaged bases of partition 1, the first command ends halfway.
+    let flip = || {
+        for base in fs::read_dir(dir.join("store/one/1/bases")).unwrap().map(|entry| entry.unwrap().path()) {
+            let mut bytes = fs::read(&base).unwrap();
+            *bytes.last_mut().unwrap() ^= 1;
+            fs::write(base, bytes).unwrap();
+        }
+    };
+    flip();
+    machines.write("group.yaml", "abc", &restored);
+    machines.start("abc").await;
+    machines.fails("group init", 6, "partition 1: cannot restore the backup").await;
+    machines.write("empty.yaml", "abc", &backup("two"));
+    machines.fails("group init --config empty.yaml", 4, "an unfinished restore").await;
+    flip();
+    machines.ok("group init").await;
+    assert_eq!(machines.members().await, ["abc"; 2]);
+    assert_eq!(machines.ok("value get motto").await, "kept\n");
+    machines.fails("group init", 4, "already exists").await;
+    machines.ok("backup create").await;
+    machines.ok("backup verify --from store --id two --keys secrets/backup-key").await;
+}
+
+#[tokio::test]
+async fn wrong_file_names_its_field_and_changes_nothing() {
+    let mut machines = Machines::new(1).await;
+    let node = format!("node --data-dir data/a --listen {} --wal-segment-bytes 8Mi", machines.host);
+    machines.fails(&format!("{node} --name x"), 1, "nodes: there is no node \"x\"").await;
+    machines.fails(&format!("{node} --name a --tls-dir missing"), 1, "tls: cannot read").await;
+    machines.fails(&format!("{node} --name a --protocol log"), 2, "--protocol").await;
+    machines.write("group.yaml", "abc", "protocol: {type: Log}");
+    machines.fails(&format!("{node} --name a"), 1, "group.yaml: protocol.type: Log needs the operator").await;
+    machines.fails("group init", 2, "protocol.type: Log needs the operator").await;
+    assert!(!machines.dir.path().join("data").exists());
+
+    machines.write("group.yaml", "a", "");
+    machines.start("a").await;
+    machines.ok("group init").await;
+    machines.write("group.yaml", "a", "partitions: 2");
+    machines.fails("group apply", 2, "partitions: node a has 1").await;
+    machines.write("paxos.yaml", "a", "protocol: {type: Paxos, acceptQuorum: 1}");
+    machines.fails("group apply --config paxos.yaml", 2, "protocol.acceptQuorum: ").await;
+    machines.kill("a").await;
+    machines
+        .fails(&format!("{node} --name a --tls-dir nodes/a"), 1, "partitions: the number cannot be changed")
+        .await;
+
+    fs::remove_dir_all(machines.dir.path().join("ca")).unwrap();
+    machines.fails("group certificates", 2, "has no CA").await;
+}
