@@ -67,6 +67,242 @@ spec:
               atomix2019:
                 description: 'The protocol of Atomix clients of 2019, for existing programs. These clients use neither encryption nor authentication: every pod that can connect has access to all data. Replicas restart when this changes. Disabled by default.'
                 type: object
+              backup:
+                description: Continuous backup, from which a new group can be restored to any time in a window. Replicas restart when this changes, except for `verifyInterval`. Disabled by default.
+                properties:
+                  baseInterval:
+                    default: 24h
+                    description: Maximum time between two bases, the full copies from which a restore starts. A number with the unit s, m, h or d. Defaults to 24h.
+                    maxLength: 8
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h''.format([self])'
+                      rule: self.matches('^[1-9][0-9]{0,4}[smhd]$')
+                  destination:
+                    description: Store of the backups. Each group writes below its own ID, so groups can share a destination.
+                    properties:
+                      account:
+                        description: Name of the storage account. Required for Azure, not allowed for other stores.
+                        maxLength: 24
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid name: use letters, digits, dashes and underscores'
+                          rule: self.matches('^[0-9a-zA-Z_-]+$')
+                      credentials:
+                        description: How the replicas authenticate to the store. Required, except for a directory.
+                        properties:
+                          secretName:
+                            description: Name of a Secret in the namespace of the group. For S3, it has the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. For Google Cloud Storage, `service-account.json`. For Azure, `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`. The optional key `ca.crt` has CA certificates for the server.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+                              rule: self.matches('^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$')
+                          type:
+                            default: Secret
+                            description: 'Source of the credentials. `Secret`: the Secret `secretName`. `WorkloadIdentity`: the cloud identity of the ServiceAccount in `spec.pod.serviceAccountName`. Only this type can contact the metadata service of a cloud. Defaults to Secret.'
+                            enum:
+                            - Secret
+                            - WorkloadIdentity
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .secretName
+                          messageExpression: '''secretName is required with type Secret and not allowed with other types: the type is %s''.format([self.type])'
+                          rule: has(self.secretName) == (self.type == 'Secret')
+                      endpoint:
+                        description: URL of the server, for example `https://minio.storage:9000`. Defaults to the server of the cloud provider.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid endpoint: use https://HOST:PORT or http://HOST:PORT, without credentials or a query'
+                          rule: self.matches('^https?://[^/?#@&%+ ][^?#@&%+ ]*$')
+                      region:
+                        description: Region of an S3 bucket. Defaults to us-east-1.
+                        maxLength: 64
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid name: use letters, digits, dashes and underscores'
+                          rule: self.matches('^[0-9a-zA-Z_-]+$')
+                      url:
+                        description: '`s3://BUCKET/PREFIX` for S3 and compatible stores, `gs://BUCKET/PREFIX` for Google Cloud Storage, `az://CONTAINER/PREFIX` for Azure Blob Storage, or `file:///PATH` for a directory. The prefix is optional.'
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+                          rule: self.matches('^((s3|gs|az)://[a-z0-9][a-z0-9._-]*|file://)(/[.]*[^./?#%@:[:cntrl:]][^/?#%[:cntrl:]]*)*/?$') && self != 'file://'
+                      volumeClaimName:
+                        description: 'For a directory on Kubernetes: the PersistentVolumeClaim that contains the path of `url`. All replicas mount it, so it usually needs the access mode ReadWriteMany. `synod dev` ignores it, and uses the path on its host.'
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - url
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .credentials
+                      message: 'credentials are required for a bucket, and not allowed for a directory: for a bucket, set secretName, or type WorkloadIdentity'
+                      rule: has(self.credentials) != self.url.startsWith('file:')
+                    - fieldPath: .endpoint
+                      message: 'a directory has no endpoint: remove it'
+                      rule: '!has(self.endpoint) || !self.url.startsWith(''file:'')'
+                    - fieldPath: .region
+                      message: 'only s3:// has a region: remove it'
+                      rule: '!has(self.region) || self.url.startsWith(''s3:'')'
+                    - fieldPath: .account
+                      message: the storage account is required with az://, and not allowed with other stores
+                      rule: has(self.account) == self.url.startsWith('az:')
+                    - fieldPath: .volumeClaimName
+                      message: 'only a directory can be on a volume: remove the claim, or use a URL that starts with file:///'
+                      rule: '!has(self.volumeClaimName) || self.url.startsWith(''file:'')'
+                  encryption:
+                    description: Encryption of the backups. Without the key, they cannot be restored. Disabled by default.
+                    properties:
+                      secretName:
+                        description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+                          rule: self.matches('^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$')
+                    required:
+                    - secretName
+                    type: object
+                  retention:
+                    default: 7d
+                    description: How far back a restore can go. Older backups are deleted. A number with the unit s, m, h or d. Defaults to 7d.
+                    maxLength: 8
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h''.format([self])'
+                      rule: self.matches('^[1-9][0-9]{0,4}[smhd]$')
+                  verifyInterval:
+                    description: Time between verifications. Each one restores the latest backup in a Job, and compares it with the hashes of the original state. A number with the unit s, m, h or d. Disabled by default.
+                    maxLength: 8
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h''.format([self])'
+                      rule: self.matches('^[1-9][0-9]{0,4}[smhd]$')
+                required:
+                - destination
+                type: object
+              bootstrap:
+                description: The first data of a new group. Cannot be added to an existing group. Can be removed after the group has become ready. Defaults to no data.
+                properties:
+                  fromBackup:
+                    description: The backup to restore. `spec.partitions` must be the same as in the backup.
+                    properties:
+                      encryption:
+                        description: The keys, if the backup is encrypted.
+                        properties:
+                          secretName:
+                            description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+                              rule: self.matches('^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$')
+                        required:
+                        - secretName
+                        type: object
+                      id:
+                        description: ID of the backup, as in `synod backup list` and in `status.backup.id` of the original group. Cannot change after the restore has started. Defaults to the only backup in the source.
+                        maxLength: 63
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''"%s" is not the ID of a backup: use one from synod backup list''.format([self])'
+                          rule: self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]*$')
+                      source:
+                        description: 'Store of the backup: the `destination` of the original group. A URL that ends in `.synod` is a file from `synod backup create --file`. The restore only reads the store.'
+                        properties:
+                          account:
+                            description: Name of the storage account. Required for Azure, not allowed for other stores.
+                            maxLength: 24
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid name: use letters, digits, dashes and underscores'
+                              rule: self.matches('^[0-9a-zA-Z_-]+$')
+                          credentials:
+                            description: How the replicas authenticate to the store. Required, except for a directory.
+                            properties:
+                              secretName:
+                                description: Name of a Secret in the namespace of the group. For S3, it has the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. For Google Cloud Storage, `service-account.json`. For Azure, `AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN`. The optional key `ca.crt` has CA certificates for the server.
+                                maxLength: 253
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'invalid name of a Secret: use lowercase letters, digits, dashes and dots'
+                                  rule: self.matches('^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$')
+                              type:
+                                default: Secret
+                                description: 'Source of the credentials. `Secret`: the Secret `secretName`. `WorkloadIdentity`: the cloud identity of the ServiceAccount in `spec.pod.serviceAccountName`. Only this type can contact the metadata service of a cloud. Defaults to Secret.'
+                                enum:
+                                - Secret
+                                - WorkloadIdentity
+                                type: string
+                            type: object
+                            x-kubernetes-validations:
+                            - fieldPath: .secretName
+                              messageExpression: '''secretName is required with type Secret and not allowed with other types: the type is %s''.format([self.type])'
+                              rule: has(self.secretName) == (self.type == 'Secret')
+                          endpoint:
+                            description: URL of the server, for example `https://minio.storage:9000`. Defaults to the server of the cloud provider.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid endpoint: use https://HOST:PORT or http://HOST:PORT, without credentials or a query'
+                              rule: self.matches('^https?://[^/?#@&%+ ][^?#@&%+ ]*$')
+                          region:
+                            description: Region of an S3 bucket. Defaults to us-east-1.
+                            maxLength: 64
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid name: use letters, digits, dashes and underscores'
+                              rule: self.matches('^[0-9a-zA-Z_-]+$')
+                          url:
+                            description: '`s3://BUCKET/PREFIX` for S3 and compatible stores, `gs://BUCKET/PREFIX` for Google Cloud Storage, `az://CONTAINER/PREFIX` for Azure Blob Storage, or `file:///PATH` for a directory. The prefix is optional.'
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid URL: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, without credentials, a query or ".."'
+                              rule: self.matches('^((s3|gs|az)://[a-z0-9][a-z0-9._-]*|file://)(/[.]*[^./?#%@:[:cntrl:]][^/?#%[:cntrl:]]*)*/?$') && self != 'file://'
+                          volumeClaimName:
+                            description: 'For a directory on Kubernetes: the PersistentVolumeClaim that contains the path of `url`. All replicas mount it, so it usually needs the access mode ReadWriteMany. `synod dev` ignores it, and uses the path on its host.'
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - url
+                        type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .credentials
+                          message: 'credentials are required for a bucket, and not allowed for a directory: for a bucket, set secretName, or type WorkloadIdentity'
+                          rule: has(self.credentials) != self.url.startsWith('file:')
+                        - fieldPath: .endpoint
+                          message: 'a directory has no endpoint: remove it'
+                          rule: '!has(self.endpoint) || !self.url.startsWith(''file:'')'
+                        - fieldPath: .region
+                          message: 'only s3:// has a region: remove it'
+                          rule: '!has(self.region) || self.url.startsWith(''s3:'')'
+                        - fieldPath: .account
+                          message: the storage account is required with az://, and not allowed with other stores
+                          rule: has(self.account) == self.url.startsWith('az:')
+                        - fieldPath: .volumeClaimName
+                          message: 'only a directory can be on a volume: remove the claim, or use a URL that starts with file:///'
+                          rule: '!has(self.volumeClaimName) || self.url.startsWith(''file:'')'
+                      time:
+                        default: latest
+                        description: Time to restore to, with its offset, for example `2026-03-01T12:00:00Z`, or `latest`. Cannot change after the restore has started. Defaults to latest.
+                        maxLength: 40
+                        type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''"%s" is not a time: use latest, or a time with its offset, for example 2026-03-01T12:00:00Z''.format([self])'
+                          rule: self.matches('^(latest|2[0-9]{3}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])T([01][0-9]|2[0-3])(:[0-5][0-9]){2}([.][0-9]{1,9})?(Z|[+-][0-9]{2}:[0-9]{2}))$')
+                    required:
+                    - source
+                    type: object
+                required:
+                - fromBackup
+                type: object
               durability:
                 description: 'Deprecated, and has no effect: a write is always on the disks of a quorum before it is acknowledged. Must be `Quorum` if it is set.'
                 enum:
@@ -75,6 +311,16 @@ spec:
               etcd:
                 description: The API of etcd v3, for existing programs. Disabled by default.
                 properties:
+                  allowedOrigins:
+                    description: Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'each origin must be * or a scheme and a host without a path: use for example https://shop.example:8443'
+                      rule: self.all(origin, origin == '*' || origin.matches('^[a-z-]+://[^/,$ ]+$'))
                   historyHours:
                     default: 24
                     description: Time for which clients can read and watch past revisions, in hours. At most 87600. 0 keeps them until a client compacts them. Replicas restart when this changes. Defaults to 24.
@@ -87,6 +333,11 @@ spec:
                     maxLength: 255
                     minLength: 1
                     type: string
+                  progressIntervalMs:
+                    description: Interval between the progress notifications of a watch without events, in milliseconds. 100 to 86400000. Replicas restart when this changes. Defaults to 600000 (10 minutes).
+                    maximum: 86400000
+                    minimum: 100
+                    type: integer
                 type: object
               featureLevel:
                 description: Highest feature level to which the operator raises the partitions. At least 1. Defaults to the highest level that all replicas support. Set it to the current level before an upgrade to keep a rollback possible. A level is never lowered.
@@ -827,8 +1078,15 @@ spec:
                     maxLength: 512
                     minLength: 1
                     type: string
+                  imagePullPolicy:
+                    description: When the kubelet pulls an image.
+                    enum:
+                    - Always
+                    - IfNotPresent
+                    - Never
+                    type: string
                   imagePullSecrets:
-                    description: Secrets for pulling the image. At most 8.
+                    description: Secrets for pulling the image, in the namespace of the group. At most 8. Defaults to the names that the operator uses.
                     items:
                       description: LocalObjectReference contains enough information to let you locate the referenced object inside the same namespace.
                       properties:
@@ -849,6 +1107,15 @@ spec:
                     x-kubernetes-validations:
                     - message: 'the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix'
                       rule: self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))
+                  logLevel:
+                    description: The least severe messages that replicas log.
+                    enum:
+                    - Error
+                    - Warn
+                    - Info
+                    - Debug
+                    - Trace
+                    type: string
                   nodeSelector:
                     additionalProperties:
                       type: string
@@ -904,7 +1171,7 @@ spec:
                       message: 'cpu, memory and ephemeral-storage must be quantities: use for example 500m, 512Mi or 1Gi'
                       rule: '!has(self.requests) || ((!(''cpu'' in self.requests) || self.requests[''cpu''] != string(self.requests[''cpu'']) || isQuantity(self.requests[''cpu''])) && (!(''memory'' in self.requests) || self.requests[''memory''] != string(self.requests[''memory'']) || isQuantity(self.requests[''memory''])) && (!(''ephemeral-storage'' in self.requests) || self.requests[''ephemeral-storage''] != string(self.requests[''ephemeral-storage'']) || isQuantity(self.requests[''ephemeral-storage''])))'
                   securityContext:
-                    description: Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`.
+                    description: Security context of the pods. Defaults to one that complies with the Pod Security Standard `restricted`. With the chart value `openshift`, it has no user and group IDs.
                     properties:
                       appArmorProfile:
                         description: appArmorProfile is the AppArmor options to use by the containers in this pod. Note that this field cannot be set when spec.os.name is windows.
@@ -1488,6 +1755,56 @@ spec:
                 - fieldPath: .networkPolicy
                   message: 'without TLS, only the NetworkPolicy prevents every pod from deleting the data of the group: use Enabled, or another TLS type'
                   rule: self.tls.type != 'PlainText' || self.networkPolicy == 'Enabled'
+              service:
+                description: Settings of the Services. `synod dev` ignores them.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations of the Service that has the name of the group. At most 32. The prefix `synod.dev/` is reserved for the operator.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the annotation prefix synod.dev/ is reserved for the operator: use another prefix'
+                      rule: self.all(key, !key.startsWith('synod.dev/'))
+                  dnsNames:
+                    description: Additional DNS names in the certificates that the operator issues, such as that of a load balancer. At most 8.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-validations:
+                    - message: 'each item must be a DNS name: use lowercase letters, digits, dashes and dots, for example synod.example.com'
+                      rule: self.all(name, name.matches('^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?[.])*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$'))
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Additional labels of all Services of the group. At most 32. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix'
+                      rule: self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))
+                  partitionAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations of the Services of the partitions. At most 32. The prefix `synod.dev/` is reserved for the operator.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the annotation prefix synod.dev/ is reserved for the operator: use another prefix'
+                      rule: self.all(key, !key.startsWith('synod.dev/'))
+                  type:
+                    default: ClusterIP
+                    description: 'Type of the Service that has the name of the group. `ClusterIP`: only for pods. `NodePort` and `LoadBalancer`: also for the clients outside the cluster that `security.clients` allows. Defaults to ClusterIP.'
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
               storage:
                 default:
                   size: 10Gi
@@ -1495,6 +1812,24 @@ spec:
                   whenScaled: Retain
                 description: Volumes of the replicas. `synod dev` stores data in a directory and uses only `whenDeleted`.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations of the volume claims. At most 32. The operator adds them after a claim is created. The prefix `synod.dev/` is reserved for the operator.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the annotation prefix synod.dev/ is reserved for the operator: use another prefix'
+                      rule: self.all(key, !key.startsWith('synod.dev/'))
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Additional labels of the volume claims. At most 32. The operator adds them after a claim is created. The prefixes `app.kubernetes.io/` and `synod.dev/` are reserved for the operator.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'the label prefixes app.kubernetes.io/ and synod.dev/ are reserved for the operator: use another prefix'
+                      rule: self.all(key, !key.startsWith('app.kubernetes.io/') && !key.startsWith('synod.dev/'))
                   restoreFrom:
                     description: UID of a deleted group with the same name, whose volumes were kept. The group then starts with the data of the deleted one. The condition `Ready` of a group that finds such volumes contains this UID. Immutable.
                     maxLength: 36
@@ -1547,7 +1882,7 @@ spec:
                 properties:
                   type:
                     default: Rolling
-                    description: 'How pods are replaced after a change. `Rolling`: the operator replaces the pods of a partition one at a time. The leader is last and transfers its leadership first. `OnDelete`: a pod is replaced only when you delete it. Defaults to Rolling.'
+                    description: 'How pods are replaced after a change. `Rolling`: the operator updates partition 0 first, and replaces the pods of a partition one at a time. The leader is last and transfers its leadership first. `OnDelete`: a pod is replaced only when you delete it. Defaults to Rolling.'
                     enum:
                     - Rolling
                     - OnDelete
@@ -1569,6 +1904,15 @@ spec:
             - fieldPath: .partitions
               messageExpression: '''%d partitions with %d replicas are %d members, and a group can have at most 4096: reduce one of the two, or use several groups''.format([self.partitions, self.replicas, self.partitions * self.replicas])'
               rule: self.partitions * self.replicas <= 4096
+            - fieldPath: .backup.destination.credentials
+              message: 'WorkloadIdentity needs the ServiceAccount that has the identity: set spec.pod.serviceAccountName'
+              rule: '!has(self.backup) || !has(self.backup.destination.credentials) || self.backup.destination.credentials.type != ''WorkloadIdentity'' || (has(self.pod) && has(self.pod.serviceAccountName))'
+            - fieldPath: .bootstrap.fromBackup.source.credentials
+              message: 'WorkloadIdentity needs the ServiceAccount that has the identity: set spec.pod.serviceAccountName'
+              rule: '!has(self.bootstrap) || !has(self.bootstrap.fromBackup.source.credentials) || self.bootstrap.fromBackup.source.credentials.type != ''WorkloadIdentity'' || (has(self.pod) && has(self.pod.serviceAccountName))'
+            - fieldPath: .bootstrap
+              message: 'a restore never overwrites a group: create a group with another name, or delete this one first'
+              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
           status:
             default:
               observedGeneration: -1
@@ -1581,11 +1925,75 @@ spec:
                 description: Generation of the spec that the operator last applied completely. `Ready` is true only if this is the current one.
                 format: int64
                 type: integer
+              backup:
+                description: State of the continuous backup. Missing without `spec.backup`.
+                properties:
+                  gaps:
+                    description: Periods to which the group cannot be restored, for example because the store was unreachable. The latest 16.
+                    items:
+                      description: A period to which a group cannot be restored.
+                      properties:
+                        from:
+                          description: Last time before the gap that can be restored.
+                          type: string
+                        until:
+                          description: First time after the gap that can be restored.
+                          type: string
+                      required:
+                      - from
+                      - until
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  id:
+                    default: ''
+                    description: ID of the backup, for `spec.bootstrap.fromBackup.id`. It is the UID of the group.
+                    type: string
+                  lastBase:
+                    description: Time of the latest base. If partitions differ, the earliest time.
+                    type: string
+                  lastVerification:
+                    description: Result of the latest verification, scheduled or manual.
+                    properties:
+                      message:
+                        description: Why the verification failed.
+                        type: string
+                      succeeded:
+                        description: Whether the restored state was the same as the original one.
+                        type: boolean
+                      time:
+                        description: Time of the verification.
+                        type: string
+                    required:
+                    - succeeded
+                    - time
+                    type: object
+                  restorableFrom:
+                    description: Earliest time to which all partitions can be restored. Missing until each has a base.
+                    type: string
+                  restorableUntil:
+                    description: A time up to which all partitions can be restored. Updated once a minute, so the backup can be newer.
+                    type: string
+                type: object
               caPem:
                 description: CA certificates with which clients verify the replicas, in PEM. Missing if the group does not use TLS.
                 type: string
+              canary:
+                description: Set in the group that gets a new image of the operator before all others.
+                properties:
+                  image:
+                    description: The image that partition 0 of this group gets before all other partitions of all groups.
+                    type: string
+                  passed:
+                    default: false
+                    description: Whether all replicas of that partition have become ready with the image. Until then, the other groups wait.
+                    type: boolean
+                required:
+                - image
+                type: object
               conditions:
-                description: 'Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`. The message of a condition describes the problem and what to do.'
+                description: 'Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition describes the problem and what to do.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1776,6 +2184,19 @@ spec:
                 description: Number of members per partition. If partitions differ, the smallest number.
                 minimum: 0
                 type: integer
+              restoredFrom:
+                description: The backup from which the group has started, or is being restored.
+                properties:
+                  id:
+                    description: ID of the restored backup.
+                    type: string
+                  time:
+                    description: Time to which the group is restored, in the format of RFC 3339.
+                    type: string
+                required:
+                - id
+                - time
+                type: object
               selector:
                 default: ''
                 description: Label selector for the pods of the group.
