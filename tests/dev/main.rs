@@ -1,6 +1,7 @@
 //! End-to-end tests of `synod dev`: the binary with its node processes and signals.
 
 mod audit;
+mod console;
 mod controller;
 mod input;
 mod lifecycle;

@@ -1,6 +1,7 @@
 //! Runs real processes: the `synod` binary, and groups on this host.
 
 mod binary;
+mod console;
 mod dev;
 mod feature_level;
 mod host;
@@ -8,6 +9,7 @@ mod network;
 mod protocol;
 
 pub use binary::{binary, example};
+pub use console::get_from_console;
 pub use dev::{Dev, Group, Node, Output, Ports, State, eventually, is_running};
 pub use feature_level::raise_feature_level;
 pub use host::Host;

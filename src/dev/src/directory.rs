@@ -93,6 +93,7 @@ impl LocalDirectory {
         order.send_replace(Order::Stop);
         task.await.context("the group did not stop cleanly")?;
         self.shared.catalog.remove(&key.0, &key.1);
+        self.shared.observed.remove(key);
         if let Some(last) = self.shared.state.get().group(key) {
             save_state(&self.shared.settings, last)?;
         }

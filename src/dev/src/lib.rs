@@ -15,6 +15,7 @@
 //! - Data is deleted only if its node has been removed from the group, or if the spec of a deleted group requires it.
 //! - No node outlives its supervisor, even if the supervisor is killed.
 
+mod backup;
 mod console;
 mod deleted;
 mod directory;
@@ -31,6 +32,7 @@ mod removed;
 mod settings;
 mod state;
 mod supervisor;
+mod web_console;
 
 use std::process::ExitCode;
 use std::time::Instant;

@@ -74,6 +74,15 @@ impl Scheme {
         }
     }
 
+    /// Returns the preferred port of the web console. 0 is any free port.
+    pub(crate) fn console(self) -> u16 {
+        match self {
+            Self::Standard => synod_console::PORT,
+            Self::From(base) => base.checked_add(7).unwrap_or(0),
+            Self::Auto => 0,
+        }
+    }
+
     /// Returns the port for Atomix clients of another partition. `taken` contains all other ports in use.
     pub(crate) fn atomix_2019(self, listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
         let base = match self {

@@ -32,6 +32,7 @@ use super::merge::{Merged, merge};
 use super::node::Order;
 use super::settings::Settings;
 use super::state::{State, StateFile};
+use super::web_console::{self, Observed};
 use super::{StartError, console, ports};
 use synod_signals::SignalReceiver;
 
@@ -98,7 +99,8 @@ impl Supervisor {
         notes.into_iter().for_each(console::info);
         let state = StateFile::create(&settings.data_dir, state)?;
         let catalog = Catalog::new(SystemClock.wall_ms());
-        let directory = Arc::new(LocalDirectory::new(Arc::new(Shared { settings, state, catalog })));
+        let shared = Shared { settings, state, catalog, observed: Observed::default() };
+        let directory = Arc::new(LocalDirectory::new(Arc::new(shared)));
         let primitives = manifests.primitives.into_iter().map(|(_, primitive)| primitive).collect();
         Ok(Self { directory, run, primitives, listener, _lock: lock })
     }
@@ -124,9 +126,10 @@ impl Supervisor {
             .add_service(health)
             .add_service(reflection.build_v1().context("cannot start gRPC reflection")?);
         tokio::spawn(synod_controller::service::serve(router, synod_node::connections(listener)));
+        let web_console = web_console::start(&directory).await;
         let ready = async {
             tokio::join!(all_ready(&directory, &run), create_all(&directory, &primitives));
-            console::info(banner(&directory, &run, &primitives, started.elapsed()));
+            console::info(banner(&directory, &run, &primitives, web_console.as_deref(), started.elapsed()));
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -192,6 +195,7 @@ fn banner(
     directory: &LocalDirectory,
     run: &BTreeSet<GroupKey>,
     primitives: &[Primitive],
+    web_console: Option<&str>,
     startup: Duration,
 ) -> String {
     let Shared { settings, state, .. } = directory.shared();
@@ -224,6 +228,9 @@ fn banner(
         let _ = writeln!(text, "  primitives  {}", each.collect::<Vec<_>>().join(", "));
     }
     let _ = writeln!(text, "  controller  {controller}");
+    if let Some(address) = web_console {
+        let _ = writeln!(text, "  console     http://{address}");
+    }
     let _ = writeln!(text, "  data        {}\n", settings.shown_data_dir());
     text.push_str("Try it in another terminal:\n\n");
     if state.controller_port != 5_679 {

@@ -1,0 +1,40 @@
+//! The web console of the operator, with the tokens and RBAC of a real API server.
+
+use serde_json::Value;
+use synod_tests::running::get_from_console;
+
+use crate::control_plane::{ControlPlane, free_ports};
+
+const PAGE: &str = include_str!("../../docs/console.md");
+const SAMPLE: &str = include_str!("../../config/samples/partitiongroup.yaml");
+
+#[test]
+fn documented_token_shows_groups_but_no_data() {
+    let plane = ControlPlane::start();
+    plane.apply(SAMPLE);
+    let [port] = free_ports();
+    let address = format!("127.0.0.1:{port}");
+    let _operator = plane.start_operator_with("only", &["--console-listen", &address]);
+    let commands = PAGE.lines().filter(|line| line.starts_with("kubectl create "));
+    let outputs: Vec<_> = commands.map(|command| plane.shell(command).unwrap()).collect();
+    let token = outputs.last().unwrap().trim();
+    let get = |route: &str, token: &str| {
+        let (status, body) = get_from_console(&address, &format!("/api/{route}"), token).unwrap_or_default();
+        (status, serde_json::from_str::<Value>(&body).unwrap_or_default())
+    };
+
+    let sample = "namespace=default&group=sample";
+    plane.eventually("the console lists the group", || {
+        get("groups", token).1["groups"][0]["name"] == "sample"
+    });
+    plane.eventually("the group has conditions", || {
+        get(&format!("group?{sample}"), token).1["status"]["conditions"][0].is_object()
+    });
+    let (status, body) = get(&format!("read/counter?{sample}&name=hits"), token);
+    assert!(status == 403 && body.to_string().contains("partitiongroups/data"), "{status} {body}");
+    // Tokens for the API server have another audience.
+    let of_api_server = plane.kubectl(&["create", "token", "console"]);
+    for invalid in ["", of_api_server.trim()] {
+        assert_eq!(get("groups", invalid).0, 401);
+    }
+}
