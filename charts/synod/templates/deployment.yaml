@@ -117,7 +117,7 @@ spec:
         - name: SYNOD_ACCESS
           value: none
         {{- end }}
-        {{- if .Values.atomix2019.enabled }}
+        {{- if (.Values.atomix2019 | default dict).enabled }}
         - name: SYNOD_ATOMIX_2019_CONTROLLER_LISTEN
           value: "[::]:5677"
         {{- end }}
@@ -139,7 +139,7 @@ spec:
         ports:
         - name: controller
           containerPort: 5679
-        {{- if .Values.atomix2019.enabled }}
+        {{- if (.Values.atomix2019 | default dict).enabled }}
         - name: atomix-2019
           containerPort: 5677
         {{- end }}

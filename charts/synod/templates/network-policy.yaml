@@ -21,7 +21,7 @@ spec:
     from:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-  {{- if .Values.atomix2019.enabled }}
+  {{- if (.Values.atomix2019 | default dict).enabled }}
   - ports:
     - port: atomix-2019
     from:

@@ -30,7 +30,7 @@ rules:
 - {apiGroups: [policy], resources: [poddisruptionbudgets], verbs: [delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [delete]}
 {{- end }}
-{{- if $.Values.atomix2019.enabled }}
+{{- if ($.Values.atomix2019 | default dict).enabled }}
 - apiGroups: [synod.dev]
   resources: [partitiongroups]
   verbs: [create, delete]
@@ -85,7 +85,7 @@ subjects:
   name: {{ include "synod.operator" $ }}
   namespace: {{ $.Release.Namespace | quote }}
 {{- end }}
-{{- if .Values.userRoles.install }}
+{{- if dig "userRoles" "install" true .Values.AsMap }}
 {{- range splitList "\n---\n" (.Files.Get "files/user-roles.yaml") }}
 {{- $role := fromYaml . }}
 {{- $labels := merge (include "synod.labels" $ | fromYaml) $role.metadata.labels }}

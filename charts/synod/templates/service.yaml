@@ -17,7 +17,7 @@ spec:
   - name: metrics
     port: 9090
     targetPort: health
-{{- if .Values.atomix2019.enabled }}
+{{- if (.Values.atomix2019 | default dict).enabled }}
 ---
 apiVersion: v1
 kind: Service
