@@ -38,7 +38,8 @@ impl Synod {
              spec: {{partitions: {partitions}, replicas: {replicas}}}\n"
         );
         std::fs::write(&file, group).unwrap();
-        let dev = Dev::ready(&dir.path().join("data"), &[file.to_str().unwrap()]).await;
+        let secrets = format!("--secrets-dir={}/secrets", dir.path().display());
+        let dev = Dev::ready(&dir.path().join("data"), &[file.to_str().unwrap(), &secrets]).await;
         Self { dir, controller: dev.controller_address(), dev }
     }
 

@@ -6,6 +6,7 @@
 
 mod access;
 mod atomix;
+mod backup;
 mod datastore;
 mod helm;
 mod installations;

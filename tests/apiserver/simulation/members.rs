@@ -17,6 +17,10 @@ use synod_proto::admin::v1::{
     SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, StoredReplica,
     TransferLeadershipRequest, TransferLeadershipResponse,
 };
+use synod_proto::admin::v1::{
+    BackupStatus, CreateBackupRequest, CreateBackupResponse, ExportBackupRequest, ExportBackupResponse,
+    PlanRestoreRequest, PlanRestoreResponse, RestoreCut, RestorePlan, RestoreRequest, RestoreResponse,
+};
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};
 use synod_proto::session::v1::{
@@ -71,6 +75,24 @@ struct State {
     primitives: Primitives,
     /// The distinct bootstrap requests for each partition. There must be only one.
     bootstraps: HashMap<Partition, Vec<BootstrapRequest>>,
+    store: BackupStore,
+}
+
+/// What all replicas find in the store of their backups.
+#[derive(Default)]
+pub(crate) struct BackupStore {
+    /// What leaders report.
+    pub(crate) status: Option<BackupStatus>,
+    /// The number of partitions in the backup. 0: there is none.
+    pub(crate) partitions: usize,
+    /// How much of the backup a restore has read.
+    pub(crate) percent: u64,
+    /// Why a restore fails.
+    pub(crate) damage: Option<&'static str>,
+    /// The number of plans that were made. Each has another time.
+    pub(crate) plans: u64,
+    /// The times of the plans that replicas were asked to restore.
+    pub(crate) restored: BTreeSet<u64>,
 }
 
 impl Members {
@@ -153,6 +175,10 @@ impl Members {
 
     pub(crate) fn set_state_bytes(&self, bytes: u64) {
         self.state().state_bytes = bytes;
+    }
+
+    pub(crate) fn with_store<R>(&self, access: impl FnOnce(&mut BackupStore) -> R) -> R {
+        access(&mut self.state().store)
     }
 
     /// The limit of the state of partition 0.
@@ -266,6 +292,7 @@ impl State {
             members: members.collect(),
             limits: membership.limits,
             state_bytes: self.state_bytes,
+            backup: self.store.status.clone().filter(|_| leads),
             ..uninitialized
         }
     }
@@ -405,6 +432,50 @@ impl Admin for Service {
     }
 
     async fn configure(&self, _: Request<ConfigureRequest>) -> Result<Response<ConfigureResponse>, Status> {
+        Err(Status::unimplemented("not implemented by simulated replicas"))
+    }
+
+    async fn plan_restore(
+        &self,
+        it: Request<PlanRestoreRequest>,
+    ) -> Result<Response<PlanRestoreResponse>, Status> {
+        self.0.handle(it, "plan restore", |State { store, .. }, _, _| {
+            if store.partitions == 0 {
+                return Err(Status::not_found("the store is empty"));
+            }
+            store.plans += 1;
+            let (backup_id, cuts) = ("old".to_owned(), vec![RestoreCut::default(); store.partitions]);
+            let plan =
+                RestorePlan { backup_id, cuts, time_ms: store.plans * 1_000, ..RestorePlan::default() };
+            Ok(PlanRestoreResponse { plan: Some(plan) })
+        })
+    }
+
+    async fn restore(&self, request: Request<RestoreRequest>) -> Result<Response<RestoreResponse>, Status> {
+        let read_bytes = self.0.with_store(|store| {
+            store.restored.extend(request.get_ref().plan.as_ref().map(|plan| plan.time_ms));
+            store.damage.map_or(Ok(store.percent), |damage| Err(Status::data_loss(damage)))
+        })?;
+        let is_done = read_bytes == 100;
+        if is_done {
+            self.bootstrap(request.map(|request| request.bootstrap.unwrap_or_default())).await?;
+        }
+        Ok(Response::new(RestoreResponse { is_done, read_bytes, total_bytes: 100 }))
+    }
+
+    async fn create_backup(
+        &self,
+        _: Request<CreateBackupRequest>,
+    ) -> Result<Response<CreateBackupResponse>, Status> {
+        Err(Status::unimplemented("not implemented by simulated replicas"))
+    }
+
+    type ExportBackupStream = futures::stream::Empty<Result<ExportBackupResponse, Status>>;
+
+    async fn export_backup(
+        &self,
+        _: Request<ExportBackupRequest>,
+    ) -> Result<Response<Self::ExportBackupStream>, Status> {
         Err(Status::unimplemented("not implemented by simulated replicas"))
     }
 
