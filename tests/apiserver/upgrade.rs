@@ -69,5 +69,8 @@ fn upgrade_stops_at_its_first_partition_if_that_fails_and_continues_with_a_good_
 
     drop(operator);
     let _operator = start("synod:2");
+    for count in 1..=12 {
+        plane.eventually("one more pod is updated", || pods_with(&plane, "synod:2").len() >= count);
+    }
     plane.eventually("all pods are updated", || all_run("synod:2"));
 }
