@@ -67,10 +67,8 @@ fn move_to(plane: &mut ControlPlane, snapshot: &str, replicas: u64, copy: impl F
         // The API server changes some objects when it starts.
         assert!(found == object || version(found) > version(object), "{object}\nbecame\n{found}");
     }
-    assert_eq!(
-        plane.find("secret/password").as_ref(),
-        before.values().find(|object| object["kind"] == "Secret")
-    );
+    let secret = |objects: &BTreeMap<_, Value>| objects.values().find(|it| it["kind"] == "Secret").cloned();
+    assert_eq!(secret(&after).unwrap(), secret(&before).unwrap());
     assert!(latest(plane) >= last);
     scale(plane, replicas);
     assert!(version(&plane.find("deployment/web").unwrap()) > last);
