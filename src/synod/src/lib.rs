@@ -4,6 +4,7 @@
 //! a load generator (`bench`) and the client commands. This file only dispatches.
 
 mod atomix;
+mod backup;
 mod help;
 mod logging;
 mod node;
@@ -34,7 +35,7 @@ enum Command {
     Dev(synod_dev::Arguments),
     Atomix(atomix::Arguments),
     /// Run a node, the server process that hosts replicas.
-    Node(node::Arguments),
+    Node(Box<node::Arguments>),
     /// Run the Kubernetes operator, which manages groups and primitives.
     #[cfg(feature = "operator")]
     Operator(operator::Arguments),
@@ -67,7 +68,7 @@ pub fn run() -> ExitCode {
         Command::Atomix(arguments) => Ok(commands::run(arguments.run())),
         Command::Bench(arguments) => bench::run(arguments),
         Command::Dev(arguments) => synod_dev::run(arguments),
-        Command::Node(arguments) => node::run(arguments).map(|()| ExitCode::SUCCESS),
+        Command::Node(arguments) => node::run(*arguments).map(|()| ExitCode::SUCCESS),
         #[cfg(feature = "operator")]
         Command::Operator(arguments) => operator::run(arguments).map(|()| ExitCode::SUCCESS),
         #[cfg(not(feature = "operator"))]
