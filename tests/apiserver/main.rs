@@ -4,14 +4,17 @@
 //! So every change in these tests comes from the operator, or from the simulation of the rest of a cluster in
 //! `simulation`.
 //!
-//! Requirements: `etcd`, `kube-apiserver` and `kubectl` in `CLUSTER_BIN`, as `.ci/run apiserver` provides them.
+//! Requirements: the programs of etcd, Helm and Kubernetes in `CLUSTER_BIN`, as `.ci/run apiserver` provides them.
 //! No root.
 
 mod access;
 mod access_page;
 mod atomix;
+mod backup;
 mod certificates;
+mod chart;
 mod conflicts;
+mod console;
 mod control_plane;
 mod controller_tls;
 mod crash;
@@ -20,6 +23,8 @@ mod documented_fixes;
 mod evictions;
 mod installations;
 mod kill_switch;
+mod migration;
+mod object_settings;
 mod operator;
 mod outages;
 mod page;
@@ -37,5 +42,6 @@ mod settings;
 mod simulation;
 mod test_cluster;
 mod unreadable;
+mod upgrade;
 mod volumes;
 mod watches;

@@ -1,5 +1,7 @@
 //! Tests with groups of complete nodes in one process, with real sockets and disks.
 
+mod backlogs;
+mod backup;
 mod budgets;
 mod copies;
 mod discard;
@@ -64,6 +66,8 @@ struct Cluster {
     limits: Option<Limits>,
     /// The issuer of the nodes' certificates, if connections are encrypted.
     ca: Option<CertificateAuthority>,
+    /// Changes the configuration of each node that starts.
+    configure: Box<dyn Fn(&mut Config) + Send + Sync>,
 }
 
 impl Cluster {
@@ -81,7 +85,7 @@ impl Cluster {
     async fn on(address: IpAddr, size: usize, ca: Option<CertificateAuthority>) -> Self {
         let (nodes, ports) = (BTreeMap::new(), BTreeMap::new());
         let dir = tempfile::tempdir().unwrap();
-        let mut cluster = Self { dir, address, nodes, ports, limits: None, ca };
+        let mut cluster = Self { dir, address, nodes, ports, limits: None, ca, configure: Box::new(|_| {}) };
         for number in 0..size {
             cluster.start(number).await;
         }
@@ -119,6 +123,7 @@ impl Cluster {
             ..Config::new(format!("node-{number}"), self.dir.path().join(number.to_string()))
         };
         config.replica.progress_interval = Duration::from_millis(100);
+        (self.configure)(&mut config);
         let node = Node::start(config).await.unwrap();
         self.ports.insert(number, (node.client_address(), node.peer_address()));
         self.nodes.insert(number, node);

@@ -125,6 +125,16 @@ async fn handshake_failures(cluster: &Cluster, number: usize, port: &str) -> u64
 }
 
 #[tokio::test]
+async fn metric_has_the_expiry_of_the_certificate() {
+    let (cluster, now) = (secured_group().await, OffsetDateTime::now_utc().unix_timestamp());
+    let page = http::get(&cluster.nodes[&0], "/metrics").await.body;
+    let line =
+        page.lines().find_map(|line| line.strip_prefix("synod_node_certificate_expiry_timestamp_seconds "));
+    let hours = (line.unwrap().parse::<i64>().unwrap() - now + 1_800) / 3_600;
+    assert_eq!(hours, 24);
+}
+
+#[tokio::test]
 async fn group_replicates_and_serves_over_tls() {
     let mut cluster = secured_group().await;
     let leader = cluster.leader().await;

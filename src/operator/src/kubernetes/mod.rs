@@ -19,17 +19,20 @@ mod backoff;
 mod cache;
 mod certificates;
 mod condition;
+mod console;
 mod controller_tls;
 mod create_or_replace;
 mod difference;
 mod directory;
 mod group;
 mod group_changes;
+mod group_metrics;
 mod health;
 mod installations;
 mod lease;
 mod logins;
 mod metrics;
+mod namespaces;
 mod primitive;
 mod reviews;
 mod settings;
@@ -69,7 +72,7 @@ use self::lease::Candidate;
 use self::metrics::Metrics;
 pub use self::metrics::sample_metrics;
 use self::reviews::ClusterReviews;
-pub use self::settings::{AccessMode, ControllerTls, Settings};
+pub use self::settings::{AccessMode, ClusterSettings, ControllerTls, Options, Settings};
 use self::unreadable::Unreadable;
 use self::work_queue::WorkQueue;
 use synod_controller::service::{Access, ControllerService};
@@ -108,10 +111,26 @@ pub fn run(
     settings: Settings,
     stop: LocalBoxFuture<'_, ()>,
 ) -> LocalBoxFuture<'_, Result<(), OperatorError>> {
-    Box::pin(run_until(settings, stop))
+    run_with(settings, Options::default(), stop)
 }
 
-async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), OperatorError> {
+/// As [`run`], with further options.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(
+    settings: Settings,
+    options: Options,
+    stop: LocalBoxFuture<'_, ()>,
+) -> LocalBoxFuture<'_, Result<(), OperatorError>> {
+    Box::pin(run_until(settings, options, stop))
+}
+
+async fn run_until(
+    settings: Settings,
+    Options { cluster, console_listen }: Options,
+    stop: impl Future<Output = ()>,
+) -> Result<(), OperatorError> {
     let metrics = Arc::new(Metrics::new());
     let client = connect(metrics.clone()).await.map_err(OperatorError::Client)?;
     let controller = listen(settings.controller_listen).await?;
@@ -133,13 +152,15 @@ async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result
         AccessMode::Rbac => Access::reviewed(ClusterReviews::new(&client)),
         AccessMode::None => Access::open(),
     };
+    let console = console::server(console_listen, &directory, &access, &cache.groups).await?;
     let is_active = Arc::new(AtomicBool::new(false));
-    let (tls, certificate) = controller_tls_config(&settings, &client, &readiness, &is_active)?;
+    let (tls, certificate) = controller_tls_config(&settings, &cluster, &client, &readiness, &is_active)?;
     let controller = serve(controller, ControllerService::server(directory.clone(), access), tls);
     let atomix =
         atomix_2019::serve(settings.atomix_2019_controller_listen, client.clone(), directory.clone());
     let reconcilers = Reconcilers {
         settings: &settings,
+        cluster: &cluster,
         client: &client,
         cache: &cache,
         directory: &directory,
@@ -150,6 +171,7 @@ async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result
         cache.ready().await;
         readiness.caches_synced();
         tracing::info!("caches synced");
+        watches.spawn(console);
         let watched = settings.watched_namespace.as_deref();
         let candidate =
             Candidate::new(client.clone(), &settings.lease_namespace, &settings.identity, watched);
@@ -186,6 +208,7 @@ async fn run_until(settings: Settings, stop: impl Future<Output = ()>) -> Result
 /// The TLS configuration of the controller service, `None` for plain text, and the task that renews its certificate.
 fn controller_tls_config(
     settings: &Settings,
+    cluster: &ClusterSettings,
     client: &Client,
     readiness: &Readiness,
     is_active: &Arc<AtomicBool>,
@@ -207,7 +230,8 @@ fn controller_tls_config(
         server_certificate,
         readiness,
         is_active,
-    );
+    )
+    .in_cluster(cluster);
     Ok((Some(config), async move { renewal.run().await }.boxed()))
 }
 
@@ -255,6 +279,7 @@ async fn listen(address: SocketAddr) -> Result<TcpListener, OperatorError> {
 /// The work of the active operator.
 struct Reconcilers<'a> {
     settings: &'a Settings,
+    cluster: &'a ClusterSettings,
     client: &'a Client,
     cache: &'a Arc<Cache>,
     directory: &'a Arc<ClusterDirectory>,
@@ -291,8 +316,10 @@ impl Reconcilers<'_> {
             connections: group::Connections::default(),
             events: group::EventCache::default(),
             verified: self.verified.clone(),
+            restores: synod_controller::backup::Restores::default(),
             recorder: self.recorder(),
             image: self.settings.image.clone(),
+            cluster: self.cluster.clone(),
             operator_namespace: self.settings.lease_namespace.clone(),
         }
     }

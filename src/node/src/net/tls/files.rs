@@ -89,6 +89,16 @@ impl Credentials {
         &self.memberships
     }
 
+    /// When peers stop accepting the certificate, in seconds since 1970. An expired CA next to a newer one does not count.
+    pub(crate) fn expires_at(&self) -> Option<i64> {
+        let ends = |pem: &[u8]| {
+            certificates(pem).unwrap_or_default().into_iter().filter_map(|der| {
+                Some(x509_parser::parse_x509_certificate(&der).ok()?.1.validity().not_after.timestamp())
+            })
+        };
+        ends(&self.contents.certificate).chain(ends(&self.contents.ca).max()).min()
+    }
+
     /// The trusted CA certificates.
     pub(crate) fn anchors(&self) -> &[TrustAnchor<'static>] {
         &self.roots.roots

@@ -1,6 +1,6 @@
 //! A certificate with its private key and trusted CAs, and its validation. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use super::Subject;
 
@@ -102,6 +102,21 @@ impl TlsCredentials {
         }
         Validity::of(&self.certificate)
             .ok_or_else(|| "cannot read the validity period of the certificate".to_owned())
+    }
+
+    /// The DNS names in the certificate. Empty if it cannot be read.
+    pub(super) fn dns_names(&self) -> BTreeSet<String> {
+        let read = || {
+            let der = CertificateDer::from_pem_slice(self.certificate.as_bytes()).ok()?;
+            let (_, parsed) = X509Certificate::from_der(&der).ok()?;
+            let names = &parsed.subject_alternative_name().ok()??.value.general_names;
+            let dns = names.iter().filter_map(|name| match name {
+                GeneralName::DNSName(name) => Some((*name).to_owned()),
+                _ => None,
+            });
+            Some(dns.collect())
+        };
+        read().unwrap_or_default()
     }
 
     /// The certificate and private key in the form that a TLS server needs.

@@ -9,7 +9,7 @@ use super::act::{self, Task};
 use super::build::{self, PartitionSize};
 use super::certificates::Certificates;
 use super::lookup::{has_same_spec, replica_count};
-use super::{Context, GroupError, Scope, owner, restore, retention, volumes};
+use super::{Context, GroupError, Scope, claim_metadata, owner, restore, retention, volumes};
 
 /// The writes of one reconciliation.
 pub(super) struct Writes<'a> {
@@ -50,6 +50,7 @@ impl Writes<'_> {
         let cache = &context.cache;
         let ranges = cache.limit_ranges.state_filter(|it| it.metadata.namespace == group.metadata.namespace);
         let spec = build::with_default_requests(&group.spec, &ranges);
+        let spec = build::with_operator_defaults(spec, &context.image, &context.cluster);
         let sizes: Vec<_> = tasks.iter().map(|task| self.size(task, can_shrink)).collect();
         let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &sizes);
         // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
@@ -71,11 +72,13 @@ impl Writes<'_> {
             is_dry_run,
         };
         let differed = act::apply(&writer, cache, desired).await?;
+        let claims_differed =
+            claim_metadata::apply(&context.client, scope, &spec.storage, tasks, is_dry_run).await?;
         // The plans are based on earlier versions of the StatefulSets than this comparison.
         let is_stale = tasks.iter().filter_map(|task| task.objects.set.as_deref()).any(|set| {
             !cache.sets.get(&ObjectRef::from_obj(set)).is_some_and(|latest| has_same_spec(&latest, set))
         });
-        Ok(differed || is_stale || tasks.iter().any(|task| self.needs_new_set(task)))
+        Ok(differed || claims_differed || is_stale || tasks.iter().any(|task| self.needs_new_set(task)))
     }
 
     /// Whether a StatefulSet creates claims of another size, and a new one would continue with all of its pods and their data.

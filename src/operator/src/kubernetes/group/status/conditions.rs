@@ -180,6 +180,7 @@ impl Report<'_> {
                     | Rollout::TransferLeadership { reason, .. }
                     | Rollout::Wait(reason),
                 ) => (reasons::ROLLING, reason.as_str()),
+                (_, Rollout::Held(reason)) => (reasons::WAITING_FOR_CANARY, reason.as_str()),
                 _ => return None,
             };
             Some((reason, format!("partition {}: {message}", objects.id)))

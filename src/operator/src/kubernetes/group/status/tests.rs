@@ -5,6 +5,7 @@ use kube::api::ObjectMeta;
 use synod_api::manifest::{self, Object};
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
+use super::super::plan::Rollout;
 use super::*;
 use synod_controller::membership::{
     BootstrapConfiguration, Member, Node, Observation, Replica, Role, Running,
