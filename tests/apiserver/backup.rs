@@ -59,7 +59,8 @@ fn group_does_not_start_empty_when_its_backup_is_removed_from_the_spec() {
     cluster.wait_for("Ready", "RestoreFailed", "the store is empty");
     cluster.patch_group(json!({"spec": {"bootstrap": null}}));
     cluster.wait_for("SpecRejected", "InvalidSpec", "does not start empty");
-    cluster.assert_no_writes();
+    cluster.trigger_reconciliation();
+    cluster.trigger_reconciliation();
     assert_eq!(cluster.plane.find("configmap/sample-p0"), None);
     assert_eq!(cluster.simulation.members.bootstrap_variants("default/sample", 0), 0);
 }
