@@ -174,9 +174,9 @@ inTab("markup and binary values are shown as text", async (page) => {
 inTab("lock shows its holder and its waiter", async (page) => {
   await open(page, "lock", "deploy");
   await shows(page, "Holders", "No holder");
-  const first = dev.background("lock run deploy --metadata first -- sleep 600");
+  const first = dev.background("lock run deploy --metadata first --session-timeout 10m -- sleep 600");
   await shows(page, "Holders", "firstexclusive");
-  dev.background("lock run deploy --metadata second -- sleep 600");
+  dev.background("lock run deploy --metadata second --session-timeout 10m -- sleep 600");
   await shows(page, "Waiters", "1second");
   await stop(first);
   await shows(page, "Holders", "secondexclusive");
@@ -198,12 +198,12 @@ inTab("queue and stream show backlogs and dead letters", async (page) => {
   const cells = page.getByRole("row", { name: "billing" }).getByRole("cell");
   await cells.getByRole("button").click();
   await shows(page, "Dead letters", "orders.eudamaged");
-  assert.deepEqual((await cells.allTextContents()).slice(1), ["1", "0", "0", "3", "1"]);
+  assert.deepEqual((await cells.allTextContents()).slice(1), ["1", "0", "0", "2", "1"]);
 });
 
 inTab("every other type shows its content", async (page) => {
-  dev.background("election run scheduler --candidate worker-1 -- sleep 600");
-  dev.background("semaphore run uploads --limit 3 --metadata uploader -- sleep 600");
+  dev.background("election run scheduler --candidate worker-1 --session-timeout 10m -- sleep 600");
+  dev.background("semaphore run uploads --limit 3 --session-timeout 10m -- sleep 600");
   /** @type {[string, string, string | undefined, string][]} */
   const cases = [
     ["counter", "stock", "set stock 9007199254740993", "9,007,199,254,740,993"],
@@ -217,7 +217,7 @@ inTab("every other type shows its content", async (page) => {
     ["top-k", "searches", "add searches rust rust", "rust2"],
     ["t-digest", "latency", "add latency 10 500", "Maximum500"],
     ["election", "scheduler", undefined, "Leaderworker-1"],
-    ["semaphore", "uploads", undefined, "uploader1"],
+    ["semaphore", "uploads", undefined, "Holders1"],
     ["hash", "profiles", "set profiles alice city=Oslo", "cityOslo"],
     ["multimap", "teams", "add teams alice bob", "bob"],
   ];

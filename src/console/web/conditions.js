@@ -32,6 +32,7 @@ const REMEDIES = {
   RestoreFailed: "Check spec.bootstrap.fromBackup, its credentials and its key.",
   SharedNode: "When another Kubernetes node has capacity, delete the pod that the message names.",
   SnapshotsFailed: "Increase spec.storage.size, or free disk space on the volume.",
+  Starting: "The backup continues by itself when each partition has a leader and has uploaded its first base.",
   StatesDiffer:
     "Find out which of the two members has the right data. Save a copy of the other one's volume, and replace it.",
   UploadFailed:
@@ -58,7 +59,7 @@ export function remedies(problems, conditions) {
     return h(
       "section",
       { class: `notice ${health}`, "aria-label": reason },
-      h("h2", {}, reason),
+      h("h2", {}, condition === "BackedUp" && "Backup: ", reason),
       h("p", {}, h("strong", {}, "What to do: "), remedy),
       h("p", { class: "message" }, message),
     );

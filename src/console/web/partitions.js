@@ -10,6 +10,8 @@ import { count, size, words } from "./format.js";
 /** With more partitions, each has a small tile, and only the selected one has details. */
 const DETAILED_MAX = 6;
 
+const BY_NAME = new Intl.Collator("en", { numeric: true });
+
 const MARKS = { leader: "leader", follower: "follower", behind: "behind or not voting", down: "not running" };
 
 /**
@@ -20,6 +22,14 @@ function markOf({ role, ready }) {
   if (role === "Leader") return "leader";
   if (role === "Unknown") return "down";
   return ready ? "follower" : "behind";
+}
+
+/**
+ * @param {Member[]} members
+ * @returns {Member[]} By node, so that a node has the same place in each partition.
+ */
+function sorted(members) {
+  return members.toSorted((a, b) => BY_NAME.compare(a.node, b.node));
 }
 
 /**
@@ -73,7 +83,7 @@ function details(partition, sizes) {
     "div",
     { class: `partition ${health}` },
     h("h3", {}, `Partition ${partition.id}`, badge(health, words(partition.phase))),
-    h("ul", {}, (partition.members ?? []).map(memberRow)),
+    h("ul", {}, sorted(partition.members ?? []).map(memberRow)),
     meter && h("meter", { ...meter, optimum: 0, "aria-label": "State against its limit" }),
     h(
       "p",
@@ -169,6 +179,6 @@ export class Partitions {
         this.#changed();
       },
     };
-    return h("button", attributes, id, h("span", {}, members.map(markOf).map(mark)));
+    return h("button", attributes, id, h("span", {}, sorted(members).map(markOf).map(mark)));
   }
 }

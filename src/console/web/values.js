@@ -74,7 +74,7 @@ function visible(text, kept) {
  */
 export function short(stored) {
   const text = textOf(stored);
-  if (text === "") return h("span", { class: "quiet" }, "empty");
+  if (text === "") return h("em", { class: "quiet" }, "empty");
   if (text !== undefined) {
     const start = text.slice(0, SHORT).replace(/[\ud800-\udbff]$/, "");
     return h("bdi", { class: "stored" }, visible(start, ""), start.length < text.length && "…");
