@@ -30,7 +30,10 @@ fn documented_token_shows_groups_but_no_data() {
     plane.eventually("the group has conditions", || {
         get(&format!("group?{sample}"), token).1["status"]["conditions"][0].is_object()
     });
-    let (status, body) = get(&format!("read/counter?{sample}&name=hits"), token);
+    // The controller service knows the group only when its status has the CA certificate.
+    let read = || get(&format!("read/counter?{sample}&name=hits"), token);
+    plane.eventually("the controller service has the group", || read().0 != 404);
+    let (status, body) = read();
     assert!(status == 403 && body.to_string().contains("partitiongroups/data"), "{status} {body}");
     // Tokens for the API server have another audience.
     let of_api_server = plane.kubectl(&["create", "token", "console"]);

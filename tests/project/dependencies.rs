@@ -12,26 +12,43 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 23] = [
+const ALLOWED: [(&str, &[&str]); 27] = [
     ("types", &[]),
     ("signals", &[]),
     ("api", &["types"]),
     ("proto", &["types"]),
     ("grants", &["types", "proto"]),
     ("transactions", &["types", "proto"]),
+    ("etcd-file", &["proto"]),
     ("protocol", &["types"]),
     // Its tests depend on the crate itself, to enable a feature.
     ("paxos", &["types", "paxos"]),
     ("storage", &["types"]),
     ("primitives", &["types", "proto", "storage"]),
     ("replica", &["types", "proto", "transactions", "protocol", "storage", "primitives"]),
-    ("node", &["types", "proto", "grants", "transactions", "protocol", "storage", "primitives", "replica"]),
-    ("gateways", &["types", "proto", "node", "client"]),
+    ("backup", &["types", "proto", "protocol", "storage", "primitives", "replica"]),
+    (
+        "node",
+        &[
+            "backup",
+            "types",
+            "proto",
+            "grants",
+            "transactions",
+            "protocol",
+            "storage",
+            "primitives",
+            "replica",
+        ],
+    ),
+    ("gateways", &["types", "proto", "etcd-file", "node", "client"]),
     ("client", &["types", "proto", "transactions", "node?"]),
-    ("controller", &["api", "types", "proto", "grants"]),
-    ("operator", &["api", "types", "proto", "grants", "controller"]),
-    ("dev", &["api", "types", "proto", "storage", "node", "controller", "signals"]),
-    ("commands", &["api", "types", "proto", "client", "signals"]),
+    ("controller", &["api", "backup", "types", "proto", "grants"]),
+    ("console", &["api", "types", "proto", "controller"]),
+    ("operator", &["api", "types", "proto", "grants", "controller", "console"]),
+    ("dev", &["api", "backup", "types", "proto", "storage", "node", "controller", "console", "signals"]),
+    ("machines", &["api", "types", "proto", "controller"]),
+    ("commands", &["api", "backup", "types", "proto", "etcd-file", "client", "machines", "signals"]),
     (
         "testkit",
         &[
@@ -51,8 +68,8 @@ const ALLOWED: [(&str, &[&str]); 23] = [
     (
         "synod",
         &[
-            "api", "types", "protocol", "replica", "node", "gateways", "client", "operator", "dev",
-            "commands", "signals",
+            "api", "backup", "types", "protocol", "replica", "node", "gateways", "client", "operator", "dev",
+            "commands", "machines", "signals",
         ],
     ),
     ("cli", &[]),
@@ -63,6 +80,7 @@ const ALLOWED: [(&str, &[&str]); 23] = [
             "types",
             "api",
             "proto",
+            "etcd-file",
             "grants",
             "protocol",
             "storage",
