@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use rustix::process::{Signal, kill_process};
 use synod_proto::etcd::etcdserverpb::{PutRequest, WatchRequest};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::http::get;
 use crate::server::{Synod, TIMEOUT};
@@ -80,9 +80,9 @@ async fn metrics_of_the_published_alerts_follow_calls_and_failures() {
     until(port, "etcd_server_has_leader", |sum| sum == 0.0).await;
     let writes = async {
         loop {
-            let mut request = tonic::Request::new(put.clone());
-            request.set_timeout(Duration::from_millis(100));
-            clients.kv.put(request).await.unwrap_err();
+            // The client gives up first.
+            let written = timeout(Duration::from_millis(100), clients.kv.put(put.clone())).await;
+            assert!(!written.is_ok_and(|response| response.is_ok()));
         }
     };
     tokio::select! {

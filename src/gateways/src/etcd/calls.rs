@@ -99,11 +99,9 @@ impl Calls {
         self.handled.get_or_create(&labels).clone()
     }
 
-    /// Counts a write that has failed, unless the keyspace has rejected it.
-    pub(super) fn write_failed(&self, error: &Error) {
-        if matches!(error.code(), ErrorCode::Timeout | ErrorCode::NotLeader | ErrorCode::Unavailable) {
-            self.failed_writes.inc();
-        }
+    /// Starts a write. It counts as failed unless the keyspace answers it, so also if its client gives up.
+    pub(super) const fn start_write(&self) -> Unanswered<'_> {
+        Unanswered(Some(&self.failed_writes))
     }
 
     pub(super) fn register(&self, registry: &mut Registry) {
@@ -121,6 +119,26 @@ impl Calls {
             ("etcd_server_proposals_failed", "Writes that timed out or found no leader", &self.failed_writes),
         ] {
             registry.register(name, help, counter.clone());
+        }
+    }
+}
+
+/// A write in progress, with the counter of failures.
+pub(super) struct Unanswered<'a>(Option<&'a Counter>);
+
+impl Unanswered<'_> {
+    pub(super) fn end(mut self, error: Option<&Error>) {
+        let code = error.map(Error::code);
+        if !matches!(code, Some(ErrorCode::Timeout | ErrorCode::NotLeader | ErrorCode::Unavailable)) {
+            self.0.take();
+        }
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(counter) = self.0 {
+            counter.inc();
         }
     }
 }

@@ -44,11 +44,6 @@ pub(super) fn unsupported(why: &str) -> Status {
     Status::unimplemented(format!("not supported by Synod: {why}"))
 }
 
-/// Whether the message of an error says that a request exceeds `requestBytes`.
-pub(super) fn is_too_large(message: &str) -> bool {
-    message.starts_with("request too large")
-}
-
 /// Converts an error of the keyspace or of the partition.
 pub(super) fn status(error: Error) -> Status {
     let message = error.message();
@@ -71,7 +66,9 @@ pub(super) fn status(error: Error) -> Status {
         ErrorCode::Forbidden => etcd(Code::PermissionDenied, "permission denied"),
         ErrorCode::Unauthenticated => etcd(Code::Unauthenticated, "invalid auth token"),
         ErrorCode::Cancelled => Status::cancelled(message),
-        ErrorCode::Invalid if is_too_large(message) => etcd(Code::InvalidArgument, "request is too large"),
+        ErrorCode::Invalid if message.starts_with("request too large") => {
+            etcd(Code::InvalidArgument, "request is too large")
+        }
         ErrorCode::Invalid => Status::invalid_argument(message),
         ErrorCode::Corrupt => etcd(Code::DataLoss, "corrupt cluster"),
         _ => Status::unknown(message),

@@ -18,7 +18,7 @@ use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
 use tonic::{Code, Request, Status};
 
 use super::calls::Calls;
-use super::errors::{etcd, is_too_large, status};
+use super::errors::{etcd, status};
 use super::feed::Feed;
 use super::identity::{self, Credentials, TokenKey};
 use super::snapshot::Snapshots;
@@ -212,11 +212,10 @@ impl Session {
         match operation {
             Operation::Write(mut write) => {
                 identity::add_to_write(&mut write, client)?;
-                self.keyspace
-                    .write(write)
-                    .await
-                    .inspect(remember)
-                    .inspect_err(|error| self.calls.write_failed(error))
+                let unanswered = self.calls.start_write();
+                let written = self.keyspace.write(write).await;
+                unanswered.end(written.as_ref().err());
+                written.inspect(remember)
             }
             Operation::Read(mut read) => {
                 identity::add_to_read(&mut read, client)?;
@@ -276,25 +275,27 @@ impl Session {
 
     pub(super) async fn transact(&self, transaction: TxnRequest) -> Result<TxnResponse, Status> {
         let (bytes, transaction) = (transaction.encoded_len() as u64, Some(transaction));
+        if bytes > TRANSPORT_EXTRA_BYTES {
+            Box::pin(self.check_size(bytes)).await?;
+        }
         let transact =
             command::Operation::KeyspaceTransact(TransactRequest { transaction, ..Default::default() });
-        match self.send(Operation::Write(transact)).await {
-            Ok((TransactResponse { revision, succeeded, responses }, _)) => {
-                Ok(TxnResponse { header: self.header(revision), succeeded, responses })
-            }
-            Err(error) if is_too_large(error.message()) => Err(Box::pin(self.too_large(bytes, error)).await),
-            Err(error) => Err(status(error)),
-        }
+        let TransactResponse { revision, succeeded, responses } = self.write(transact).await?;
+        Ok(TxnResponse { header: self.header(revision), succeeded, responses })
     }
 
-    /// The error of etcd for a request above the limit of the partition.
-    async fn too_large(&self, bytes: u64, error: Error) -> Status {
-        match self.keyspace.progress().await.map(|it| it.request_bytes_max + TRANSPORT_EXTRA_BYTES) {
-            Ok(max) if bytes > max => Status::resource_exhausted(format!(
-                "grpc: received message larger than max ({bytes} vs. {max})"
-            )),
-            _ => status(error),
+    /// Rejects a request above the limit of the partition, before it delays others on its way to the leader.
+    async fn check_size(&self, bytes: u64) -> Result<(), Status> {
+        let Ok(progress) = self.keyspace.progress().await else { return Ok(()) };
+        let max = progress.request_bytes_max + TRANSPORT_EXTRA_BYTES;
+        if bytes > max {
+            let message = format!("grpc: received message larger than max ({bytes} vs. {max})");
+            return Err(Status::resource_exhausted(message));
         }
+        if bytes > progress.request_bytes_max {
+            return Err(etcd(Code::InvalidArgument, "request is too large"));
+        }
+        Ok(())
     }
 
     /// Executes a single operation.
