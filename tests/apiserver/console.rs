@@ -34,7 +34,7 @@ fn documented_token_shows_groups_but_no_data() {
     let read = || get(&format!("read/counter?{sample}&name=hits"), token);
     plane.eventually("the controller service has the group", || read().0 != 404);
     let (status, body) = read();
-    assert!(status == 403 && body.to_string().contains("partitiongroups/data"), "{status} {body}");
+    assert!(status == 403 && body.to_string().contains("partitiongroups.synod.dev/data"), "{status} {body}");
     // Tokens for the API server have another audience.
     let of_api_server = plane.kubectl(&["create", "token", "console"]);
     for invalid in ["", of_api_server.trim()] {
