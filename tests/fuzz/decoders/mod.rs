@@ -1,6 +1,7 @@
 //! The fuzzed decoders. Each returns whether its input was valid. It panics only if a guarantee is violated.
 
 pub mod batch;
+pub mod etcd_snapshot;
 pub mod frame;
 pub mod identity;
 pub mod log;
@@ -19,7 +20,7 @@ pub struct Decoder {
 }
 
 /// All decoders.
-pub const ALL: [Decoder; 7] = [
+pub const ALL: [Decoder; 8] = [
     Decoder { name: "batch", run: batch::run, seeds: batch::seeds },
     Decoder { name: "frame", run: frame::run, seeds: frame::seeds },
     Decoder { name: "identity", run: identity::run, seeds: identity::seeds },
@@ -27,4 +28,5 @@ pub const ALL: [Decoder; 7] = [
     Decoder { name: "manifest", run: manifest::run, seeds: manifest::seeds },
     Decoder { name: "message", run: message::run, seeds: message::seeds },
     Decoder { name: "snapshot", run: snapshot::run, seeds: snapshot::seeds },
+    Decoder { name: "etcd_snapshot", run: etcd_snapshot::run, seeds: etcd_snapshot::seeds },
 ];

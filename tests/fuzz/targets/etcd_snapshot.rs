@@ -1,0 +1,9 @@
+//! See decoders/etcd_snapshot.rs.
+#![no_main]
+
+#[path = "../decoders/mod.rs"]
+mod decoders;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    decoders::etcd_snapshot::run(bytes);
+});
