@@ -113,8 +113,10 @@ impl Etcd {
         let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let (port, peer_port) = (free(), free());
         let url = |port| format!("http://127.0.0.1:{port}");
+        // etcd 3.4 restores only into a directory that does not exist.
+        let data_dir = dir.path().join("data");
         if let Some(snapshot) = snapshot {
-            let (peer, data) = (url(peer_port), dir.path().to_str().unwrap());
+            let (peer, data) = (url(peer_port), data_dir.to_str().unwrap());
             let cluster = format!("default={peer}");
             let restore = [
                 "restore",
@@ -135,7 +137,7 @@ impl Etcd {
         }
         let process = Command::new(program)
             .arg("--data-dir")
-            .arg(dir.path())
+            .arg(&data_dir)
             .args(["--listen-client-urls", &url(port), "--advertise-client-urls", &url(port)])
             .args(["--listen-peer-urls", &url(peer_port), "--initial-advertise-peer-urls", &url(peer_port)])
             .args(["--initial-cluster", &format!("default={}", url(peer_port)), "--log-level", "error"])
