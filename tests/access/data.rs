@@ -10,7 +10,9 @@ use synod_node::Node;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest, RaiseFeatureLevelRequest};
+use synod_proto::admin::v1::{
+    BootstrapRequest, ExportBackupRequest, PrepareRequest, RaiseFeatureLevelRequest,
+};
 use synod_proto::map::v1::PutRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::PrimitiveReference;
@@ -242,6 +244,30 @@ async fn every_rpc_for_data_requires_a_grant_with_its_permission() {
             let denied = call(&channel, &path, rule, Some(signed)).await.unwrap_err();
             assert_eq!(outcome(&denied), Outcome::Denied, "{path} with a grant {what}");
         }
+    }
+}
+
+#[tokio::test]
+async fn export_requires_an_administrator_who_can_read_all_data() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
+    let node = start(dir.path(), &ca).await;
+    let one = ApplicationGrant { application: "default".into(), level: AccessLevel::Administer.number() };
+    let reader = grant(Some(AccessLevel::Read));
+    let administrator = Some("synod://default/sample/admin");
+    for (certificate, signed, expected) in [
+        (administrator, Some(sign(&ca, &reader)), Outcome::Accepted),
+        (administrator, None, Outcome::Denied),
+        (administrator, Some(sign(&ca, &Grant { applications: vec![one], ..grant(None) })), Outcome::Denied),
+        (administrator, Some(sign_as(&ca, "synod://default/sample/admin", &reader)), Outcome::Denied),
+        (Some("synod://default/sample/0"), Some(sign(&ca, &reader)), Outcome::Denied),
+    ] {
+        let request =
+            with_grant(ExportBackupRequest { group: GROUP.into(), partition: 0 }, signed.as_deref());
+        let called = match connect(&ca, node.admin_address(), certificate).await {
+            Some(channel) => AdminClient::new(channel).export_backup(request).await.map(drop),
+            None => Err(tonic::Status::unauthenticated("the handshake has failed")),
+        };
+        assert_eq!(called.as_ref().map_or_else(outcome, |()| Outcome::Accepted), expected, "{called:?}");
     }
 }
 

@@ -189,6 +189,8 @@ async fn call(channel: Option<&Channel>, path: &str, token: Option<&str>) -> Out
     let Some(channel) = channel else { return Outcome::Denied };
     // In most requests, the first field is the group or the namespace.
     let first = match path.rsplit_once('/').unwrap() {
+        // An encoded `BootstrapRequest`.
+        ("/synod.admin.v1.Admin", "Restore") => "\n\x0edefault/sample",
         ("/synod.admin.v1.Admin", _) => "default/sample",
         (_, "CreateGroup") => GROUP,
         (_, "CreatePrimitive") => PRIMITIVE,
@@ -282,7 +284,7 @@ const fn port_of(rule: Rule) -> Option<Port> {
     match rule {
         Rule::Everyone | Rule::Users | Rule::Data(_) => Some(Port::Clients),
         Rule::Replicas => Some(Port::Replicas),
-        Rule::Administrators => Some(Port::Administrators),
+        Rule::Administrators | Rule::AdministratorsWhoRead => Some(Port::Administrators),
         Rule::Rbac => None,
     }
 }
@@ -315,6 +317,7 @@ async fn each_port_of_a_node_serves_only_its_callers() {
                     (_, true) if caller == other_partition && path == FOR_OTHER_PARTITIONS => {
                         Outcome::Accepted
                     }
+                    (_, true) if rule == Rule::AdministratorsWhoRead && caller != operator => Outcome::Denied,
                     (false, _) => Outcome::Denied,
                     (true, true) => Outcome::Accepted,
                     (true, false) => Outcome::Missing,

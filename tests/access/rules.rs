@@ -22,6 +22,8 @@ pub(crate) enum Rule {
     Replicas,
     /// Administrators of the group, and the operator.
     Administrators,
+    /// Administrators who can also read the data of all applications, and the operator.
+    AdministratorsWhoRead,
     /// Users with a permission in RBAC.
     Rbac,
 }
@@ -49,11 +51,11 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
             "Configure",
             "Snapshot",
             "CreateBackup",
-            "ExportBackup",
             "PlanRestore",
             "Restore",
         ],
     ),
+    ("synod.admin.v1.Admin", Rule::AdministratorsWhoRead, &["ExportBackup"]),
     ("synod.peer.v1.Peer", Rule::Replicas, &["Stream", "InstallSnapshot"]),
     (
         "synod.controller.v1.Controller",
