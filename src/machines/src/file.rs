@@ -240,7 +240,9 @@ fn spec(fields: &Mapping, name: &str, replicas: usize) -> Result<PartitionGroupS
     ]);
     let text = serde_yaml::to_string(&group).map_err(|error| Problem::new("", error.to_string()))?;
     let renamed = |text: &str| PATHS.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
-    let in_file = |it: &Problem| Problem::new(renamed(&it.path), renamed(&it.message));
+    // The rules for the whole object are about its name.
+    let path = |it: &Problem| if it.path.is_empty() { "group".to_owned() } else { renamed(&it.path) };
+    let in_file = |it: &Problem| Problem::new(path(it), renamed(&it.message));
     let mut read = manifest::read("", text.as_bytes()).map_err(|error| {
         error.problems().first().map_or_else(|| Problem::new("", error.to_string()), in_file)
     })?;
