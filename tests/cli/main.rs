@@ -2,12 +2,14 @@
 
 mod atomix;
 mod atomix_failures;
+mod backup;
 mod bench;
 mod bulk;
 mod inspection;
 mod invalid_input;
 mod jobs;
 mod kinds;
+mod machines;
 mod manifests;
 mod messaging;
 mod primitives;

@@ -1,4 +1,4 @@
-//! The client commands of the binary `synod`, and its load generator. They depend on no server crate.
+//! The client commands of the binary `synod`, and its load generator. They do not depend on the node.
 
 pub mod bench;
 pub mod commands;

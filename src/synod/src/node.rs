@@ -1,5 +1,7 @@
 //! `synod node`: runs a node until SIGTERM or SIGINT.
 
+mod group_file;
+
 use std::io::Read as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,6 +26,9 @@ pub(crate) struct Arguments {
     /// Directory for all data of this node.
     #[arg(long, value_name = "DIR", env = "SYNOD_DATA_DIR")]
     data_dir: PathBuf,
+
+    #[command(flatten)]
+    group_file: group_file::Options,
 
     /// Directory that contains the data directory and those of earlier groups. The node reports their replicas to the
     /// operator.
@@ -61,6 +66,21 @@ pub(crate) struct Arguments {
     /// Time for which etcd clients can read and watch past revisions, in hours. 0 keeps them until a client compacts them.
     #[arg(long, value_name = "HOURS", env = "SYNOD_ETCD_HISTORY_HOURS", default_value_t = 24)]
     etcd_history_hours: u32,
+
+    /// Interval between the progress notifications of an etcd watch without events, 100 to 86400000 ms.
+    #[arg(long, value_name = "MS", env = "SYNOD_ETCD_PROGRESS_INTERVAL_MS", default_value_t = 600_000, value_parser = clap::value_parser!(u64).range(100..=86_400_000))]
+    etcd_progress_interval_ms: u64,
+
+    /// Origins of the web pages that can use the port for etcd clients, as SCHEME://HOST:PORT. * allows all, and "" none.
+    #[arg(
+        long,
+        value_name = "ORIGIN",
+        env = "SYNOD_ETCD_ALLOWED_ORIGINS",
+        value_delimiter = ',',
+        value_parser = origin,
+        default_value = "*"
+    )]
+    etcd_allowed_origins: Vec<String>,
 
     /// Partitions and their listen addresses for Atomix clients of 2019 [default: disabled].
     ///
@@ -138,6 +158,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "BYTES", env = "SYNOD_LOG_TAIL_BYTES", value_parser = synod_commands::size::<u64>(0..=1 << 30))]
     log_tail_bytes: Option<u64>,
 
+    #[command(flatten)]
+    backup: crate::backup::Arguments,
+
     /// Exit as soon as standard input is closed, which means that the parent process has ended.
     #[arg(long)]
     exit_with_parent: bool,
@@ -165,6 +188,16 @@ enum Protocol {
     Paxos,
 }
 
+impl From<Protocol> for ProtocolKind {
+    fn from(protocol: Protocol) -> Self {
+        match protocol {
+            Protocol::Raft => Self::Raft,
+            Protocol::Log => Self::Log,
+            Protocol::Paxos => Self::Paxos,
+        }
+    }
+}
+
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Reads {
     /// By its clock, without a round trip; a pause of its virtual machine can cause stale reads
@@ -184,6 +217,16 @@ enum Audit {
     Writes,
     /// Writes and reads
     All,
+}
+
+impl From<Audit> for AuditLevel {
+    fn from(audit: Audit) -> Self {
+        match audit {
+            Audit::None => Self::None,
+            Audit::Writes => Self::Writes,
+            Audit::All => Self::All,
+        }
+    }
 }
 
 /// Length of the leader lease, in heartbeats, up to the maximum of the protocol. Must be shorter than an election
@@ -217,6 +260,15 @@ impl Arguments {
     }
 }
 
+/// Checks the origin of a web page. Browsers send none with a path, so it would never match.
+fn origin(text: &str) -> Result<String, &'static str> {
+    let host = text.split_once("://").map(|(_, host)| host);
+    if matches!(text, "" | "*") || host.is_some_and(|host| !host.is_empty() && !host.contains(['/', ' '])) {
+        return Ok(text.to_owned());
+    }
+    Err("expected * or a scheme and a host without a path, such as https://shop.example:8443")
+}
+
 /// Parses PARTITION=ADDRESS.
 fn partition_address(text: &str) -> Result<(u32, SocketAddr), String> {
     let (partition, address) =
@@ -239,10 +291,11 @@ fn exit_with_parent() -> anyhow::Result<()> {
 }
 
 /// Runs a node until SIGTERM or SIGINT, then transfers its leaderships and stops.
-pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
+pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
     if arguments.exit_with_parent {
         exit_with_parent()?;
     }
+    let declared = arguments.read_group_file()?;
     let raft = arguments.raft()?;
     let config = Config::new(arguments.name, arguments.data_dir);
     let replica = replica::Options {
@@ -254,11 +307,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
         ..config.replica
     };
     let config = Config {
-        protocol: match arguments.protocol {
-            Protocol::Raft => ProtocolKind::Raft,
-            Protocol::Log => ProtocolKind::Log,
-            Protocol::Paxos => ProtocolKind::Paxos,
-        },
+        protocol: arguments.protocol.into(),
         raft,
         replica,
         volume_dir: arguments.volume_dir,
@@ -274,12 +323,10 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
             Access::Restricted => ClientAccess::Restricted,
             Access::Open => ClientAccess::Open,
         },
-        audit: match arguments.audit {
-            Audit::None => AuditLevel::None,
-            Audit::Writes => AuditLevel::Writes,
-            Audit::All => AuditLevel::All,
-        },
+        audit: arguments.audit.into(),
         wal_segment_bytes: arguments.wal_segment_bytes,
+        backup: arguments.backup.settings()?,
+        restore_from: arguments.backup.source()?,
         ..config
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -288,6 +335,12 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
             SignalReceiver::new(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
         let mut interrupt = SignalReceiver::new(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
         let mut node = Node::start(config).await?;
+        if let Some(declared) = declared
+            && !declared.wait_for_data(&node, [&mut terminate, &mut interrupt]).await?
+        {
+            node.stop().await;
+            return Ok(());
+        }
         if let Some(address) = arguments.etcd_listen {
             let history = Duration::from_secs(3_600 * u64::from(arguments.etcd_history_hours));
             let options = etcd::Options {
@@ -295,11 +348,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 port: address.port(),
                 history: Some(history).filter(|history| !history.is_zero()),
             };
-            let routes = |primitives| etcd::routes(primitives, options);
-            match &arguments.etcd_tls_dir {
-                Some(dir) => node.add_tls_gateway(address, "etcd", dir, routes).await?,
-                None => node.add_gateway(address, "etcd", routes).await?,
-            };
+            let mut settings = etcd::Settings::default();
+            settings.tls_dir = arguments.etcd_tls_dir;
+            settings.progress_interval = Duration::from_millis(arguments.etcd_progress_interval_ms);
+            settings.allowed_origins = arguments.etcd_allowed_origins;
+            etcd::serve(&mut node, address, options, settings).await?;
         }
         for (partition, address) in arguments.atomix_2019_listen {
             let routes = |primitives| atomix_2019::routes(primitives, partition);

@@ -3,6 +3,7 @@
 //! Each noun has its own module. The commands use only the public API of the client crate, so that every program can do
 //! the same.
 
+mod backup;
 mod bloom;
 mod bulk;
 mod caches;
@@ -22,6 +23,7 @@ mod indexed_map;
 mod keyspace;
 mod list;
 mod lock;
+mod machines;
 mod map;
 mod member;
 mod messages;
@@ -81,6 +83,7 @@ macro_rules! commands {
             Group(group::Arguments),
             Primitive(primitive::Arguments),
             Member(member::Arguments),
+            Backup(backup::Arguments),
             Import(import::Arguments),
             Validate(validate::Arguments),
             Completion(completion::Arguments),
@@ -96,6 +99,7 @@ macro_rules! commands {
                     Self::Group(arguments) => arguments.run().await,
                     Self::Primitive(arguments) => arguments.run().await,
                     Self::Member(arguments) => arguments.run().await,
+                    Self::Backup(arguments) => arguments.run().await,
                     Self::Import(arguments) => arguments.run().await,
                     Self::Validate(arguments) => arguments.run(),
                     Self::Completion(arguments) => arguments.run(program()),
