@@ -155,6 +155,7 @@ pub(super) fn add_to_read(read: &mut Read, identity: Identity) -> Result<(), Err
         Read::KeyspaceGetUser(request) => &mut request.identity,
         Read::KeyspaceGetRole(request) => &mut request.identity,
         Read::KeyspaceListUsers(request) => &mut request.identity,
+        Read::KeyspaceExport(request) => &mut request.identity,
         _ => return Err(unchecked()),
     };
     *place = Some(identity);
