@@ -172,16 +172,20 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
 
     machines.kill("c").await;
     machines.fails("member replace c --timeout 1s", 5, "node c does not respond").await;
-    machines.write("outdated.yaml", "abc", "partitions: 2");
-    machines.write("group.yaml", "abd", "partitions: 2\nlimits: {waiters: 7}");
+    let current = "partitions: 2\nlimits: {waiters: 7}";
+    machines.write("group.yaml", "abd", current);
     machines.ok("group certificates").await;
     machines.start("d").await;
     machines.fails("group apply", 4, "lacks the member on node c").await;
     machines.ok("member replace c").await;
     assert_eq!(machines.members().await, ["abd"; 2]);
+
+    // The lost machine returns with its outdated file.
+    machines.write("group.yaml", "abc", "partitions: 2");
     machines.start("c").await;
-    machines.fails("member replace c --config outdated.yaml", 4, "lacks the member on node d").await;
+    machines.fails("member replace c", 4, "lacks the member on node d").await;
     machines.kill("c").await;
+    machines.write("group.yaml", "abd", current);
 
     // Only the two new members remain.
     machines.kill("b").await;
