@@ -202,7 +202,10 @@ impl Reconciler<'_> {
         spec.node_name = selected.or(Some(format!("worker-{ordinal}")));
         let claim = format!("data-{}", self.name(ordinal));
         let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": claim}});
-        spec.volumes = Some(vec![serde_json::from_value(claim).unwrap()]);
+        // Simulated replicas have no TLS: without its volume, the API server rejects their pod.
+        let volumes = spec.volumes.get_or_insert_default();
+        volumes.retain(|volume| volume.name.starts_with("backup-"));
+        volumes.push(serde_json::from_value(claim).unwrap());
         Pod { metadata, spec: Some(spec), status: None }
     }
 
