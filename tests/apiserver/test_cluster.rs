@@ -51,7 +51,8 @@ impl TestCluster {
 
     /// Creates the group with these further fields of the spec.
     pub(crate) fn create_group_with(&self, mut spec: Value) {
-        (spec["partitions"], spec["security"]) = (json!(1), json!({"tls": {"type": "PlainText"}}));
+        spec["partitions"] = json!(spec["partitions"].as_u64().unwrap_or(1));
+        spec["security"] = json!({"tls": {"type": "PlainText"}});
         let group = json!({
             "apiVersion": synod_api::API_VERSION,
             "kind": "PartitionGroup",
