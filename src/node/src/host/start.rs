@@ -97,7 +97,7 @@ impl Host {
     }
 
     /// Whether the disk has enough free space and inodes for a replica to run, and this many more bytes. True if that is unknown.
-    pub(super) fn has_space_beyond(&self, bytes: u64) -> bool {
+    pub(crate) fn has_space_beyond(&self, bytes: u64) -> bool {
         let bytes = bytes + SEGMENTS_FREE * self.config.wal_segment_bytes;
         statvfs(&self.config.data_dir).map_or(true, |disk| {
             // Some file systems report no number of inodes.
