@@ -436,7 +436,9 @@ impl Writer {
         let before = lock(&self.shared.status).of_leader.replace(status);
         let (backup, partition) = (&self.folder.id, self.folder.partition);
         match (before.is_some_and(|before| !before.problem.is_empty()), problem) {
-            (false, Some(error)) => tracing::warn!(backup, partition, %error, "backup fails"),
+            (false, Some(error)) if !self.is_export => {
+                tracing::warn!(backup, partition, %error, "backup fails");
+            }
             (true, None) => tracing::info!(backup, partition, "backup works again"),
             _ => {}
         }
