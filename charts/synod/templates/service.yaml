@@ -2,7 +2,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: synod-controller
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
     app.kubernetes.io/component: operator
@@ -17,13 +17,13 @@ spec:
   - name: metrics
     port: 9090
     targetPort: health
-{{- if .Values.atomix2019.enabled }}
+{{- if (.Values.atomix2019 | default dict).enabled }}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: atomix-controller
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "synod.labels" . | nindent 4 }}
 spec:

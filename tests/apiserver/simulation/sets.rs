@@ -1,4 +1,5 @@
-//! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately.
+//! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately,
+//! except that an image with the tag `broken` never starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,6 +118,10 @@ impl Reconciler<'_> {
         if pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running") {
             return Ok(true);
         }
+        let images = pod.spec.iter().flat_map(|spec| &spec.containers).filter_map(|it| it.image.as_ref());
+        if images.into_iter().any(|image| image.ends_with(":broken")) {
+            return Ok(false);
+        }
         let address = self.context.members.start(&node).to_string();
         let status = json!({
             "phase": "Running",
@@ -197,7 +202,10 @@ impl Reconciler<'_> {
         spec.node_name = selected.or(Some(format!("worker-{ordinal}")));
         let claim = format!("data-{}", self.name(ordinal));
         let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": claim}});
-        spec.volumes = Some(vec![serde_json::from_value(claim).unwrap()]);
+        // Simulated replicas have no TLS: without its volume, the API server rejects their pod.
+        let volumes = spec.volumes.get_or_insert_default();
+        volumes.retain(|volume| volume.name.starts_with("backup-"));
+        volumes.push(serde_json::from_value(claim).unwrap());
         Pod { metadata, spec: Some(spec), status: None }
     }
 

@@ -66,6 +66,9 @@ pub(super) fn status(error: Error) -> Status {
         ErrorCode::Forbidden => etcd(Code::PermissionDenied, "permission denied"),
         ErrorCode::Unauthenticated => etcd(Code::Unauthenticated, "invalid auth token"),
         ErrorCode::Cancelled => Status::cancelled(message),
+        ErrorCode::Invalid if message.starts_with("request too large") => {
+            etcd(Code::InvalidArgument, "request is too large")
+        }
         ErrorCode::Invalid => Status::invalid_argument(message),
         ErrorCode::Corrupt => etcd(Code::DataLoss, "corrupt cluster"),
         _ => Status::unknown(message),
