@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-        - format scripts dependencies package clippy minimal rustdoc compat
+        - format scripts dependencies package clippy minimal rustdoc compat console
         - tests sdk
         - apiserver e2e
     steps:
