@@ -254,7 +254,10 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
         let busy = tokio::task::spawn_blocking(move || released.recv());
         let dir = tempfile::tempdir().unwrap();
         let any = SocketAddr::from((unique_address(), 0));
-        let metrics = std::net::TcpListener::bind(any).unwrap().local_addr().unwrap();
+        // Keeps the port from others. The node can still bind it, because this socket does not listen.
+        let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+        reserved.set_reuseaddr(true).and_then(|()| reserved.bind(any)).unwrap();
+        let metrics = reserved.local_addr().unwrap();
         let config = Config {
             client_listen: any,
             peer_listen: any,
@@ -265,6 +268,7 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
         let starting = tokio::spawn(Node::start(config));
         let begin = Instant::now();
         while TcpStream::connect(metrics).await.is_err() {
+            assert!(!starting.is_finished(), "{:?}", starting.await.unwrap().err());
             assert!(begin.elapsed() < TIMEOUT);
             sleep(Duration::from_millis(10)).await;
         }
