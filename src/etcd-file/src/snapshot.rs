@@ -116,7 +116,7 @@ impl Snapshot {
         Ok(self.other_items()?.chain(self.versions()?.map(|version| version.map(Item::Version))))
     }
 
-    /// Reads the whole file. `progress` gets the number of items that were passed, up to about [`Snapshot::versions`].
+    /// Reads the whole file. `progress` gets the number of items that were passed, up to about the number of versions.
     ///
     /// # Errors
     /// If the file is damaged.
