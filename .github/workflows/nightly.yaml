@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [advisories, quick, crates, old_client, upgrade, monitoring, browser, s3, machines, properties, mutants, soak, fuzz]
+        stage: [advisories, quick, crates, old_client, upgrade, scale, monitoring, browser, s3, machines, properties, mutants, soak, fuzz]
     steps:
     - uses: actions/checkout@v4
       with:

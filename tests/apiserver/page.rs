@@ -47,9 +47,12 @@ fn page_shows_the_output_of_kubectl() {
     let plane = ControlPlane::start();
     let _operator = plane.start_operator("only");
     plane.apply(SAMPLE);
+    // Only such a group has the condition `BackedUp`.
+    let backup = r#"{"spec": {"backup": {"destination": {"url": "file:///b", "volumeClaimName": "b"}}}}"#;
+    plane.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", backup]);
     plane.apply(PRIMITIVES);
     let conditions = |group: &Value| group["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    plane.wait("partitiongroup/sample", |group| !conditions(group).is_empty());
+    plane.wait("partitiongroup/sample", |group| conditions(group).iter().any(|it| it["type"] == "BackedUp"));
 
     let group = plane.find("partitiongroup/sample").unwrap();
     let types = conditions(&group).into_iter().map(|it| it["type"].as_str().unwrap().to_owned());
