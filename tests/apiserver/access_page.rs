@@ -21,8 +21,14 @@ fn can(plane: &ControlPlane, account: &str, verb: &str, object: &str) -> bool {
 fn commands_of_the_page_grant_exactly_the_permissions_that_it_describes() {
     let plane = ControlPlane::start();
     plane.apply(include_str!("../../config/rbac/user-roles.yaml"));
-    for command in blocks("sh").iter().flat_map(|block| block.lines()) {
-        plane.shell(command).unwrap_or_else(|error| panic!("{command}: {error}"));
+    // The page signs a certificate with the CA of this group.
+    let _operator = plane.start_operator("only");
+    plane.apply(include_str!("../../config/samples/partitiongroup.yaml"));
+    plane.wait("secret/sample-ca", |secret| secret["data"]["ca.key"].is_string());
+    let dir = tempfile::tempdir().unwrap();
+    for command in blocks("sh").concat().replace("\\\n", "").lines() {
+        let in_dir = format!("cd '{}' || exit; {command}", dir.path().display());
+        plane.shell(&in_dir).unwrap_or_else(|error| panic!("{command}: {error}"));
     }
     for block in blocks("console") {
         let (command, expected) = block.strip_prefix("$ ").unwrap().split_once('\n').unwrap();
