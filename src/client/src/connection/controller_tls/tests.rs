@@ -192,8 +192,9 @@ async fn pod_verifies_the_controller_with_the_ca_from_its_api_server() {
 #[tokio::test]
 async fn replaced_ca_is_read_again_with_few_requests_to_the_api_server() {
     let (cluster, old, new) = (Cluster::start().await, Ca::new(), Ca::new());
+    // The old controller can still answer calls while it stops, so only the tokens of the new one are counted.
     let tokens = Recorded::default();
-    let running = controller(any(), Some(&old), &tokens).await;
+    let running = controller(any(), Some(&old), &Recorded::default()).await;
     let address = running.address;
     cluster.publish(&old);
     let client = cluster.client(address);
@@ -207,6 +208,7 @@ async fn replaced_ca_is_read_again_with_few_requests_to_the_api_server() {
     // The controller uses the new certificate shortly before its CA certificate is published.
     let error = until("the old connection is lost", async || find(&client).await.err()).await;
     assert!(error.is_retryable(), "{error}");
+    assert_eq!(*tokens.lock().unwrap(), [""; 0], "only verified controllers receive the token");
     cluster.publish(&new);
     let begun = std::time::Instant::now();
     let mut attempts = 0;
@@ -215,11 +217,7 @@ async fn replaced_ca_is_read_again_with_few_requests_to_the_api_server() {
         find(&client).await.ok()
     })
     .await;
-    assert_eq!(
-        *tokens.lock().unwrap(),
-        ["Bearer of-the-client"; 2],
-        "only verified controllers receive the token"
-    );
+    assert_eq!(*tokens.lock().unwrap(), ["Bearer of-the-client"]);
     let requests = u64::try_from(cluster.requests().len()).unwrap();
     assert!(requests <= 3 + begun.elapsed().as_secs() / 2, "{requests} requests for {attempts} attempts");
 }
