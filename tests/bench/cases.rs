@@ -45,9 +45,9 @@ impl Set {
     /// The systems that the set measures.
     pub(crate) const fn systems(self) -> &'static [System] {
         match self {
-            Self::Compare | Self::Etcd => &[System::Synod, System::Etcd],
-            Self::Protocols => &[System::Synod, System::Log],
-            Self::Types | Self::Growth | Self::Bad => &[System::Synod],
+            Self::Compare | Self::Etcd => &[System::Synod, System::Baseline, System::Etcd],
+            Self::Protocols => &[System::Synod, System::Baseline, System::Log],
+            Self::Types | Self::Growth | Self::Bad => &[System::Synod, System::Baseline],
         }
     }
 
@@ -209,18 +209,18 @@ impl<'a> Load<'a> {
     /// etcd's documentation recommends more connections. Synod's client uses one stream for each.
     const fn connections(system: System) -> u32 {
         match system {
-            System::Synod | System::Log => 4,
+            System::Synod | System::Baseline | System::Log => 4,
             System::Etcd => 16,
         }
     }
 
     /// The command that generates the load.
-    pub(crate) fn command(&self, binaries: &Binaries, servers: &Servers) -> Command {
+    pub(crate) fn command(&self, binaries: &Binaries<'_>, servers: &Servers) -> Command {
         let Case { clients, watchers, watch_prefix, .. } = *self.case;
         let system = if servers.serves_etcd_clients { System::Etcd } else { servers.system };
         let mut command = Command::new(binaries.load(system));
         match system {
-            System::Synod | System::Log => self.add_synod_arguments(&mut command, servers),
+            System::Synod | System::Baseline | System::Log => self.add_synod_arguments(&mut command, servers),
             System::Etcd => self.add_etcd_arguments(&mut command, servers),
         }
         let most = Self::connections(system);

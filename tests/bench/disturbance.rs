@@ -50,7 +50,11 @@ impl Drop for RunningDisturbance {
 
 impl Disturbance {
     /// Starts the disturbance.
-    pub(crate) fn begin(self, binaries: &Binaries, servers: &Servers) -> anyhow::Result<RunningDisturbance> {
+    pub(crate) fn begin(
+        self,
+        binaries: &Binaries<'_>,
+        servers: &Servers,
+    ) -> anyhow::Result<RunningDisturbance> {
         let mut running = RunningDisturbance { child: None, _runtime: None };
         if self == Self::Nothing {
             return Ok(running);
@@ -75,7 +79,7 @@ impl Disturbance {
     }
 }
 
-fn large_values(binaries: &Binaries, servers: &Servers) -> anyhow::Result<Child> {
+fn large_values(binaries: &Binaries<'_>, servers: &Servers) -> anyhow::Result<Child> {
     let mut command = Command::new(binaries.load(System::Synod));
     command.args(["bench", "--quiet", "--namespace", NAMESPACE, "--group", GROUP, "--clients", "1"]);
     command.args(["--connections", "1", "--keys", "16", "--value-bytes", "1048576", "--duration-s", "86400"]);

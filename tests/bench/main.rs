@@ -70,7 +70,19 @@ struct Arguments {
     #[arg(long, value_name = "FILE", default_value = "target/dist/synod")]
     synod: PathBuf,
 
-    /// Measure only Synod.
+    /// Further argument for the nodes of --synod, such as --node-argument=--reads=quorum. Can be repeated.
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
+    node_argument: Vec<String>,
+
+    /// A second `synod` binary that runs in turn with the first, to measure a change.
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
+
+    /// Further argument for the nodes of --baseline. Can be repeated.
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, requires = "baseline")]
+    baseline_argument: Vec<String>,
+
+    /// Measure only Synod, and the baseline if there is one.
     #[arg(long)]
     alone: bool,
 
@@ -135,20 +147,15 @@ fn main() -> anyhow::Result<()> {
     if arguments.page {
         return page::write(&dir);
     }
-    ensure!(arguments.synod.exists(), "{} not found: run `make build`", arguments.synod.display());
+    for synod in std::iter::once(&arguments.synod).chain(&arguments.baseline) {
+        ensure!(synod.exists(), "{} not found: run `make build`", synod.display());
+    }
     let selected = arguments.set.iter().map(|set| (*set, set.cases(&arguments.only)));
     let mut selected: Vec<_> = selected.filter(|(_, cases)| !cases.is_empty()).collect();
     ensure!(!selected.is_empty(), "no load matches \"{}\"", arguments.only);
-    let with_etcd = !arguments.alone && selected.iter().any(|(set, _)| set.systems().contains(&System::Etcd));
-    let binaries = Binaries::new(&arguments.synod, &arguments.dir, with_etcd)?;
-    if with_etcd && !binaries.has_etcd() {
-        println!("Measuring only Synod: etcd requires Go in the PATH, see https://go.dev/dl");
-    }
-    selected.retain(|(set, _)| binaries.has_etcd() || !set.uses_etcd_client());
-    let systems: Vec<_> = [System::Synod, System::Log, System::Etcd]
-        .into_iter()
-        .filter(|&system| binaries.has(system))
-        .collect();
+    let sets: Vec<_> = selected.iter().map(|(set, _)| *set).collect();
+    let binaries = Binaries::new(&arguments, &sets)?;
+    selected.retain(|(set, _)| binaries.has_go || !set.uses_etcd_client());
 
     let mut results = Results {
         version: VERSION,
@@ -159,14 +166,14 @@ fn main() -> anyhow::Result<()> {
         partitions: arguments.partitions,
         seconds: arguments.seconds,
         rounds: arguments.rounds,
-        configurations: systems.iter().map(|&system| (system, binaries.configuration(system))).collect(),
+        configurations: binaries.configurations(),
         probes: Vec::new(),
         measurements: Vec::new(),
     };
     for round in 1..=arguments.rounds {
         results.probes.push(probe::probe(&arguments.dir)?);
         for (set, cases) in &selected {
-            for &system in set.systems().iter().filter(|&&system| binaries.has(system)) {
+            for system in binaries.order(*set, round) {
                 let turn = turn(&arguments, &binaries, *set, system, round, cases);
                 results.measurements.extend(turn.with_context(|| format!("{system:?}, round {round}"))?);
             }
@@ -175,6 +182,7 @@ fn main() -> anyhow::Result<()> {
     print!("{}", summary::table(&results.probes, &results.measurements));
     print!("{}", summary::types(&results.measurements));
     print!("{}", summary::protocols(&results.measurements));
+    print!("{}", summary::baseline(&results.measurements));
     if !arguments.no_file {
         std::fs::create_dir_all(&dir)?;
         let file = dir.join(format!("{}-{}.json", results.date, results.commit));
@@ -188,7 +196,7 @@ fn main() -> anyhow::Result<()> {
 /// Starts a system with empty directories and runs all loads.
 fn turn(
     arguments: &Arguments,
-    binaries: &Binaries,
+    binaries: &Binaries<'_>,
     set: Set,
     system: System,
     round: u32,
@@ -199,7 +207,7 @@ fn turn(
         Servers::start(binaries, system, &arguments.dir, arguments.partitions, set.uses_etcd_client())?;
     let mut measurements = Vec::new();
     let fill = Load { fill: true, ..Load::of(&Case::FILL, 1, arguments.keys) };
-    let cases = cases.iter().copied().filter(|case| case.sessions == 0 || system == System::Synod);
+    let cases = cases.iter().copied().filter(|case| case.sessions == 0 || system.is_synod());
     let loads = cases.map(|case| Load::of(case, arguments.seconds, arguments.keys));
     for load in std::iter::once(fill).chain(loads) {
         let case = load.case;
@@ -215,7 +223,7 @@ fn turn(
         let syncs = servers.syncs().zip(before).map(|(after, before)| after - before);
         println!("  {:36} {}", case.name, summary::line(&result));
         let failed = result.pointer("/operations/0/failed").and_then(Value::as_u64).unwrap_or(0);
-        let can_fail = set == Set::Bad || system == System::Etcd;
+        let can_fail = set == Set::Bad || !system.is_synod();
         ensure!(failed == 0 || can_fail, "{failed} operations of \"{}\" failed: {result}", case.name);
         if set == Set::Compare || case.name != Case::FILL.name {
             measurements.push(Measurement { case: case.name.to_owned(), system, round, syncs, result });

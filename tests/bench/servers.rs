@@ -13,6 +13,9 @@ use synod_client::admin::{Admin, BootstrapRequest, Member, MemberRole, ReplicaNa
 use synod_tests::running::{Register, raise_feature_level};
 use synod_types::{Limits, PartitionId, slot_count};
 
+use crate::Arguments;
+use crate::cases::Set;
+
 /// The group in Synod.
 pub(crate) const NAMESPACE: &str = "default";
 pub(crate) const GROUP: &str = "bench";
@@ -25,64 +28,106 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[serde(rename_all = "lowercase")]
 pub(crate) enum System {
     Synod,
+    /// The binary of Synod that a change is compared with.
+    Baseline,
     /// Synod with protocol `Log` and two members.
     Log,
     Etcd,
 }
 
-/// The binaries of both systems.
-pub(crate) struct Binaries {
-    synod: PathBuf,
-    /// The server and the load generator.
-    etcd: Option<(PathBuf, PathBuf)>,
+impl System {
+    pub(crate) const fn is_synod(self) -> bool {
+        matches!(self, Self::Synod | Self::Baseline | Self::Log)
+    }
 }
 
-impl Binaries {
-    /// Builds etcd if requested and if Go is installed.
-    pub(crate) fn new(synod: &Path, dir: &Path, with_etcd: bool) -> anyhow::Result<Self> {
-        let bin = std::path::absolute(dir)?.join("bin");
-        let has_go = with_etcd && Command::new("go").arg("version").output().is_ok();
-        if has_go {
-            println!("building etcd");
+/// The binaries of the measured systems.
+pub(crate) struct Binaries<'a> {
+    arguments: &'a Arguments,
+    pub(crate) has_go: bool,
+    /// The systems that are selected and available.
+    systems: Vec<System>,
+}
+
+impl<'a> Binaries<'a> {
+    /// Builds the Go programs that the sets need, if Go is installed.
+    pub(crate) fn new(arguments: &'a Arguments, sets: &[Set]) -> anyhow::Result<Self> {
+        let mut systems = vec![System::Synod, System::Baseline, System::Log, System::Etcd];
+        systems.retain(|system| sets.iter().any(|set| set.systems().contains(system)));
+        systems.retain(|&system| system != System::Baseline || arguments.baseline.is_some());
+        systems.retain(|system| system.is_synod() || !arguments.alone);
+        let has_go = Command::new("go").arg("version").output().is_ok();
+        let with_etcd = systems.contains(&System::Etcd);
+        let builds = [
+            (with_etcd, "etcd", "./server"),
+            (with_etcd || sets.iter().any(|set| set.uses_etcd_client()), "etcd", "./load"),
+        ];
+        for (_, module, package) in builds.into_iter().filter(|(is_needed, ..)| *is_needed) {
+            if !has_go {
+                println!(
+                    "Measuring only Synod with its own client: the rest requires Go, see https://go.dev/dl"
+                );
+                systems.retain(|system| system.is_synod());
+                break;
+            }
+            println!("building {package} in tests/bench/{module}");
+            let bin = std::path::absolute(&arguments.dir)?.join("bin");
             fs::create_dir_all(&bin)?;
             let mut build = Command::new("go");
-            build.args(["build", "-C", "tests/bench/etcd", "-o"]).arg(&bin).arg("./...");
+            build.args(["build", "-C", &format!("tests/bench/{module}"), "-o"]).arg(&bin).arg(package);
             if !build.status()?.success() {
-                bail!("cannot build etcd: {build:?} failed");
+                bail!("cannot build {package}: {build:?} failed");
             }
         }
-        let etcd = has_go.then(|| (bin.join("server"), bin.join("load")));
-        Ok(Self { synod: std::path::absolute(synod)?, etcd })
+        Ok(Self { arguments, has_go, systems })
     }
 
-    pub(crate) const fn has_etcd(&self) -> bool {
-        self.etcd.is_some()
+    /// The systems of a set, in the order of their turns. The baseline is first in every second round.
+    pub(crate) fn order(&self, set: Set, round: u32) -> Vec<System> {
+        let mut systems = set.systems().to_vec();
+        systems.retain(|system| self.systems.contains(system));
+        if round.is_multiple_of(2) {
+            systems.sort_by_key(|&system| system != System::Baseline);
+        }
+        systems
     }
 
-    pub(crate) const fn has(&self, system: System) -> bool {
-        !matches!(system, System::Etcd) || self.has_etcd()
-    }
-
-    fn server(&self, system: System) -> &Path {
-        match (system, &self.etcd) {
-            (System::Etcd, Some((server, _))) => server,
-            _ => &self.synod,
+    fn server(&self, system: System) -> PathBuf {
+        match (system, &self.arguments.baseline) {
+            (System::Etcd, _) => self.arguments.dir.join("bin/server"),
+            // With a directory, a name is not searched in the PATH.
+            (System::Baseline, Some(baseline)) => Path::new(".").join(baseline),
+            _ => Path::new(".").join(&self.arguments.synod),
         }
     }
 
     /// The load generator of a system.
-    pub(crate) fn load(&self, system: System) -> &Path {
-        match (system, &self.etcd) {
-            (System::Etcd, Some((_, load))) => load,
-            _ => &self.synod,
+    pub(crate) fn load(&self, system: System) -> PathBuf {
+        match system {
+            System::Synod | System::Baseline | System::Log => self.server(system),
+            System::Etcd => self.arguments.dir.join("bin/load"),
         }
     }
 
-    /// The arguments of a member, for the saved results.
-    pub(crate) fn configuration(&self, system: System) -> Vec<String> {
+    /// The arguments of the members that the user has added.
+    fn further_arguments(&self, system: System) -> &[String] {
+        match system {
+            System::Synod | System::Log => &self.arguments.node_argument,
+            System::Baseline => &self.arguments.baseline_argument,
+            System::Etcd => &[],
+        }
+    }
+
+    /// The arguments of a member of each system, for the saved results.
+    pub(crate) fn configurations(&self) -> Vec<(System, Vec<String>)> {
         let member =
             MemberConfig { number: 0, client: 1, peer: 2, admin: 3, metrics: 4, etcd: 5, dir: "DIR".into() };
-        member.arguments(system, std::slice::from_ref(&member))
+        let configuration = |&system: &System| {
+            let mut arguments = member.arguments(system, std::slice::from_ref(&member));
+            arguments.extend_from_slice(self.further_arguments(system));
+            (system, arguments)
+        };
+        self.systems.iter().map(configuration).collect()
     }
 }
 
@@ -104,7 +149,7 @@ impl MemberConfig {
         let (name, dir) = (format!("node-{number}"), dir.display());
         match system {
             System::Log => [self.arguments(System::Synod, all), vec!["--protocol=log".to_owned()]].concat(),
-            System::Synod => vec![
+            System::Synod | System::Baseline => vec![
                 "node".to_owned(),
                 format!("--name={name}"),
                 format!("--data-dir={dir}"),
@@ -151,7 +196,7 @@ pub(crate) struct Servers {
 impl Servers {
     /// Starts the members with empty directories and waits for a leader. `partitions` applies to Synod only.
     pub(crate) fn start(
-        binaries: &Binaries,
+        binaries: &Binaries<'_>,
         system: System,
         dir: &Path,
         partitions: u32,
@@ -176,6 +221,7 @@ impl Servers {
             let log = fs::File::create(member.dir.with_extension("log"))?;
             let child = Command::new(binaries.server(system))
                 .args(member.arguments(system, &members))
+                .args(binaries.further_arguments(system))
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(log)
@@ -184,7 +230,7 @@ impl Servers {
         }
         servers.members = members;
         servers.wait_until(|member| TcpStream::connect(("127.0.0.1", member.client)).is_ok())?;
-        if system != System::Etcd {
+        if system.is_synod() {
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
                 for partition in 0..partitions {
                     servers.bootstrap(partition, partitions).await?;
@@ -199,12 +245,12 @@ impl Servers {
                 Some(Register::start(format!("{NAMESPACE}/{GROUP}"), partitions as usize, admins));
         }
         let leader = match system {
-            System::Synod | System::Log => "synod_replica_leader{",
+            System::Synod | System::Baseline | System::Log => "synod_replica_leader{",
             System::Etcd => "etcd_server_has_leader ",
         };
         let leaders = if system == System::Etcd { 1.0 } else { f64::from(partitions) };
         servers.wait_until(|_| servers.sum(leader).is_some_and(|sum| sum >= leaders))?;
-        if system != System::Etcd {
+        if system.is_synod() {
             servers.raise_feature_level(partitions)?;
         }
         Ok(servers)
@@ -267,7 +313,7 @@ impl Servers {
     }
 
     pub(crate) fn endpoints(&self) -> Vec<String> {
-        let is_gateway = self.serves_etcd_clients && self.system == System::Synod;
+        let is_gateway = self.serves_etcd_clients && self.system.is_synod();
         let port = |member: &MemberConfig| if is_gateway { member.etcd } else { member.client };
         self.members.iter().map(|member| format!("127.0.0.1:{}", port(member))).collect()
     }
@@ -284,7 +330,7 @@ impl Servers {
     /// Number of log syncs by all members so far, according to their metrics.
     pub(crate) fn syncs(&self) -> Option<u64> {
         let name = match self.system {
-            System::Synod | System::Log => "synod_replica_log_sync_seconds_count{",
+            System::Synod | System::Baseline | System::Log => "synod_replica_log_sync_seconds_count{",
             System::Etcd => "etcd_disk_wal_fsync_duration_seconds_count ",
         };
         self.sum(name).map(|syncs| syncs as u64)

@@ -142,6 +142,35 @@ pub(crate) fn protocols(measurements: &[Measurement]) -> String {
     table
 }
 
+/// A table of Synod relative to the baseline, with the ratio of each round.
+pub(crate) fn baseline(measurements: &[Measurement]) -> String {
+    let mut table = String::new();
+    for case in cases(measurements) {
+        for (name, pointer) in FIGURES {
+            let [synod, baseline] = [System::Synod, System::Baseline].map(|system| {
+                figures(measurements, case, system, |result| result.pointer(pointer)?.as_f64())
+            });
+            if baseline.iter().all(|figure| *figure == 0.0) {
+                continue;
+            }
+            if table.is_empty() {
+                let titles = format!("{:>12}{:>12}{:>20}  each round", "Synod", "baseline", "ratio");
+                let _ = writeln!(table, "\n{:42}{:16}{titles}", "load", "figure");
+            }
+            let _ = write!(table, "{case:42}{name:16}");
+            for Spread { median, .. } in [&synod, &baseline].into_iter().cloned().filter_map(Spread::of) {
+                let _ = write!(table, "{median:12.1}");
+            }
+            let _ = write!(table, "{:>20} ", shown(ratios(&synod, &baseline), 2));
+            for (synod, baseline) in synod.iter().zip(&baseline) {
+                let _ = write!(table, " {:.2}", synod / baseline);
+            }
+            table.push('\n');
+        }
+    }
+    table
+}
+
 /// A table of the primitive types: their rates, also relative to the puts of a map in the same round.
 pub(crate) fn types(measurements: &[Measurement]) -> String {
     let mut table = String::new();
