@@ -9,7 +9,10 @@ require (
 	go.etcd.io/etcd/server/v3 v3.7.3
 	go.uber.org/zap v1.27.1
 	google.golang.org/grpc v1.83.2
+	synod.dev/bench/measure v0.0.0
 )
+
+replace synod.dev/bench/measure => ../measure
 
 require (
 	github.com/VividCortex/ewma v1.2.0 // indirect

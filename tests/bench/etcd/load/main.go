@@ -1,14 +1,12 @@
 // A load generator for etcd over its Go client, with the workloads and the output of `synod bench`.
 //
-// Closed loop: each client executes one operation after another. Clients are distributed over connections, as etcd's
-// documentation recommends. Only operations that complete between the warm-up and the end of the run count.
+// Clients are distributed over connections, as etcd's documentation recommends.
 //
 // It also measures Synod, which serves clients of etcd.
 package main
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -23,19 +21,19 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
+	"synod.dev/bench/measure"
 )
 
 const fillAhead = 256
 
 var (
 	endpoints    = flag.String("endpoints", "127.0.0.1:2379", "host:port of every member, separated by commas")
-	operation    = flag.String("operation", "put", "put, get, get-sequential (serializable), lock")
+	operation    = flag.String("operation", "put", "put, get, get-sequential (serializable), lock, update (conditional put)")
 	clients      = flag.Int("clients", 64, "number of concurrent operations; 0 for none")
 	connections  = flag.Int("connections", 16, "number of connections")
 	names        = flag.Int("names", 0, "number of locks; 0 for one per client")
 	keys         = flag.Int64("keys", 10000, "number of keys")
 	keyBytes     = flag.Int("key-bytes", 64, "size of a key in bytes")
-	valueBytes   = flag.Int("value-bytes", 256, "size of a value in bytes")
 	fill         = flag.Bool("fill", false, "write all keys before the measurement")
 	ranged       = flag.Int64("range", 1, "number of keys that a get reads")
 	compact      = flag.Bool("compact", false, "write all keys again, and compact the old revisions during the measurement")
@@ -44,13 +42,6 @@ var (
 	leaseTTL     = flag.Int64("lease-ttl", 60, "TTL of the leases, in seconds")
 	watchers     = flag.Int("watchers", 0, "number of watches during the measurement")
 	watchPrefix  = flag.String("watch-prefix", "0", "key prefix of the watches")
-	warmup       = flag.Duration("warmup", 2*time.Second, "duration of the warm-up")
-	duration     = flag.Duration("duration", 10*time.Second, "duration of the measurement")
-	pids         = flag.String("pids", "", "process IDs of the servers, separated by commas")
-	measuring    atomic.Bool
-	failed       atomic.Int64
-	firstFailure atomic.Pointer[string]
-	events       atomic.Int64
 )
 
 func main() {
@@ -68,13 +59,12 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	values := newValues(*valueBytes)
 	if *fill || *compact {
-		if err := fillKeys(ctx, connected, values); err != nil {
+		if err := fillKeys(ctx, connected); err != nil {
 			return err
 		}
 	}
-	if err := addVersions(ctx, connected, values); err != nil {
+	if err := addVersions(ctx, connected); err != nil {
 		return err
 	}
 	if err := keepLeases(ctx, connected); err != nil {
@@ -83,41 +73,29 @@ func run() error {
 	for i := range *watchers {
 		watch(ctx, connected[i%len(connected)])
 	}
-	workers := make([]*worker, *clients)
+	if err := startKubernetes(ctx, connected[0]); err != nil {
+		return err
+	}
+	workers := make([]measure.Client, *clients)
 	for i := range workers {
-		if workers[i], err = newWorker(connected[i%len(connected)], values, i); err != nil {
+		w, err := newWorker(connected[i%len(connected)], i)
+		if err != nil {
 			return err
 		}
+		workers[i] = w.perform
 	}
-	var running sync.WaitGroup
-	for _, w := range workers {
-		running.Go(func() { w.loop(ctx) })
-	}
-	time.Sleep(*warmup)
-	before, seen, begin := usages(), events.Load(), time.Now()
-	measuring.Store(true)
-	if *compact {
-		if err := compactAll(ctx, connected[0]); err != nil {
-			return err
+	return measure.Run(*operation, workers, func() error {
+		if *compact {
+			return compactAll(ctx, connected[0])
 		}
-	}
-	time.Sleep(*duration - time.Since(begin))
-	measuring.Store(false)
-	took, after, seenAfter := time.Since(begin), usages(), events.Load()
-	cancel()
-	running.Wait()
-	return report(workers, took, before, after, seenAfter-seen)
+		return nil
+	})
 }
 
 func connect() ([]*clientv3.Client, error) {
 	connected := make([]*clientv3.Client, *connections)
 	for i := range connected {
-		client, err := clientv3.New(clientv3.Config{
-			Endpoints:   strings.Split(*endpoints, ","),
-			DialTimeout: 5 * time.Second,
-			// Failures are counted. Operations canceled at the end are not logged.
-			Logger: zap.NewNop(),
-		})
+		client, err := dial(strings.Split(*endpoints, ",")...)
 		if err != nil {
 			return nil, err
 		}
@@ -126,20 +104,34 @@ func connect() ([]*clientv3.Client, error) {
 	return connected, nil
 }
 
-func fillKeys(ctx context.Context, connected []*clientv3.Client, values *values) error {
+func dial(endpoints ...string) (*clientv3.Client, error) {
+	config, err := tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	return clientv3.New(clientv3.Config{
+		Endpoints:   endpoints,
+		DialTimeout: 5 * time.Second,
+		TLS:         config,
+		// Failures are counted. Operations canceled at the end are not logged.
+		Logger: zap.NewNop(),
+	})
+}
+
+func fillKeys(ctx context.Context, connected []*clientv3.Client) error {
 	return forEach(*keys, connected, func(client *clientv3.Client, random *rand.Rand, number int64) error {
-		_, err := client.Put(ctx, key(number), values.choose(random))
+		_, err := client.Put(ctx, key(number), measure.Value(random))
 		return err
 	})
 }
 
-func addVersions(ctx context.Context, connected []*clientv3.Client, values *values) error {
+func addVersions(ctx context.Context, connected []*clientv3.Client) error {
 	if *versions == 0 {
 		return nil
 	}
 	err := compactAll(ctx, connected[0])
 	for version := 1; version < *versions && err == nil; version++ {
-		err = fillKeys(ctx, connected, values)
+		err = fillKeys(ctx, connected)
 	}
 	return err
 }
@@ -206,26 +198,25 @@ func compactAll(ctx context.Context, client *clientv3.Client) error {
 	return err
 }
 
-func watch(ctx context.Context, client *clientv3.Client) {
-	changes := client.Watch(ctx, *watchPrefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	<-changes
+func watch(ctx context.Context, client *clientv3.Client, options ...clientv3.OpOption) {
+	changes := client.Watch(ctx, *watchPrefix, append(options, clientv3.WithPrefix(), clientv3.WithCreatedNotify())...)
+	last := <-changes
 	go func() {
-		for change := range changes {
-			events.Add(int64(len(change.Events)))
+		for last = range changes {
+			measure.Events.Add(int64(len(last.Events)))
 		}
+		measure.Fail(fmt.Errorf("a watch has ended: %v", last.Err()))
 	}()
 }
 
 type worker struct {
-	client  *clientv3.Client
-	random  *rand.Rand
-	values  *values
-	mutex   *concurrency.Mutex
-	samples []time.Duration
+	client *clientv3.Client
+	random *rand.Rand
+	mutex  *concurrency.Mutex
 }
 
-func newWorker(client *clientv3.Client, values *values, number int) (*worker, error) {
-	w := &worker{client: client, values: values, random: rand.New(rand.NewPCG(2, uint64(number)))}
+func newWorker(client *clientv3.Client, number int) (*worker, error) {
+	w := &worker{client: client, random: rand.New(rand.NewPCG(2, uint64(number)))}
 	if *operation == "lock" {
 		// One session per client, because clients that share a session do not exclude each other.
 		session, err := concurrency.NewSession(client)
@@ -241,28 +232,13 @@ func newWorker(client *clientv3.Client, values *values, number int) (*worker, er
 	return w, nil
 }
 
-func (w *worker) loop(ctx context.Context) {
-	for ctx.Err() == nil {
-		begin := time.Now()
-		err := w.perform(ctx)
-		took := time.Since(begin)
-		switch {
-		case !measuring.Load():
-		case err == nil:
-			w.samples = append(w.samples, took)
-		default:
-			text := err.Error()
-			firstFailure.CompareAndSwap(nil, &text)
-			failed.Add(1)
-		}
-	}
-}
-
 func (w *worker) perform(ctx context.Context) error {
 	switch *operation {
 	case "put":
-		_, err := w.client.Put(ctx, w.key(), w.values.choose(w.random))
+		_, err := w.client.Put(ctx, w.key(), measure.Value(w.random))
 		return err
+	case "update":
+		return update(ctx, w.client, w.random.Int64N(*keys), measure.Value(w.random))
 	case "get":
 		if *ranged == 1 {
 			_, err := w.client.Get(ctx, w.key())
@@ -290,30 +266,4 @@ func (w *worker) key() string {
 func key(number int64) string {
 	digits := strconv.FormatInt(number, 10)
 	return strings.Repeat("0", max(0, *keyBytes-len(digits))) + digits
-}
-
-// Returns values that cannot be compressed.
-type values struct {
-	pool  string
-	bytes int
-}
-
-const poolBytes = 1 << 20
-
-func newValues(bytes int) *values {
-	random := rand.NewChaCha8([32]byte{1})
-	pool := make([]byte, poolBytes+bytes)
-	_, _ = random.Read(pool)
-	return &values{string(pool), bytes}
-}
-
-func (v *values) choose(random *rand.Rand) string {
-	start := random.IntN(poolBytes)
-	return v.pool[start : start+v.bytes]
-}
-
-func printJSON(report any) error {
-	encoder := json.NewEncoder(os.Stdout)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(report)
 }

@@ -1,6 +1,7 @@
-package main
+package measure
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -48,14 +49,10 @@ type cost struct {
 	ResidentBytes int64   `json:"residentBytes"`
 }
 
-func report(workers []*worker, took time.Duration, before, after []cost, events int64) error {
-	var samples []time.Duration
-	for _, w := range workers {
-		samples = append(samples, w.samples...)
-	}
+func report(operation string, samples []time.Duration, took time.Duration, before, after []cost, events int64) error {
 	slices.Sort(samples)
 	done := operations{
-		Operation: *operation,
+		Operation: operation,
 		Succeeded: len(samples),
 		PerSecond: float64(len(samples)) / took.Seconds(),
 		LatencyUs: summary(samples),
@@ -76,7 +73,9 @@ func report(workers []*worker, took time.Duration, before, after []cost, events 
 		each := used * 1e6 / float64(len(samples))
 		out.ServerCPUUsPerOperation = &each
 	}
-	return printJSON(out)
+	encoder := json.NewEncoder(os.Stdout)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(out)
 }
 
 func summary(sorted []time.Duration) latency {
