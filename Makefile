@@ -73,7 +73,7 @@ fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest 
 mutants: ## Insert known bugs into a copy and check that the tests find them.
 	cargo xtask mutants
 
-bench: ## Compare the performance with etcd (needs Go): make bench ARGUMENTS="--rounds 1 --keys 10000"
+bench: ## Compare the performance with etcd and NATS (needs Go): make bench ARGUMENTS="--rounds 1 --keys 10000"
 	cargo build --profile dist --package synod
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
 

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use clap::ValueEnum;
 
+use crate::Arguments;
 use crate::disturbance::Disturbance;
 use crate::servers::{Binaries, GROUP, NAMESPACE, Servers, System};
 
@@ -14,6 +15,12 @@ pub(crate) enum Set {
     Compare,
     /// The API of etcd v3 on both systems, with the same client.
     Etcd,
+    /// The requests of kube-apiserver on Synod and etcd, with the same client and TLS.
+    Kubernetes,
+    /// The memory of Synod and etcd at equal request rates.
+    Memory,
+    /// A stream and a queue, compared with NATS with and without syncs.
+    Streams,
     /// The types of primitives, compared with the map. Synod only.
     Types,
     /// Protocol Log with two replicas, compared with Raft with three.
@@ -22,18 +29,25 @@ pub(crate) enum Set {
     Growth,
     /// Overload and disturbances: a client with large values, a watch that is never read, snapshots. Synod only.
     Bad,
+    /// The put of one client, to compare with the limits of the host. Part of every run.
+    #[value(skip)]
+    Floor,
 }
 
 impl Set {
     /// The loads of the set whose name contains a text, in order.
-    pub(crate) fn cases(self, only: &str) -> Vec<&'static Case> {
+    fn cases(self, only: &str) -> Vec<&'static Case> {
         let all = match self {
             Self::Compare => COMPARE,
             Self::Etcd => ETCD,
+            Self::Kubernetes => KUBERNETES,
+            Self::Memory => MEMORY,
+            Self::Streams => STREAMS,
             Self::Types => TYPES,
             Self::Protocols => PROTOCOLS,
             Self::Growth => GROWTH,
             Self::Bad => BAD,
+            Self::Floor => &[Case::FLOOR],
         };
         let is_selected = |case: &&Case| case.name.contains(only);
         let any = all.iter().any(|case| is_selected(&case));
@@ -45,36 +59,74 @@ impl Set {
     /// The systems that the set measures.
     pub(crate) const fn systems(self) -> &'static [System] {
         match self {
-            Self::Compare | Self::Etcd => &[System::Synod, System::Baseline, System::Etcd],
+            Self::Compare | Self::Etcd | Self::Kubernetes | Self::Memory => {
+                &[System::Synod, System::Baseline, System::Etcd]
+            }
+            Self::Streams => &[System::Synod, System::Baseline, System::Nats, System::NatsNoSync],
             Self::Protocols => &[System::Synod, System::Baseline, System::Log],
-            Self::Types | Self::Growth | Self::Bad => &[System::Synod, System::Baseline],
+            Self::Types | Self::Growth | Self::Bad | Self::Floor => &[System::Synod, System::Baseline],
         }
     }
 
-    /// Whether the load generator for etcd also measures Synod.
-    pub(crate) fn uses_etcd_client(self) -> bool {
-        self == Self::Etcd
+    /// The turns with the selected loads.
+    pub(crate) fn turns(self, arguments: &Arguments) -> Vec<Turn> {
+        let cases = self.cases(&arguments.only).into_iter();
+        let mut loads = cases.map(|case| Load::of(case, arguments.seconds, arguments.keys)).peekable();
+        if matches!(self, Self::Kubernetes | Self::Memory | Self::Streams) {
+            // Each load gets new members, so that no other load adds to their memory.
+            return loads
+                .map(|load| Turn { set: self, client: load.case.client(), loads: vec![load] })
+                .collect();
+        }
+        let Some(client) = loads.peek().map(|load| load.case.client()) else { return Vec::new() };
+        let fill = Load { fill: true, ..Load::of(&Case::FILL, 1, arguments.keys) };
+        vec![Turn { set: self, client, loads: std::iter::once(fill).chain(loads).collect() }]
     }
 }
 
-/// A load for both load generators.
+/// The loads that run in order on the same members.
+pub(crate) struct Turn {
+    pub(crate) set: Set,
+    pub(crate) client: Client,
+    pub(crate) loads: Vec<Load<'static>>,
+}
+
+impl Turn {
+    /// A short turn for the put of one client.
+    pub(crate) fn floor() -> Self {
+        Self { set: Set::Floor, client: Client::Own, loads: vec![Load::of(&Case::FLOOR, 1, 1_000)] }
+    }
+}
+
+/// The client that sends a load.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Client {
+    /// Each system's own.
+    Own,
+    /// That of etcd, also for Synod.
+    Etcd,
+    /// That of etcd, with TLS.
+    EtcdTls,
+}
+
+/// A load for the generators of all systems in its set.
 #[derive(Clone, Copy)]
 pub(crate) struct Case {
     pub(crate) name: &'static str,
     operation: &'static str,
     /// 0 for no operations during the measurement.
     clients: u32,
-    /// Number of keys, which are written before the measurement; 0 for the default of the run.
+    /// Number of keys, which are written before a measurement without a rate; 0 for the default of the run.
     keys: u64,
     value_bytes: u32,
-    /// Number of locks; 0 for one per client.
+    /// Number of locks or queues; 0 for one per client.
     names: u32,
     watchers: u32,
     watch_prefix: &'static str,
     /// Number of idle sessions. Synod only.
     pub(crate) sessions: u32,
     /// Operations per second; 0 for no limit.
-    rate: u32,
+    pub(crate) rate: u32,
     /// The disturbance during the load.
     pub(crate) disturbance: Disturbance,
     /// Further options of the load generator for etcd.
@@ -119,10 +171,38 @@ const ETCD: &[Case] = &[
     case("etcd API: put, 256 clients", "put", 256),
     case("etcd API: range, 1 key", "get", 64),
     Case { etcd: &["--range", "100"], ..case("etcd API: range, 100 keys", "get", 64) },
+    Case {
+        watch_prefix: "0",
+        etcd: &["--watch-members"],
+        ..case("etcd API: put, watchers on every member", "put", 64)
+    },
     Case { watchers: 1_000, watch_prefix: "0", ..case("etcd API: 1000 watchers", "put", 64) },
     Case { etcd: &["--compact"], ..case("etcd API: compaction", "put", 64) },
     Case { etcd: &["--versions", "5"], ..case("etcd API: memory, 5 versions", "put", 0) },
     Case { etcd: &["--leases", "100000"], ..case("etcd API: 100000 leases", "put", 0) },
+];
+
+/// Conditional updates of 2 KiB objects, with a watch on every member and periodic compaction.
+const fn kubernetes(name: &'static str, clients: u32) -> Case {
+    let etcd = &["--watch-members", "--compact-every", "2s"];
+    Case { keys: 10_000, value_bytes: 2 << 10, watch_prefix: "0", etcd, ..case(name, "update", clients) }
+}
+
+const KUBERNETES: &[Case] =
+    &[kubernetes("kubernetes: update, 1 client", 1), kubernetes("kubernetes: update, 64 clients", 64)];
+
+/// The keys are not written first, because each system would do that at its own rate.
+const MEMORY: &[Case] = &[
+    Case { keys: 10_000, rate: 1_000, ..case("put, 1000 a second", "put", 64) },
+    Case { keys: 10_000, rate: 1_000, ..case("etcd API: put, 1000 a second", "put", 64) },
+    Case { rate: 500, ..kubernetes("kubernetes: update, 500 a second", 64) },
+];
+
+const STREAMS: &[Case] = &[
+    case("stream, 1 client", "stream", 1),
+    case("stream, 64 clients", "stream", 64),
+    Case { rate: 1_000, ..case("stream, 1000 a second", "stream", 64) },
+    Case { names: 1, ..case("queue, 64 clients", "queue", 64) },
 ];
 
 /// How the names of the loads for types begin.
@@ -143,9 +223,6 @@ const TYPES: &[Case] = &[
     case("type: stream, publish and acknowledge", "stream", 64),
     case("type: lock, acquire and release", "lock", 64),
 ];
-
-/// How the names of the loads for protocols begin.
-pub(crate) const PROTOCOL: &str = "protocol: ";
 
 const PROTOCOLS: &[Case] =
     &[case("protocol: put, 64 clients", "put", 64), case("protocol: put, 256 clients", "put", 256)];
@@ -188,6 +265,17 @@ const BAD: &[Case] = &[
 impl Case {
     /// Fills the map. One client writes for a short time.
     pub(crate) const FILL: Self = case("filled", "put", 1);
+
+    /// The load that is compared with the limits of the host.
+    pub(crate) const FLOOR: Self = case("floor: put, 1 client", "put", 1);
+
+    fn client(&self) -> Client {
+        match self.name.split_once(": ") {
+            Some(("etcd API", _)) => Client::Etcd,
+            Some(("kubernetes", _)) => Client::EtcdTls,
+            _ => Client::Own,
+        }
+    }
 }
 
 /// A load with its duration and size.
@@ -203,25 +291,32 @@ impl<'a> Load<'a> {
     /// A load with its own number of keys, or the default.
     pub(crate) const fn of(case: &'a Case, seconds: u32, keys: u64) -> Self {
         let keys = if case.keys == 0 { keys } else { case.keys };
-        Self { case, seconds, keys, fill: case.keys > 0 }
+        Self { case, seconds, keys, fill: case.keys > 0 && case.rate == 0 }
     }
 
     /// etcd's documentation recommends more connections. Synod's client uses one stream for each.
     const fn connections(system: System) -> u32 {
         match system {
-            System::Synod | System::Baseline | System::Log => 4,
+            System::Synod | System::Baseline | System::Log | System::Nats | System::NatsNoSync => 4,
             System::Etcd => 16,
         }
     }
 
     /// The command that generates the load.
     pub(crate) fn command(&self, binaries: &Binaries<'_>, servers: &Servers) -> Command {
-        let Case { clients, watchers, watch_prefix, .. } = *self.case;
-        let system = if servers.serves_etcd_clients { System::Etcd } else { servers.system };
+        let Case { clients, watchers, watch_prefix, value_bytes, rate, .. } = *self.case;
+        let system = if servers.client == Client::Own { servers.system } else { System::Etcd };
         let mut command = Command::new(binaries.load(system));
-        match system {
-            System::Synod | System::Baseline | System::Log => self.add_synod_arguments(&mut command, servers),
-            System::Etcd => self.add_etcd_arguments(&mut command, servers),
+        if system.is_synod() {
+            self.add_synod_arguments(&mut command, servers);
+        } else {
+            self.add_go_arguments(&mut command, servers);
+        }
+        if system == System::Etcd {
+            command.args(["--names", &self.case.names.to_string()]).args(self.case.etcd);
+        }
+        if let Some(dir) = &servers.tls_dir {
+            command.arg("--ca-file").arg(dir.join("ca.crt"));
         }
         let most = Self::connections(system);
         let connections = if clients == 0 { most } else { most.min(clients.max(watchers / 16)) };
@@ -229,11 +324,16 @@ impl<'a> Load<'a> {
             ("--endpoints", servers.endpoints().join(",")),
             ("--clients", clients.to_string()),
             ("--connections", connections.to_string()),
-            ("--keys", self.keys.to_string()),
-            ("--watchers", watchers.to_string()),
-            ("--watch-prefix", watch_prefix.to_owned()),
+            ("--value-bytes", value_bytes.to_string()),
         ] {
             command.args([option, &value]);
+        }
+        if !system.is_nats() {
+            command.args(["--keys", &self.keys.to_string()]);
+            command.args(["--watchers", &watchers.to_string(), "--watch-prefix", watch_prefix]);
+        }
+        if rate > 0 {
+            command.args(["--rate", &rate.to_string()]);
         }
         if self.fill {
             command.arg("--fill");
@@ -242,7 +342,7 @@ impl<'a> Load<'a> {
     }
 
     fn add_synod_arguments(&self, command: &mut Command, servers: &Servers) {
-        let Case { operation, names, sessions, rate, value_bytes, .. } = *self.case;
+        let Case { operation, names, sessions, .. } = *self.case;
         command.args(["bench", "--quiet", "--output", "json", "--namespace", NAMESPACE, "--group", GROUP]);
         command.args(["--mix", operation, "--duration-s", &self.seconds.to_string()]);
         if names > 0 {
@@ -250,19 +350,14 @@ impl<'a> Load<'a> {
         }
         command.args(["--partitions", &servers.partitions.to_string()]);
         command.args(["--sessions", &sessions.to_string()]);
-        command.args(["--value-bytes", &value_bytes.to_string()]);
-        if rate > 0 {
-            command.args(["--rate", &rate.to_string()]);
-        }
         for pid in servers.pids() {
             command.args(["--pid", &pid.to_string()]);
         }
     }
 
-    fn add_etcd_arguments(&self, command: &mut Command, servers: &Servers) {
-        let Case { operation, names, etcd, .. } = *self.case;
+    fn add_go_arguments(&self, command: &mut Command, servers: &Servers) {
         let pids: Vec<_> = servers.pids().iter().map(u32::to_string).collect();
-        command.args(["--operation", operation, "--duration", &format!("{}s", self.seconds)]);
-        command.args(["--names", &names.to_string(), "--pids", &pids.join(",")]).args(etcd);
+        command.args(["--operation", self.case.operation, "--duration", &format!("{}s", self.seconds)]);
+        command.args(["--pids", &pids.join(",")]);
     }
 }

@@ -1,12 +1,13 @@
-//! Compares Synod with etcd: `make bench`.
+//! Compares Synod with etcd and NATS JetStream: `make bench`.
 //!
 //! The systems run alternately and never at the same time. Each has three members, uses the same directory and
-//! therefore the same disk, and acknowledges a write when it is durable on a majority. A round starts the members with
-//! empty directories, fills the map, and runs all loads in order: for Synod with `synod bench`, for etcd with an
-//! equivalent generator that uses its Go client. The output shows ratios of medians and the range over all rounds. The
-//! complete results are saved in a new file in `results`.
+//! therefore the same disk, and acknowledges a write when it is durable on a majority. NATS also runs without syncs. A
+//! turn starts the members with empty directories and runs its loads in order: for Synod with `synod bench`, for the
+//! others with equivalent generators that use their Go clients. The output shows ratios of medians and the range over all
+//! rounds. The complete results are saved in a new file in `results`.
 //!
-//! etcd and its load generator are built from Go modules. Without Go, only Synod is measured, and only with its own client.
+//! etcd, NATS and their load generators are built from Go modules. Without Go, only Synod is measured, and only with its
+//! own client.
 
 mod cases;
 mod disturbance;
@@ -20,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use cases::{Case, Load, Set};
+use cases::{Case, Client, Set, Turn};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,7 +30,7 @@ use servers::{Binaries, Servers, System};
 /// The version of the result format. Fields can be added, but not renamed.
 const VERSION: u32 = 1;
 
-/// Compare the performance of Synod and etcd.
+/// Compare the performance of Synod with etcd and NATS JetStream.
 #[derive(Parser)]
 struct Arguments {
     /// Number of rounds for each system.
@@ -100,7 +101,8 @@ struct Arguments {
 }
 
 /// The sets of loads of `make bench`.
-const DEFAULT_SETS: [Set; 4] = [Set::Compare, Set::Etcd, Set::Types, Set::Protocols];
+const DEFAULT_SETS: [Set; 7] =
+    [Set::Compare, Set::Etcd, Set::Kubernetes, Set::Memory, Set::Streams, Set::Types, Set::Protocols];
 
 /// The compared figures, and where to find them in the output of a load generator.
 const FIGURES: [(&str, &str); 4] = [
@@ -150,12 +152,11 @@ fn main() -> anyhow::Result<()> {
     for synod in std::iter::once(&arguments.synod).chain(&arguments.baseline) {
         ensure!(synod.exists(), "{} not found: run `make build`", synod.display());
     }
-    let selected = arguments.set.iter().map(|set| (*set, set.cases(&arguments.only)));
-    let mut selected: Vec<_> = selected.filter(|(_, cases)| !cases.is_empty()).collect();
-    ensure!(!selected.is_empty(), "no load matches \"{}\"", arguments.only);
-    let sets: Vec<_> = selected.iter().map(|(set, _)| *set).collect();
-    let binaries = Binaries::new(&arguments, &sets)?;
-    selected.retain(|(set, _)| binaries.has_go || !set.uses_etcd_client());
+    let mut turns: Vec<_> = arguments.set.iter().flat_map(|set| set.turns(&arguments)).collect();
+    ensure!(!turns.is_empty(), "no load matches \"{}\"", arguments.only);
+    turns.insert(0, Turn::floor());
+    let binaries = Binaries::new(&arguments, &turns)?;
+    turns.retain(|turn| binaries.has_go || turn.client == Client::Own);
 
     let mut results = Results {
         version: VERSION,
@@ -172,17 +173,17 @@ fn main() -> anyhow::Result<()> {
     };
     for round in 1..=arguments.rounds {
         results.probes.push(probe::probe(&arguments.dir)?);
-        for (set, cases) in &selected {
-            for system in binaries.order(*set, round) {
-                let turn = turn(&arguments, &binaries, *set, system, round, cases);
-                results.measurements.extend(turn.with_context(|| format!("{system:?}, round {round}"))?);
+        for turn in &turns {
+            for system in binaries.order(turn.set, round) {
+                let measured = measure(&arguments, &binaries, turn, system, round);
+                results.measurements.extend(measured.with_context(|| format!("{system:?}, round {round}"))?);
             }
         }
     }
-    print!("{}", summary::table(&results.probes, &results.measurements));
+    print!("{}", summary::comparisons(&results.measurements));
     print!("{}", summary::types(&results.measurements));
-    print!("{}", summary::protocols(&results.measurements));
     print!("{}", summary::baseline(&results.measurements));
+    print!("{}", summary::floor(&results.probes, &results.measurements));
     if !arguments.no_file {
         std::fs::create_dir_all(&dir)?;
         let file = dir.join(format!("{}-{}.json", results.date, results.commit));
@@ -193,23 +194,19 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a system with empty directories and runs all loads.
-fn turn(
+/// Starts a system with empty directories and runs the loads of a turn.
+fn measure(
     arguments: &Arguments,
     binaries: &Binaries<'_>,
-    set: Set,
+    turn: &Turn,
     system: System,
     round: u32,
-    cases: &[&Case],
 ) -> anyhow::Result<Vec<Measurement>> {
+    let set = turn.set;
     println!("round {round}: {system:?}, set {set:?}");
-    let servers =
-        Servers::start(binaries, system, &arguments.dir, arguments.partitions, set.uses_etcd_client())?;
+    let servers = Servers::start(binaries, system, &arguments.dir, arguments.partitions, turn.client)?;
     let mut measurements = Vec::new();
-    let fill = Load { fill: true, ..Load::of(&Case::FILL, 1, arguments.keys) };
-    let cases = cases.iter().copied().filter(|case| case.sessions == 0 || system.is_synod());
-    let loads = cases.map(|case| Load::of(case, arguments.seconds, arguments.keys));
-    for load in std::iter::once(fill).chain(loads) {
+    for load in turn.loads.iter().filter(|load| load.case.sessions == 0 || system.is_synod()) {
         let case = load.case;
         let running = case.disturbance.begin(binaries, &servers)?;
         let before = servers.syncs();
@@ -221,7 +218,11 @@ fn turn(
             println!("  warning: the backup was excluded during the next load, so its figures are too good");
         }
         let syncs = servers.syncs().zip(before).map(|(after, before)| after - before);
-        println!("  {:36} {}", case.name, summary::line(&result));
+        println!("  {:42} {}", case.name, summary::line(&result));
+        let per_second = result.pointer("/operations/0/perSecond").and_then(Value::as_f64).unwrap_or(0.0);
+        if set != Set::Bad && per_second < 0.9 * f64::from(case.rate) {
+            println!("  warning: the system did not reach the rate, so its memory is not comparable");
+        }
         let failed = result.pointer("/operations/0/failed").and_then(Value::as_u64).unwrap_or(0);
         let can_fail = set == Set::Bad || !system.is_synod();
         ensure!(failed == 0 || can_fail, "{failed} operations of \"{}\" failed: {result}", case.name);

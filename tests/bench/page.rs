@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
 use plotters::prelude::{
-    BLUE, ChartBuilder, Circle, IntoDrawingArea as _, LineSeries, RED, RGBColor, SVGBackend,
+    BLUE, ChartBuilder, Circle, GREEN, IntoDrawingArea as _, LineSeries, MAGENTA, RED, RGBColor, SVGBackend,
     SeriesLabelPosition,
 };
 use plotters::style::Color as _;
@@ -19,7 +19,12 @@ use crate::{FIGURES, Measurement};
 
 const SIZE: (u32, u32) = (480, 260);
 
-const SYSTEMS: [(System, &str, RGBColor); 2] = [(System::Synod, "Synod", BLUE), (System::Etcd, "etcd", RED)];
+const SYSTEMS: [(System, &str, RGBColor); 4] = [
+    (System::Synod, "Synod", BLUE),
+    (System::Etcd, "etcd", RED),
+    (System::Nats, "NATS, sync always", GREEN),
+    (System::NatsNoSync, "NATS, no sync", MAGENTA),
+];
 
 /// The fields needed from a file of results.
 #[derive(Deserialize)]
@@ -44,8 +49,8 @@ pub(crate) fn write(dir: &Path) -> anyhow::Result<()> {
     }
     let saved: Vec<_> = saved.into_values().collect();
     let mut page = String::from(
-        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>Synod compared with etcd</title>\n\
-         <h1>Synod compared with etcd</h1>\n<ol start=\"0\">\n",
+        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>Synod benchmarks</title>\n\
+         <h1>Synod benchmarks</h1>\n<ol start=\"0\">\n",
     );
     for SavedResults { date, commit, keys, .. } in &saved {
         writeln!(page, "<li>{date}, commit {commit}, {keys} keys</li>")?;
@@ -96,7 +101,7 @@ fn plot(saved: &[SavedResults], case: &str, name: &str, pointer: &str) -> anyhow
             .build_cartesian_2d(0.0..end, 0.0..most * 1.1)
             .map_err(failed)?;
         chart.configure_mesh().draw().map_err(failed)?;
-        for (label, color, points) in lines {
+        for (label, color, points) in lines.into_iter().filter(|(_, _, points)| !points.is_empty()) {
             let series = LineSeries::new(points.iter().copied(), color);
             let series = chart.draw_series(series).map_err(failed)?;
             series.label(label).legend(move |at| Circle::new(at, 4, color.filled()));

@@ -14,7 +14,7 @@ use synod_tests::running::{Register, raise_feature_level};
 use synod_types::{Limits, PartitionId, slot_count};
 
 use crate::Arguments;
-use crate::cases::Set;
+use crate::cases::{Client, Set, Turn};
 
 /// The group in Synod.
 pub(crate) const NAMESPACE: &str = "default";
@@ -33,11 +33,19 @@ pub(crate) enum System {
     /// Synod with protocol `Log` and two members.
     Log,
     Etcd,
+    /// NATS with a sync for every write.
+    Nats,
+    /// NATS with its default: it acknowledges writes before they are synced.
+    NatsNoSync,
 }
 
 impl System {
     pub(crate) const fn is_synod(self) -> bool {
         matches!(self, Self::Synod | Self::Baseline | Self::Log)
+    }
+
+    pub(crate) const fn is_nats(self) -> bool {
+        matches!(self, Self::Nats | Self::NatsNoSync)
     }
 }
 
@@ -50,19 +58,29 @@ pub(crate) struct Binaries<'a> {
 }
 
 impl<'a> Binaries<'a> {
-    /// Builds the Go programs that the sets need, if Go is installed.
-    pub(crate) fn new(arguments: &'a Arguments, sets: &[Set]) -> anyhow::Result<Self> {
-        let mut systems = vec![System::Synod, System::Baseline, System::Log, System::Etcd];
-        systems.retain(|system| sets.iter().any(|set| set.systems().contains(system)));
+    /// Builds the Go programs that the turns need, if Go is installed.
+    pub(crate) fn new(arguments: &'a Arguments, turns: &[Turn]) -> anyhow::Result<Self> {
+        let mut systems = vec![
+            System::Synod,
+            System::Baseline,
+            System::Log,
+            System::Etcd,
+            System::Nats,
+            System::NatsNoSync,
+        ];
+        systems.retain(|system| turns.iter().any(|turn| turn.set.systems().contains(system)));
         systems.retain(|&system| system != System::Baseline || arguments.baseline.is_some());
         systems.retain(|system| system.is_synod() || !arguments.alone);
         let has_go = Command::new("go").arg("version").output().is_ok();
         let with_etcd = systems.contains(&System::Etcd);
+        let with_nats = systems.contains(&System::Nats);
         let builds = [
-            (with_etcd, "etcd", "./server"),
-            (with_etcd || sets.iter().any(|set| set.uses_etcd_client()), "etcd", "./load"),
+            (with_etcd, "etcd", "./server", "server"),
+            (with_etcd || turns.iter().any(|turn| turn.client != Client::Own), "etcd", "./load", "load"),
+            (with_nats, "nats", "github.com/nats-io/nats-server/v2", "nats-server"),
+            (with_nats, "nats", "./load", "nats-load"),
         ];
-        for (_, module, package) in builds.into_iter().filter(|(is_needed, ..)| *is_needed) {
+        for (_, module, package, program) in builds.into_iter().filter(|(is_needed, ..)| *is_needed) {
             if !has_go {
                 println!(
                     "Measuring only Synod with its own client: the rest requires Go, see https://go.dev/dl"
@@ -71,8 +89,7 @@ impl<'a> Binaries<'a> {
                 break;
             }
             println!("building {package} in tests/bench/{module}");
-            let bin = std::path::absolute(&arguments.dir)?.join("bin");
-            fs::create_dir_all(&bin)?;
+            let bin = std::path::absolute(&arguments.dir)?.join("bin").join(program);
             let mut build = Command::new("go");
             build.args(["build", "-C", &format!("tests/bench/{module}"), "-o"]).arg(&bin).arg(package);
             if !build.status()?.success() {
@@ -95,6 +112,7 @@ impl<'a> Binaries<'a> {
     fn server(&self, system: System) -> PathBuf {
         match (system, &self.arguments.baseline) {
             (System::Etcd, _) => self.arguments.dir.join("bin/server"),
+            (System::Nats | System::NatsNoSync, _) => self.arguments.dir.join("bin/nats-server"),
             // With a directory, a name is not searched in the PATH.
             (System::Baseline, Some(baseline)) => Path::new(".").join(baseline),
             _ => Path::new(".").join(&self.arguments.synod),
@@ -106,6 +124,7 @@ impl<'a> Binaries<'a> {
         match system {
             System::Synod | System::Baseline | System::Log => self.server(system),
             System::Etcd => self.arguments.dir.join("bin/load"),
+            System::Nats | System::NatsNoSync => self.arguments.dir.join("bin/nats-load"),
         }
     }
 
@@ -114,7 +133,7 @@ impl<'a> Binaries<'a> {
         match system {
             System::Synod | System::Log => &self.arguments.node_argument,
             System::Baseline => &self.arguments.baseline_argument,
-            System::Etcd => &[],
+            System::Etcd | System::Nats | System::NatsNoSync => &[],
         }
     }
 
@@ -123,7 +142,7 @@ impl<'a> Binaries<'a> {
         let member =
             MemberConfig { number: 0, client: 1, peer: 2, admin: 3, metrics: 4, etcd: 5, dir: "DIR".into() };
         let configuration = |&system: &System| {
-            let mut arguments = member.arguments(system, std::slice::from_ref(&member));
+            let mut arguments = member.arguments(system, std::slice::from_ref(&member), None);
             arguments.extend_from_slice(self.further_arguments(system));
             (system, arguments)
         };
@@ -144,12 +163,11 @@ struct MemberConfig {
 }
 
 impl MemberConfig {
-    fn arguments(&self, system: System, all: &[Self]) -> Vec<String> {
+    fn arguments(&self, system: System, all: &[Self], tls_dir: Option<&Path>) -> Vec<String> {
         let Self { number, client, peer, admin, metrics, etcd, dir } = self;
         let (name, dir) = (format!("node-{number}"), dir.display());
-        match system {
-            System::Log => [self.arguments(System::Synod, all), vec!["--protocol=log".to_owned()]].concat(),
-            System::Synod | System::Baseline => vec![
+        let mut arguments = match system {
+            System::Synod | System::Baseline | System::Log => vec![
                 "node".to_owned(),
                 format!("--name={name}"),
                 format!("--data-dir={dir}"),
@@ -163,11 +181,12 @@ impl MemberConfig {
                 let peers = all
                     .iter()
                     .map(|member| format!("node-{}=http://127.0.0.1:{}", member.number, member.peer));
+                let scheme = if tls_dir.is_some() { "https" } else { "http" };
                 vec![
                     format!("--name={name}"),
                     format!("--data-dir={dir}"),
-                    format!("--listen-client-urls=http://127.0.0.1:{client}"),
-                    format!("--advertise-client-urls=http://127.0.0.1:{client}"),
+                    format!("--listen-client-urls={scheme}://127.0.0.1:{client}"),
+                    format!("--advertise-client-urls={scheme}://127.0.0.1:{client}"),
                     format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
                     format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"),
                     format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"),
@@ -177,7 +196,34 @@ impl MemberConfig {
                     "--log-level=error".to_owned(),
                 ]
             }
+            System::Nats | System::NatsNoSync => {
+                let routes = all.iter().map(|member| format!("nats://127.0.0.1:{}", member.peer));
+                vec![
+                    format!("--server_name={name}"),
+                    "--jetstream".to_owned(),
+                    format!("--store_dir={dir}"),
+                    "--addr=127.0.0.1".to_owned(),
+                    format!("--port={client}"),
+                    format!("--http_port={metrics}"),
+                    format!("--cluster_name={GROUP}"),
+                    format!("--cluster=nats://127.0.0.1:{peer}"),
+                    format!("--routes={}", routes.collect::<Vec<_>>().join(",")),
+                ]
+            }
+        };
+        match (system, tls_dir.map(Path::display)) {
+            (System::Log, _) => arguments.push("--protocol=log".to_owned()),
+            (System::Nats, _) => arguments.push("--config=tests/bench/nats/sync.conf".to_owned()),
+            (System::Synod | System::Baseline, Some(tls)) => arguments.push(format!("--etcd-tls-dir={tls}")),
+            (System::Etcd, Some(tls)) => arguments.extend([
+                format!("--cert-file={tls}/tls.crt"),
+                format!("--key-file={tls}/tls.key"),
+                // As etcd recommends. If HTTP shares a port with TLS, gRPC runs on a slower server.
+                format!("--listen-client-http-urls=https://127.0.0.1:{admin}"),
+            ]),
+            _ => {}
         }
+        arguments
     }
 }
 
@@ -185,8 +231,9 @@ impl MemberConfig {
 pub(crate) struct Servers {
     pub(crate) system: System,
     pub(crate) partitions: u32,
-    /// Whether the load generator for etcd is used, also for Synod.
-    pub(crate) serves_etcd_clients: bool,
+    pub(crate) client: Client,
+    /// The directory with the certificate of the members, if the client uses TLS.
+    pub(crate) tls_dir: Option<PathBuf>,
     members: Vec<MemberConfig>,
     children: Vec<Child>,
     pub(crate) register: Option<Register>,
@@ -200,7 +247,7 @@ impl Servers {
         system: System,
         dir: &Path,
         partitions: u32,
-        serves_etcd_clients: bool,
+        client: Client,
     ) -> anyhow::Result<Self> {
         let dir = std::path::absolute(dir)?.join("data");
         if dir.exists() {
@@ -210,7 +257,8 @@ impl Servers {
         let mut servers = Self {
             system,
             partitions,
-            serves_etcd_clients,
+            client,
+            tls_dir: (client == Client::EtcdTls).then(|| certificate(&dir)).transpose()?,
             members: Vec::new(),
             children: Vec::new(),
             register: None,
@@ -220,7 +268,7 @@ impl Servers {
             fs::create_dir_all(&member.dir)?;
             let log = fs::File::create(member.dir.with_extension("log"))?;
             let child = Command::new(binaries.server(system))
-                .args(member.arguments(system, &members))
+                .args(member.arguments(system, &members, servers.tls_dir.as_deref()))
                 .args(binaries.further_arguments(system))
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
@@ -244,12 +292,14 @@ impl Servers {
             servers.register =
                 Some(Register::start(format!("{NAMESPACE}/{GROUP}"), partitions as usize, admins));
         }
-        let leader = match system {
-            System::Synod | System::Baseline | System::Log => "synod_replica_leader{",
-            System::Etcd => "etcd_server_has_leader ",
-        };
-        let leaders = if system == System::Etcd { 1.0 } else { f64::from(partitions) };
-        servers.wait_until(|_| servers.sum(leader).is_some_and(|sum| sum >= leaders))?;
+        let has = |metric, leaders| servers.sum(metric).is_some_and(|sum| sum >= f64::from(leaders));
+        servers.wait_until(|member| match system {
+            System::Synod | System::Baseline | System::Log => has("synod_replica_leader{", partitions),
+            System::Etcd => has("etcd_server_has_leader ", 1),
+            System::Nats | System::NatsNoSync => {
+                get(member.metrics, "/healthz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
+            }
+        })?;
         if system.is_synod() {
             servers.raise_feature_level(partitions)?;
         }
@@ -313,7 +363,7 @@ impl Servers {
     }
 
     pub(crate) fn endpoints(&self) -> Vec<String> {
-        let is_gateway = self.serves_etcd_clients && self.system.is_synod();
+        let is_gateway = self.client != Client::Own && self.system.is_synod();
         let port = |member: &MemberConfig| if is_gateway { member.etcd } else { member.client };
         self.members.iter().map(|member| format!("127.0.0.1:{}", port(member))).collect()
     }
@@ -332,6 +382,7 @@ impl Servers {
         let name = match self.system {
             System::Synod | System::Baseline | System::Log => "synod_replica_log_sync_seconds_count{",
             System::Etcd => "etcd_disk_wal_fsync_duration_seconds_count ",
+            System::Nats | System::NatsNoSync => return None,
         };
         self.sum(name).map(|syncs| syncs as u64)
     }
@@ -339,7 +390,7 @@ impl Servers {
     /// The address of the Synod member that is leader.
     pub(crate) fn leader(&self) -> anyhow::Result<String> {
         let leads = |member: &&MemberConfig| {
-            let metrics = get_metrics(member.metrics).unwrap_or_default();
+            let metrics = get(member.metrics, "/metrics").unwrap_or_default();
             metrics.lines().any(|line| line.starts_with("synod_replica_leader{") && line.ends_with(" 1"))
         };
         let leader = self.members.iter().find(leads).context("there is no leader")?;
@@ -350,7 +401,7 @@ impl Servers {
     fn sum(&self, name: &str) -> Option<f64> {
         let mut sum = 0.0;
         for member in &self.members {
-            let metrics = get_metrics(member.metrics).ok()?;
+            let metrics = get(member.metrics, "/metrics").ok()?;
             let lines = metrics.lines().filter(|line| line.starts_with(name));
             sum += lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
         }
@@ -396,10 +447,24 @@ fn members(dir: &Path, count: usize) -> anyhow::Result<Vec<MemberConfig>> {
     Ok(ports.chunks_exact(5).enumerate().map(member).collect())
 }
 
-fn get_metrics(port: u16) -> anyhow::Result<String> {
+/// Writes a self-signed certificate for all members. Returns its directory.
+fn certificate(dir: &Path) -> anyhow::Result<PathBuf> {
+    let dir = dir.join("tls");
+    fs::create_dir_all(&dir)?;
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
+    for (name, content) in [("ca.crt", &certificate), ("tls.crt", &certificate), ("tls.key", &key)] {
+        fs::write(dir.join(name), content)?;
+    }
+    Ok(dir)
+}
+
+fn get(port: u16, path: &str) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+    stream.write_all(
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes(),
+    )?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     Ok(answer)

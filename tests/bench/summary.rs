@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::cases::{MAP_PUT, PROTOCOL, TYPE};
+use crate::cases::{Case, MAP_PUT, TYPE};
 use crate::probe::Probe;
 use crate::servers::System;
 use crate::{FIGURES, Measurement};
@@ -75,37 +75,51 @@ fn shown(spread: Option<Spread>, digits: usize) -> String {
     }
 }
 
-/// A table of all measurements, except those of the types and protocols.
-pub(crate) fn table(probes: &[Probe], measurements: &[Measurement]) -> String {
-    let mut table = String::new();
-    let mut cases = cases(measurements);
-    cases.retain(|case| !case.starts_with(TYPE) && !case.starts_with(PROTOCOL));
-    let systems = [System::Synod, System::Etcd];
-    if !cases.is_empty() {
-        let _ = writeln!(
-            table,
-            "\n{:30}{:16}{:>26}{:>26}{:>26}",
-            "load", "figure", "Synod (minimum-maximum)", "etcd (minimum-maximum)", "ratio (minimum-maximum)"
-        );
-    }
-    for case in cases {
-        for (name, pointer) in FIGURES {
-            row(&mut table, measurements, systems, case, name, |result| result.pointer(pointer)?.as_f64());
+/// Tables that compare two systems each. The first also has the loads that ran only on Synod, except the types.
+pub(crate) fn comparisons(measurements: &[Measurement]) -> String {
+    let ran = |case: &str, system| measurements.iter().any(|one| one.case == case && one.system == system);
+    let mut tables = String::new();
+    for (systems, [first, second]) in [
+        ([System::Synod, System::Etcd], ["Synod (minimum-maximum)", "etcd (minimum-maximum)"]),
+        ([System::Synod, System::Nats], ["Synod", "NATS, sync always"]),
+        ([System::Synod, System::NatsNoSync], ["Synod", "NATS, no sync"]),
+        ([System::Log, System::Synod], ["Log, 2 replicas", "Raft, 3 replicas"]),
+    ] {
+        let mut cases = cases(measurements);
+        if systems.contains(&System::Etcd) {
+            cases.retain(|case| !case.starts_with(TYPE) && *case != Case::FLOOR.name);
+            cases.retain(|case| !ran(case, System::Nats) && !ran(case, System::Log));
+        } else {
+            cases.retain(|case| systems.iter().all(|&system| ran(case, system)));
         }
-        row(&mut table, measurements, systems, case, "events/s", events_per_second);
-        row(&mut table, measurements, systems, case, "resident MiB", resident_mebi);
-        if case.ends_with("sessions") || case.ends_with("leases") {
-            row(&mut table, measurements, systems, case, "% of a core", busiest_percent);
+        if !cases.is_empty() {
+            let ratio = "ratio (minimum-maximum)";
+            let _ = writeln!(tables, "\n{:42}{:16}{first:>26}{second:>26}{ratio:>26}", "load", "figure");
+        }
+        for case in cases {
+            for (name, pointer) in FIGURES {
+                row(&mut tables, measurements, systems, case, name, |result| {
+                    result.pointer(pointer)?.as_f64()
+                });
+            }
+            row(&mut tables, measurements, systems, case, "events/s", events_per_second);
+            row(&mut tables, measurements, systems, case, "resident MiB", resident_mebi);
+            if case.ends_with("sessions") || case.ends_with("leases") {
+                row(&mut tables, measurements, systems, case, "% of a core", busiest_percent);
+            }
         }
     }
-    if let Some(floor) = Spread::of(probes.iter().map(Probe::floor_us).collect()) {
-        let _ = writeln!(
-            table,
-            "\ntwo hops and one sync: {:.0} µs ({:.0}-{:.0})",
-            floor.median, floor.minimum, floor.maximum
-        );
-    }
-    table
+    tables
+}
+
+/// The least time that a put needs on this host, and the time that one client of Synod measures in the same round.
+pub(crate) fn floor(probes: &[Probe], measurements: &[Measurement]) -> String {
+    let floors: Vec<_> = probes.iter().map(Probe::floor_us).collect();
+    let [_, (_, p50), ..] = FIGURES;
+    let puts = figures(measurements, Case::FLOOR.name, System::Synod, |result| result.pointer(p50)?.as_f64());
+    let ratio = shown(ratios(&puts, &floors), 2);
+    let [floor, put] = [floors, puts].map(|figures| shown(Spread::of(figures), 0));
+    format!("\ntwo hops and one sync: {floor} µs; median put of one client: {put} µs; ratio: {ratio}\n")
 }
 
 /// Adds a row, unless the figure is 0 on both systems.
@@ -123,23 +137,7 @@ fn row(
     }
     let ratio = shown(ratios(&first, &second), 2);
     let (first, second) = (shown(Spread::of(first), 0), shown(Spread::of(second), 0));
-    let _ = writeln!(table, "{case:30}{name:16}{first:>26}{second:>26}{ratio:>26}");
-}
-
-/// A table that compares the protocols.
-pub(crate) fn protocols(measurements: &[Measurement]) -> String {
-    let mut table = String::new();
-    for case in cases(measurements).into_iter().filter(|case| case.starts_with(PROTOCOL)) {
-        if table.is_empty() {
-            let [log, raft] = ["Log, 2 replicas", "Raft, 3 replicas"];
-            let _ = writeln!(table, "\n{:30}{:16}{log:>26}{raft:>26}{:>26}", "load", "figure", "ratio");
-        }
-        for (name, pointer) in FIGURES {
-            let figure = |result: &Value| result.pointer(pointer)?.as_f64();
-            row(&mut table, measurements, [System::Log, System::Synod], case, name, figure);
-        }
-    }
-    table
+    let _ = writeln!(table, "{case:42}{name:16}{first:>26}{second:>26}{ratio:>26}");
 }
 
 /// A table of Synod relative to the baseline, with the ratio of each round.
