@@ -1,6 +1,6 @@
 # Shortcuts for common commands. `make help` lists them.
 
-.PHONY: help build check test lint doc generate dev image release e2e scale nemesis protocols upgrade failover large sim soak fuzz mutants bench etcdclients ci
+.PHONY: help build check test lint doc generate dev image release e2e scale nemesis protocols upgrade failover backlog large sim soak fuzz mutants bench etcdclients ci
 
 help: ## List the targets.
 	@grep -hE '^[a-z0-9]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9]+):.*## /\1\t/' | expand -t 13
@@ -56,7 +56,12 @@ failover: ## Measure how long writes fail after a leader is killed: make failove
 	cargo build --profile dist --package synod
 	cargo run --profile dist --package synod-tests --example failover -- $(or $(KILLS),21)
 
-large: ## Check the memory for an object of 1 GiB and for collections of 1,000,000 elements (needs 21 GiB of disk).
+backlog: ## Publish and consume a stream that is larger than memory, with failures (needs 35 GiB of disk): make backlog MIB=10240
+	cargo build --profile dist --package synod
+	SYNOD_BINARY="$(CURDIR)/target/dist/synod" SYNOD_BACKLOG_MIB=$(or $(MIB),10240) \
+		cargo test --workspace --test processes backlog_on_disk -- --nocapture
+
+large: ## Check the memory for an object of 1 GiB and for collections of 1,000,000 elements (needs 5 GiB of disk).
 	SYNOD_OBJECT_MIB=1024 cargo test --package synod-tests --test processes large_object -- --nocapture
 	SYNOD_ELEMENTS=1000000 cargo test --release --package synod-primitives collections_need -- --nocapture
 

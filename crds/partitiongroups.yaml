@@ -371,7 +371,7 @@ spec:
                     - message: 'the size is out of range: use 64 to 64Ki'
                       rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 64.0 && n <= 65536.0)
                   objectBytes:
-                    description: Maximum size of the objects of each partition, in bytes. Their content is on disk, not in memory. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Each replica needs up to 7 times as much disk space, because its log and its snapshots contain the objects too. Can have a unit, for example `64Ki` or `100MB`.
+                    description: Maximum size of the objects of each partition, in bytes. The messages of its streams and queues can have the same size, or `stateBytes` if that is greater. Both are on disk, not in memory, and each replica needs up to 2.5 times their size there. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Can have a unit, for example `64Ki` or `100MB`.
                     maximum: 1099511627776
                     minimum: 1048576
                     pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$

@@ -140,6 +140,10 @@ tests:
     values: 1x20
   - series: 'synod_replica_state_limit_bytes{group="shop/a", partition="0", job="synod", instance="n1"}'
     values: 0x20
+  - series: 'synod_replica_message_bytes{group="shop/a", partition="1", job="synod", instance="n0"}'
+    values: 80+1x20
+  - series: 'synod_replica_message_limit_bytes{group="shop/a", partition="1", job="synod", instance="n0"}'
+    values: 100x20
   - series: 'synod_replica_disk_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
     values: 100x20
   - series: 'synod_replica_disk_available_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
@@ -150,6 +154,7 @@ tests:
     eval_time: 11m
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodStateNearLimit", alertstate="firing", severity="warning", group="shop/a", partition="0"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodStateNearLimit", alertstate="firing", severity="warning", group="shop/a", partition="1"}'}
     - {value: 1, labels: 'ALERTS{alertname="SynodDiskNearLimit", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
 
 # One disk needs over 400 ms for 10 % of its syncs, and another one for 0.1 %.

@@ -22,12 +22,21 @@ impl Cluster {
     }
 
     pub(crate) async fn with_protocol(protocol: &str, options: &str) -> Self {
+        Self::with_spec(protocol, options, PARTITIONS, "").await
+    }
+
+    /// As [`Cluster::start`], with one partition and these limits.
+    pub(crate) async fn with_one_partition(options: &str, limits: &str) -> Self {
+        Self::with_spec(protocol(), options, 1, limits).await
+    }
+
+    async fn with_spec(protocol: &str, options: &str, partitions: usize, limits: &str) -> Self {
         let spec = format!("  protocol: {{type: {protocol}, {}: {{{options}}}}}\n", protocol.to_lowercase());
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("group.yaml");
         let head = format!(
             "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: {GROUP}}}\nspec:\n  \
-             partitions: {PARTITIONS}\n  replicas: 3\n"
+             partitions: {partitions}\n  replicas: 3\n  limits: {{{limits}}}\n"
         );
         std::fs::write(&file, head + &spec).unwrap();
         let arguments = vec![file.to_str().unwrap().to_owned()];

@@ -8,6 +8,7 @@
 //! replicas, so Paxos uses majorities. `tests/dev/quorums.rs` and the simulator test other accept quorums.
 
 mod agreement;
+mod backlog;
 mod cluster;
 mod data_loss;
 mod disks;

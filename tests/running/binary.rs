@@ -8,12 +8,16 @@ use std::time::SystemTime;
 /// The `synod` binary, built from the current sources with the profile of the calling test.
 ///
 /// `cargo test --workspace` builds it before any test runs. With a narrower command, this function builds it.
+/// `SYNOD_BINARY` names another one, such as an optimized one for a measurement.
 ///
 /// # Panics
 /// If the build fails.
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
+        if let Some(path) = std::env::var_os("SYNOD_BINARY") {
+            return path.into();
+        }
         let profile = profile();
         // The test `usage` needs the binary. This command selects the same features of all dependencies as
         // `cargo test --workspace`, so nothing is compiled twice.

@@ -66,6 +66,7 @@ groups:
   - alert: SynodStateNearLimit
     expr: |
       max by (group, partition) (synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0)) > 0.85
+      or max by (group, partition) (synod_replica_message_bytes / (synod_replica_message_limit_bytes > 0)) > 0.85
     for: 5m
     labels: {severity: warning}
     annotations:

@@ -27,6 +27,19 @@ impl<'a> Fields<'a> {
         self.array().map(u128::from_le_bytes)
     }
 
+    /// A number with 7 bits in each byte, the lowest first. The highest bit of a byte says that another one follows.
+    pub(crate) fn varint(&mut self) -> Option<u64> {
+        let mut number = 0;
+        for shift in (0..64).step_by(7) {
+            let byte = self.u8()?;
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                break;
+            }
+        }
+        Some(number)
+    }
+
     /// The next `count` bytes.
     pub(crate) fn bytes(&mut self, count: u32) -> Option<&'a [u8]> {
         let (first, rest) = self.0.split_at_checked(usize::try_from(count).ok()?)?;
@@ -37,6 +50,15 @@ impl<'a> Fields<'a> {
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// Appends a number for [`Fields::varint`].
+pub(crate) fn write_varint(mut number: u64, encoded: &mut impl Extend<u8>) {
+    while number >= 0x80 {
+        encoded.extend([number as u8 | 0x80]);
+        number >>= 7;
+    }
+    encoded.extend([number as u8]);
 }
 
 /// The version in a header of magic (8), checksum (4), version (4) and more fields, if it is greater than `known`.

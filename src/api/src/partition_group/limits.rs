@@ -73,9 +73,9 @@ pub struct LimitsSpec {
     #[schemars(range(min = 16_777_216, max = 68_719_476_736_u64))]
     pub state_bytes: Option<u64>,
 
-    /// Maximum size of the objects of each partition, in bytes. Their content is on disk, not in memory. 1048576 (1 MiB) to
-    /// 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB). Each replica needs up to 7 times as much disk space, because
-    /// its log and its snapshots contain the objects too.
+    /// Maximum size of the objects of each partition, in bytes. The messages of its streams and queues can have the same
+    /// size, or `stateBytes` if that is greater. Both are on disk, not in memory, and each replica needs up to 2.5 times
+    /// their size there. 1048576 (1 MiB) to 1099511627776 (1 TiB). Defaults to 1342177280 (1.25 GiB).
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "crate::size::optional")]
     #[schemars(range(min = 1_048_576, max = 1_099_511_627_776_u64))]
     pub object_bytes: Option<u64>,

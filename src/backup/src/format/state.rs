@@ -2,56 +2,33 @@
 //!
 //! A base lacks the history of events, because no watch continues across a restore.
 
+use std::iter::Peekable;
+
 use bytes::{Buf as _, BufMut as _};
-use synod_storage::state::{ArchivedPairs, Blob, KeyRange, StateSnapshot, StateStore, Table};
+use synod_storage::state::{StatePairs, StateSnapshot, StateStore, Table};
 use synod_types::{Error, ErrorCode, Result};
 
 use super::frames::{FRAME_BYTES, Frames};
 
 /// The frames with all pairs of a state.
-pub(crate) struct StateFrames {
-    /// Until all tables before the archive are written. That is the last one.
-    state: Option<Box<dyn StateSnapshot>>,
-    archive: ArchivedPairs,
-    /// The tables that are left, and the last key that was written of the first one.
-    tables: &'static [Table],
-    last_key: Option<Blob>,
-}
+pub(crate) struct StateFrames(Peekable<StatePairs>);
 
 impl StateFrames {
     pub(crate) fn new(state: Box<dyn StateSnapshot>) -> Self {
-        Self {
-            state: Some(state),
-            archive: Box::new(std::iter::empty()),
-            tables: &Table::ALL,
-            last_key: None,
-        }
+        Self(StatePairs::new(state).peekable())
     }
 
     fn frame(&mut self) -> Result<Vec<u8>> {
         let mut frame = Vec::new();
-        while let Some((table, later)) = self.tables.split_first() {
-            if let Some(state) = self.state.take_if(|_| *table == Table::Archive) {
-                self.archive = state.into_archive();
-            }
-            let after = self.last_key.take().map(|last| [&last[..], &[0]].concat());
-            let pairs = match &self.state {
-                Some(state) => state.scan(*table, KeyRange::all().starting_at(after.unwrap_or_default())),
-                None => Box::new(&mut self.archive),
-            };
-            for pair in pairs {
-                let (key, value) = pair?;
-                frame.put_u8(*table as u8);
-                frame.put_u32(key.len() as u32);
-                frame.put_u32(value.len() as u32);
-                frame.put_slice(&key);
-                frame.put_slice(&value);
-                if frame.len() >= FRAME_BYTES {
-                    self.last_key = Some(key);
-                    return Ok(frame);
-                }
-            }
-            self.tables = later;
+        while frame.len() < FRAME_BYTES
+            && let Some(pair) = self.0.next()
+        {
+            let (table, key, value) = pair?;
+            frame.put_u8(table as u8);
+            frame.put_u32(key.len() as u32);
+            frame.put_u32(value.len() as u32);
+            frame.put_slice(&key);
+            frame.put_slice(&value);
         }
         Ok(frame)
     }
@@ -61,7 +38,8 @@ impl Iterator for StateFrames {
     type Item = Result<Vec<u8>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        (!self.tables.is_empty()).then(|| self.frame())
+        self.0.peek()?;
+        Some(self.frame())
     }
 }
 

@@ -11,17 +11,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_proto::peer::v1::{Message, SnapshotChunk};
+use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::{Message as ReplicaMessage, SnapshotMetadata};
 use synod_replica::{Input, wire};
 use synod_storage::snapshot::{SnapshotError, SnapshotFile, SnapshotId};
+use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, MemberId};
 use tokio::time::timeout;
 use tonic::Streaming;
 
 use crate::clock::SystemRandom;
 use crate::disk::replica_dir::ReplicaDirError;
-use crate::disk::snapshots::{offered, snapshot_of};
+use crate::disk::snapshots::{blocking, file_ids, offered, snapshot_of};
 use crate::host::Host;
 use crate::host::driver::Mail;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
@@ -46,10 +47,7 @@ pub(crate) async fn receive(
     check_offer(&handle, &message)?;
     let (metadata, id) = (offered(&message)?, snapshot_of(&message)?);
     let offered_up_to = metadata.index;
-    let Ok(_guard) = handle.receiving.try_lock() else {
-        let text = "another snapshot is being received: try again later";
-        return Err(Error::new(ErrorCode::Unavailable, text));
-    };
+    let _guard = handle.receiving.try_lock().map_err(|_| busy())?;
     let begin = Instant::now();
     let metrics = host.metrics.replica(handle.group(), handle.partition());
     let result = async {
@@ -64,6 +62,25 @@ pub(crate) async fn receive(
     handle.note_received(offered_up_to, &result);
     metrics.snapshot(SnapshotOperation::Receive, begin.elapsed(), result.is_ok());
     result
+}
+
+/// Returns the files of an offered snapshot that the replica does not have.
+pub(crate) async fn missing_files(
+    host: &Arc<Host>,
+    peer: &PeerIdentity,
+    offer: OfferFilesRequest,
+) -> Result<Bytes, Error> {
+    let (message, files) = (offer.message.unwrap_or_default(), file_ids(&offer.files)?);
+    let handle = host.recipient(peer, &message)?;
+    check_offer(&handle, &message)?;
+    let _guard = handle.receiving.try_lock().map_err(|_| busy())?;
+    let store = handle.dir().snapshots()?;
+    let missing = blocking(move || store.missing_files(&files)).await?.map_err(ReplicaDirError::from)?;
+    Ok(ChunkId::encode_all(missing).into())
+}
+
+fn busy() -> Error {
+    Error::new(ErrorCode::Unavailable, "another snapshot is being received: try again later")
 }
 
 /// Checks that the replica accepts snapshots from this sender.
@@ -93,15 +110,21 @@ async fn download(
     let failed = |error: SnapshotError| Error::from(ReplicaDirError::from(error));
     let store = handle.dir().snapshots().map_err(Error::from)?;
     let mut receiver = store.receiver(id, total_bytes).map_err(failed)?;
-    let mut data = first;
+    let (mut data, mut file) = (first, None);
     loop {
-        receiver = blocking(move || receiver.append(receiver.received_bytes(), &data).map(|()| receiver))
-            .await?
-            .map_err(failed)?;
+        let store = store.clone();
+        let add = move || {
+            match file {
+                Some(file) => store.add_file(file, &data)?,
+                None => receiver.append(receiver.received_bytes(), &data)?,
+            }
+            Ok(receiver)
+        };
+        receiver = blocking(add).await?.map_err(failed)?;
         let late =
             || Error::new(ErrorCode::Timeout, "timeout while waiting for the next chunk of the snapshot");
         match timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| late())? {
-            Ok(Some(chunk)) => data = chunk.data,
+            Ok(Some(chunk)) => (data, file) = (chunk.data, file_ids(&chunk.file)?.pop()),
             Ok(None) => break,
             Err(status) => return Err(Error::new(ErrorCode::Unavailable, status.message().to_owned())),
         }
@@ -131,13 +154,9 @@ fn install(
         running.send(Mail::Input(Input::SnapshotReceived { message, store, history, bytes: file.bytes }));
         return Ok(());
     }
+    // The replica loads the state again.
+    drop(store);
     let identity = handle.waiting()?;
     handle.dir().join(&identity, metadata, &mut SystemRandom).map_err(Error::from)?;
     host.start(handle, &identity)
-}
-
-/// Runs blocking disk operations.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| Error::new(ErrorCode::Internal, "internal error while receiving the snapshot"))
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use synod_proto::peer::v1::{Message, SnapshotChunk};
+use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::SnapshotMetadata;
 use synod_replica::{DamagedFile, Input, SnapshotJob, wire};
 use synod_storage::snapshot::{SnapshotId, SnapshotReader};
+use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, MemberId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -109,38 +109,58 @@ async fn handle_failure(
     }
 }
 
+/// Sends the files that the receiver does not have, and then the snapshot. If the log has moved on meanwhile, the protocol
+/// offers a newer snapshot, which needs only the newer files.
 async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message) -> Result<(), Error> {
-    let reader = dir.snapshot_to_send(snapshot_of(&message)?)?;
+    let reader = Arc::new(dir.snapshot_to_send(snapshot_of(&message)?)?);
     let total_bytes = reader.file().bytes;
     let unreachable = |error| Error::new(ErrorCode::Unavailable, reason(&error));
-    let channel = peers.dialer.connect(address).await.map_err(unreachable)?;
+    let mut client = peers::client(peers.dialer.connect(address).await.map_err(unreachable)?);
+    let failed = |status| Error::from(synod_proto::types::v1::Error::from_status(&status));
+    let mut missing = Vec::new();
+    if !reader.file_ids().is_empty() {
+        let files = ChunkId::encode_all(reader.file_ids().iter().copied()).into();
+        let answer = client.offer_files(OfferFilesRequest { message: Some(message.clone()), files }).await;
+        missing = file_ids(&answer.map_err(failed)?.get_ref().missing)?;
+    }
     let (chunks, outbound) = mpsc::channel(2);
-    let first = SnapshotChunk { message: Some(message), total_bytes, data: Bytes::new() };
+    let first = SnapshotChunk { message: Some(message), total_bytes, ..SnapshotChunk::default() };
     let reading = async move {
-        let mut chunk = first;
-        let mut offset = 0;
+        let (mut chunk, mut missing, mut offset) = (first, missing.into_iter(), 0);
         // The channel closes if the receiver rejects the snapshot. Its response contains the reason.
         while chunks.send(chunk).await.is_ok() && offset < total_bytes {
-            let data = read_chunk(&reader, offset).await?;
-            offset += data.len() as u64;
-            chunk = SnapshotChunk { message: None, total_bytes: 0, data };
+            let (reader, file) = (reader.clone(), missing.next());
+            chunk = blocking(move || read_chunk(&reader, file, offset)).await??;
+            offset += if file.is_none() { chunk.data.len() as u64 } else { 0 };
         }
         Ok::<_, Error>(())
     };
-    let mut client = peers::client(channel);
     let (read, answered) = tokio::join!(reading, client.install_snapshot(ReceiverStream::new(outbound)));
     read?;
-    answered.map(|_| ()).map_err(|status| synod_proto::types::v1::Error::from_status(&status).into())
+    answered.map(drop).map_err(failed)
 }
 
-async fn read_chunk(reader: &SnapshotReader, offset: u64) -> Result<Bytes, Error> {
-    let data =
-        reader.read_chunk(offset, CHUNK_BYTES).map_err(|error| Error::from(ReplicaDirError::from(error)))?;
+/// Reads a file, or else the next part of the snapshot.
+fn read_chunk(reader: &SnapshotReader, file: Option<ChunkId>, offset: u64) -> Result<SnapshotChunk, Error> {
+    let data = file.map_or_else(|| reader.read_chunk(offset, CHUNK_BYTES), |file| reader.read_file(file));
+    let data = data.map_err(ReplicaDirError::from)?;
     if data.is_empty() {
         return Err(Error::new(ErrorCode::Corrupt, "the snapshot file was truncated"));
     }
-    tokio::task::yield_now().await;
-    Ok(data)
+    Ok(SnapshotChunk { data, file: ChunkId::encode_all(file).into(), ..SnapshotChunk::default() })
+}
+
+/// Decodes a list of files from a peer.
+pub(crate) fn file_ids(encoded: &[u8]) -> Result<Vec<ChunkId>, Error> {
+    ChunkId::decode_all(encoded).ok_or_else(|| Error::new(ErrorCode::Invalid, "invalid list of files"))
+}
+
+/// Runs blocking disk operations.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| Error::new(ErrorCode::Internal, "internal error while transferring the snapshot"))
 }
 
 /// The ID of the snapshot that a message offers.

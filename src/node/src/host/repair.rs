@@ -1,6 +1,7 @@
 //! Repairs that need a restart of the replica.
 //!
-//! - A file with large values or past versions is a copy. The replica restarts, and so rebuilds it from the snapshot and the log.
+//! - After damage to a file of the state, the replica restarts, and so rebuilds it from a snapshot and the log. If both snapshots
+//!   refer to the file, its data is beyond repair.
 //! - A replica whose data is beyond repair stays stopped. When the controller has removed its member, the directory is set aside.
 
 use std::collections::VecDeque;

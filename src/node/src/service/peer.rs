@@ -5,7 +5,9 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use prost::Message as _;
 use synod_proto::peer::v1::peer_server::Peer;
-use synod_proto::peer::v1::{Frame, FrameResponse, InstallSnapshotResponse, SnapshotChunk};
+use synod_proto::peer::v1::{
+    Frame, FrameResponse, InstallSnapshotResponse, OfferFilesRequest, OfferFilesResponse, SnapshotChunk,
+};
 use synod_replica::machine::ADDRESS_BYTES_MAX;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
@@ -68,5 +70,14 @@ impl Peer for PeerService {
         let first = chunks.next().await.transpose()?.unwrap_or_default();
         snapshot_receiver::receive(&self.host, &peer, first, chunks).await.map_err(status)?;
         Ok(Response::new(InstallSnapshotResponse {}))
+    }
+
+    async fn offer_files(
+        &self,
+        request: Request<OfferFilesRequest>,
+    ) -> Result<Response<OfferFilesResponse>, Status> {
+        let peer = PeerIdentity::of(&request);
+        let missing = snapshot_receiver::missing_files(&self.host, &peer, request.into_inner()).await;
+        Ok(Response::new(OfferFilesResponse { missing: missing.map_err(status)? }))
     }
 }

@@ -145,6 +145,8 @@ of_each_replica! {
     state_bytes: IntGauge = IntGauge::default, "replica_state" (Bytes), "Size of the state of the partition";
     state_limit_bytes: IntGauge = IntGauge::default, "replica_state_limit" (Bytes), "Maximum size of the state of the partition; beyond it, writes that add data are rejected";
     object_bytes: IntGauge = IntGauge::default, "replica_object" (Bytes), "Size of the objects of the partition, which are on disk";
+    message_bytes: IntGauge = IntGauge::default, "replica_message" (Bytes), "Size of the messages of the streams and queues of the partition, which are on disk";
+    message_limit_bytes: IntGauge = IntGauge::default, "replica_message_limit" (Bytes), "Maximum size of these messages; beyond it, new ones are rejected";
     watches: IntGauge = IntGauge::default, "replica_watches", "Watches served by this replica";
     clients: IntGauge = IntGauge::default, "replica_clients", "Session streams and calls served by this replica";
     queue_length: IntGauge = IntGauge::default, "replica_queue_length", "Items in the replica's queue at the start of its last step";
@@ -367,6 +369,8 @@ impl ReplicaMetrics {
         self.state_bytes.set(number(status.state_bytes));
         self.state_limit_bytes.set(number(status.limits.state_bytes));
         self.object_bytes.set(number(status.object_bytes));
+        self.message_bytes.set(number(status.message_bytes));
+        self.message_limit_bytes.set(number(synod_primitives::message_bytes_max(&status.limits)));
         self.watches.set(number(status.watches));
         self.states_differ.set(i64::from(status.state_difference.is_some()));
     }

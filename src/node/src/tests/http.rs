@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 47] = [
+const NAMES: [&str; 49] = [
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
@@ -43,6 +43,8 @@ const NAMES: [&str; 47] = [
     "synod_replica_log_sync_seconds",
     "synod_replica_mailbox_items",
     "synod_replica_member_ready",
+    "synod_replica_message_bytes",
+    "synod_replica_message_limit_bytes",
     "synod_replica_object_bytes",
     "synod_replica_queue_length",
     "synod_replica_request_bytes",

@@ -119,13 +119,15 @@ pub(crate) struct View<'a> {
     pub(crate) store: &'a dyn StateRead,
     pub(crate) environment: Environment<'a>,
     pub(crate) primitive: PrimitiveId,
+    /// The table of its records.
+    pub(crate) table: Table,
     /// The TTL of writes that have none.
     default_ttl_ms: Option<u64>,
     /// The maximum size of all entries of a cache on this partition. 0: no limit.
     pub(crate) cache_bytes: u64,
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
     /// The TTL of a write: that of the request, or the default of a cache.
     pub(crate) fn ttl_ms(&self, requested_ms: Option<u64>) -> Option<u64> {
         requested_ms.or(self.default_ttl_ms)
@@ -140,12 +142,12 @@ impl View<'_> {
     /// Whether a record exists. Unlike a read, this does not depend on the size of the value.
     pub(crate) fn contains(&self, record: Record, subkey: &[u8]) -> bool {
         let key = keys::data(self.primitive, record, subkey);
-        self.store.keys(Table::Data, KeyRange::prefix(&key)).next().is_some_and(|first| *first == *key)
+        self.store.keys(self.table, KeyRange::prefix(&key)).next().is_some_and(|first| *first == *key)
     }
 
     /// The value of a record.
     pub(crate) fn get(&self, record: Record, subkey: &[u8]) -> Result<Option<Blob>, Fault> {
-        self.store.get(Table::Data, &keys::data_inline(self.primitive, record, subkey))
+        self.store.get(self.table, &keys::data_inline(self.primitive, record, subkey))
     }
 
     /// A structured record. `name` describes it in the fault that is returned if it cannot be decoded.
@@ -163,9 +165,9 @@ impl View<'_> {
     pub(crate) fn scan(
         &self,
         record: Record,
-    ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'_> {
+    ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
         self.store
-            .scan(Table::Data, keys::data_range(self.primitive, record, b""))
+            .scan(self.table, keys::data_range(self.primitive, record, b""))
             .map(|pair| pair.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
     }
 
@@ -173,7 +175,7 @@ impl View<'_> {
     pub(crate) fn item_from(&self, subkey: &[u8]) -> Result<Option<(Vec<u8>, Blob)>, Fault> {
         let start = keys::data(self.primitive, Record::Item, subkey);
         let range = keys::data_range(self.primitive, Record::Item, b"").starting_at(start);
-        let first = self.store.scan(Table::Data, range).next().transpose()?;
+        let first = self.store.scan(self.table, range).next().transpose()?;
         Ok(first.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
     }
 
@@ -182,8 +184,8 @@ impl View<'_> {
         &self,
         record: Record,
         name: &'static str,
-    ) -> impl Iterator<Item = Outcome<(u64, M)>> + use<'_, M> {
-        let pairs = self.store.scan(Table::Data, keys::data_range(self.primitive, record, b""));
+    ) -> impl Iterator<Item = Outcome<(u64, M)>> + use<'a, M> {
+        let pairs = self.store.scan(self.table, keys::data_range(self.primitive, record, b""));
         pairs.map(move |pair| {
             let (key, value) = pair?;
             let number = keys::subkey_number(keys::subkey(&key)).ok_or_else(|| Failure::unreadable(name))?;
@@ -201,7 +203,7 @@ impl View<'_> {
             keys::data(self.primitive, record, b""),
             keys::data(self.primitive, record, before),
         );
-        let last = self.store.scan_back(Table::Data, range).next().transpose()?;
+        let last = self.store.scan_back(self.table, range).next().transpose()?;
         Ok(last.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
     }
 
@@ -210,9 +212,9 @@ impl View<'_> {
         &self,
         record: Record,
         from: &[u8],
-    ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'_> {
+    ) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
         let range = keys::data_range(self.primitive, record, b"");
-        let pairs = self.store.scan(Table::Data, range.starting_at(keys::data(self.primitive, record, from)));
+        let pairs = self.store.scan(self.table, range.starting_at(keys::data(self.primitive, record, from)));
         pairs.map(|pair| pair.map(|(key, value)| (keys::subkey(&key).to_vec(), value)))
     }
 
@@ -225,20 +227,23 @@ impl View<'_> {
     pub(crate) const fn limits(&self) -> &Limits {
         self.environment.limits
     }
-}
 
-impl<'a> View<'a> {
     pub(crate) const fn new(
         store: &'a dyn StateRead,
         environment: Environment<'a>,
         primitive: PrimitiveId,
     ) -> Self {
-        Self { store, environment, primitive, default_ttl_ms: None, cache_bytes: 0 }
+        Self { store, environment, primitive, table: Table::Data, default_ttl_ms: None, cache_bytes: 0 }
     }
 
     /// Read access to the records of `contents`; see [`crate::records::contents`].
     pub(crate) const fn within(&self, contents: u64) -> View<'a> {
         View { primitive: PrimitiveId(contents), ..*self }
+    }
+
+    /// Read access to the records in another table.
+    pub(crate) const fn in_table(&self, table: Table) -> View<'a> {
+        View { table, ..*self }
     }
 }
 
@@ -264,6 +269,8 @@ pub(crate) struct Context<'a> {
     primitive: PrimitiveId,
     /// The ID under which records are stored: the primitive, or the number of its contents.
     records: PrimitiveId,
+    /// The table of the records.
+    table: Table,
     /// The state of the cache, if the primitive is one.
     cache: Option<&'a mut Cache>,
     changes: &'a mut Vec<Change>,
@@ -284,6 +291,7 @@ impl<'a> Context<'a> {
             environment,
             primitive,
             records: primitive,
+            table: Table::Data,
             cache: None,
             changes,
             unfinished: None,
@@ -308,11 +316,18 @@ impl<'a> Context<'a> {
             environment: self.environment,
             primitive: self.primitive,
             records: PrimitiveId(contents),
+            table: Table::Data,
             cache: self.cache.as_deref_mut(),
             changes: &mut *self.changes,
             unfinished: None,
             guard: self.guard,
         }
+    }
+
+    /// Access to the records in another table.
+    pub(crate) fn in_table(&mut self, table: Table) -> Context<'_> {
+        let records = self.records.get();
+        Context { table, ..self.within(records) }
     }
 
     /// The same access at the index of an earlier command: items that are written have the version of that command.
@@ -334,6 +349,11 @@ impl<'a> Context<'a> {
         Ok(contents::discard(self.store, &self.environment, contents.to_be_bytes().to_vec())?)
     }
 
+    /// Removes the records of `contents` in the table `Payloads`, however many there are.
+    pub(crate) fn discard_payloads(&mut self, contents: u64) -> Result<(), Fault> {
+        contents::discard_payloads(self.store, &self.environment, contents.to_be_bytes().to_vec())
+    }
+
     /// The options with which the primitive was created.
     pub(crate) fn options(&self) -> Outcome<Option<Options>> {
         let description = registry::description_of(&*self.store, self.primitive)?;
@@ -344,12 +364,17 @@ impl<'a> Context<'a> {
     pub(crate) fn view(&self) -> View<'_> {
         let default_ttl_ms = self.cache.as_ref().and_then(|cache| cache.default_ttl_ms());
         let cache_bytes = self.cache.as_ref().map_or(0, |cache| cache.max_bytes());
-        View { default_ttl_ms, cache_bytes, ..View::new(&*self.store, self.environment, self.records) }
+        View {
+            table: self.table,
+            default_ttl_ms,
+            cache_bytes,
+            ..View::new(&*self.store, self.environment, self.records)
+        }
     }
 
     /// Sets a record.
     pub(crate) fn put(&mut self, record: Record, subkey: &[u8], value: &[u8]) -> Result<(), Fault> {
-        self.store.put(Table::Data, &keys::data_inline(self.records, record, subkey), value).map(|_| ())
+        self.store.put(self.table, &keys::data_inline(self.records, record, subkey), value).map(|_| ())
     }
 
     /// Sets a structured record.
@@ -373,7 +398,7 @@ impl<'a> Context<'a> {
 
     /// Removes a record.
     pub(crate) fn delete(&mut self, record: Record, subkey: &[u8]) -> Result<(), Fault> {
-        self.store.delete(Table::Data, &keys::data_inline(self.records, record, subkey)).map(|_| ())
+        self.store.delete(self.table, &keys::data_inline(self.records, record, subkey)).map(|_| ())
     }
 
     /// Rejects data of `added_bytes` if the partition is full. Only for commands that do not always add data.

@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 
 use synod_storage::state::{
-    Blob, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
+    Blob, Fault, KeyRange, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
 };
 
 use crate::engine::context::{Failure, Outcome};
@@ -20,6 +20,9 @@ const WRITE: u64 = 1_000;
 
 /// The work of opening, creating or removing a file.
 const FILE: u64 = 20_000;
+
+/// The work of reading a message, which can be in a file with many others, and that of changing the index of messages.
+const MESSAGE: u64 = 3_000;
 
 /// How many bytes in memory can be compared for one unit of work.
 const BYTES_COMPARED: u64 = 16;
@@ -48,11 +51,6 @@ pub(crate) fn check_budget<T>(meter: &Meter, outcome: Outcome<T>) -> Outcome<T> 
 
 fn aborted() -> Fault {
     Fault(ABORTED.to_owned())
-}
-
-/// Whether an engine can keep the values of a table in files.
-const fn is_in_files(table: Table) -> bool {
-    matches!(table, Table::Chunks | Table::Archive)
 }
 
 /// A store and the meter of its accesses.
@@ -96,6 +94,10 @@ impl<'a, S> Metered<'a, S> {
         match table {
             Table::Chunks => FILE + copying(bytes),
             Table::Archive => WRITE + copying(bytes),
+            Table::Payloads if bytes > SMALL_BYTES => {
+                MESSAGE + copying(bytes) + self.meter.decoding(bytes as u64)
+            }
+            Table::Payloads => LOOKUP,
             _ => comparing(bytes) + self.meter.decoding(bytes as u64),
         }
     }
@@ -134,8 +136,12 @@ impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
 
     /// Charges a write of `bytes`, or a removal, and records what it replaces.
     fn before_write(&mut self, table: Table, key: &[u8], bytes: Option<usize>) -> Result<(), Fault> {
-        let file = if table == Table::Chunks { FILE } else { 0 };
-        let previous = if bytes.is_none() && is_in_files(table) {
+        let file = match table {
+            Table::Chunks => FILE,
+            Table::Payloads => MESSAGE,
+            _ => 0,
+        };
+        let previous = if bytes.is_none() && table.is_in_files() {
             Previous::InSnapshot
         } else {
             Previous::Value(self.store.get(table, key)?)
@@ -191,6 +197,10 @@ impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
         self.store.disk_bytes()
     }
 
+    fn payload_bytes(&self) -> u64 {
+        self.store.payload_bytes()
+    }
+
     fn hash(&self) -> StateHash {
         self.store.hash()
     }
@@ -224,7 +234,7 @@ mod tests {
     use super::*;
 
     fn writes() -> impl Strategy<Value = Vec<(Table, u8, Option<u8>)>> {
-        let table = prop::sample::select(vec![Table::Data, Table::Chunks, Table::Archive]);
+        let table = prop::sample::select(vec![Table::Data, Table::Chunks, Table::Archive, Table::Payloads]);
         prop::collection::vec((table, 0u8..4, prop::option::of(0u8..4)), 0..24)
     }
 

@@ -9,6 +9,8 @@
 //! | needs some space to empty the partition, such as the fetch of a message | the limit and its reserve |
 //! | [ends something](crate::engine::state_machine::StateMachine::ends_something), such as a lock or a transaction | none |
 //!
+//! The messages of streams and queues have [their own limit](message_bytes_max), for all commands that have a ceiling.
+//!
 //! At the first feature level, only commands that add data are checked: before they run, and by the size of their request.
 
 use prost::Message as _;
@@ -31,6 +33,11 @@ pub const fn state_bytes_with_reserve(limits: &Limits) -> u64 {
     limits.state_bytes.saturating_add(limits.state_bytes / RESERVE_SHARE)
 }
 
+/// The maximum size of the messages on disk. At the first feature level, they are part of the state, so it is never less than that.
+pub fn message_bytes_max(limits: &Limits) -> u64 {
+    limits.object_bytes.max(limits.state_bytes)
+}
+
 /// Whether a timer can add records. Otherwise, it must try again later.
 pub(crate) fn has_reserve(view: &View<'_>) -> bool {
     view.environment.is_first_level() || view.store.bytes() < state_bytes_with_reserve(view.limits())
@@ -40,6 +47,7 @@ pub(crate) fn has_reserve(view: &View<'_>) -> bool {
 pub(crate) struct Quota {
     /// The size of the state before the command.
     before: u64,
+    messages_before: u64,
     ceiling: u64,
 }
 
@@ -62,7 +70,7 @@ impl Quota {
             Some(operation) if ends_something(operation) => u64::MAX,
             _ => state_bytes_with_reserve(limits),
         };
-        Ok(Self { before: store.bytes(), ceiling })
+        Ok(Self { before: store.bytes(), messages_before: store.payload_bytes(), ceiling })
     }
 
     /// Rejects a command that has added too much, or whose session has no space for its result.
@@ -75,6 +83,15 @@ impl Quota {
         let (limits, after) = (environment.limits, store.bytes());
         let stored = if environment.session == SessionId::default() { 0 } else { response_bytes as u64 };
         let ceiling = if environment.meter.has_added_data() { limits.state_bytes } else { self.ceiling };
+        let (messages, max) = (self.messages_before, message_bytes_max(limits));
+        if ceiling != u64::MAX && store.payload_bytes() > messages.max(max) {
+            let message = format!(
+                "the partition is full: its streams and queues have {messages} bytes, and {} more exceed the limit of {max}: \
+                 consume or purge messages, or raise spec.limits.objectBytes",
+                store.payload_bytes() - messages
+            );
+            return Err(Error::new(ErrorCode::ResourceExhausted, message));
+        }
         let exceeds_ceiling = after > self.before.max(ceiling);
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
             && self.before >= state_bytes_with_reserve(limits)

@@ -34,6 +34,8 @@ const CHUNKS: Steps = Steps { table: Table::Chunks, continues: PrimitiveId(2), a
 
 const ARCHIVE: Steps = Steps { table: Table::Archive, continues: PrimitiveId(3), ..RECORDS };
 
+const PAYLOADS: Steps = Steps { table: Table::Payloads, continues: PrimitiveId(5), ..RECORDS };
+
 /// How many chunks, and how many bytes of them, one command can remove to get their space. All replicas must use the same
 /// numbers.
 const FREED_MAX: usize = 512;
@@ -111,6 +113,15 @@ pub(crate) fn discard_archived(
     step(store, environment, &ARCHIVE, prefix)
 }
 
+/// As [`discard`], for the table `Payloads`. It is empty at the first feature level.
+pub(crate) fn discard_payloads(
+    store: &mut dyn StateStore,
+    environment: &Environment<'_>,
+    prefix: Vec<u8>,
+) -> Result<(), Fault> {
+    if environment.is_first_level() { Ok(()) } else { step(store, environment, &PAYLOADS, prefix) }
+}
+
 /// Continues a removal if `timer` belongs to one. Returns whether it does.
 pub(crate) fn timer_fired(
     store: &mut dyn StateStore,
@@ -118,7 +129,7 @@ pub(crate) fn timer_fired(
     timer: &Due,
 ) -> Result<bool, Fault> {
     let Some(steps) =
-        [&RECORDS, &CHUNKS, &ARCHIVE].into_iter().find(|steps| steps.continues == timer.primitive)
+        [&RECORDS, &CHUNKS, &ARCHIVE, &PAYLOADS].into_iter().find(|steps| steps.continues == timer.primitive)
     else {
         return Ok(false);
     };

@@ -21,6 +21,8 @@
 //! | `Chunks` | contents(8) content(8) number(8) | the bytes of the chunk, without a format byte | objects |
 //! | `Archive` | contents(8) 1, then revision(8) number(4) of the last change | 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes | keyspaces |
 //! | `Archive` | contents(8) 2 key, escaped, revision(8) | as the `Item` of a keyspace; empty if the key was deleted in this revision | keyspaces |
+//! | `Payloads` | contents(8) record(1) subkey | `Item` and `Subject` of a stream, as in `Data`, from feature level 2 on | streams |
+//! | `Payloads` | contents(8) 1 payload(8) | a value above 256 bytes, without a format byte | queues |
 //!
 //! Contents of `Data` for each primitive type and [`Record`]. A value in braces is a format byte of 1, then a protobuf
 //! message with these fields in this order. `?` marks an optional field. A timer is the message {deadline ms, index}.
@@ -76,7 +78,7 @@
 //! | multimap, hash | `Item` | key | {tree, deadline ms of the key?, timer?, version of a multimap} |
 //! | indexed-map | `Item` | index(8) | {key, value, version, timer?} |
 //! | indexed-map | `Request` | key | index(8) |
-//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?, maximum of deliveries} |
+//! | queue | `Item` | 255 - priority(1) order(8) | {value, deliveries, priority, order, visibility ms, timer?, deadline ms?, maximum of deliveries, payload instead of the value} |
 //! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
@@ -110,7 +112,7 @@
 //! the item. Flag 8: the item does not exist. A lease is the message {length ms, deadline ms, index}.
 //!
 //! The timer of primitive 0 ends the session in its subkey. The timer of primitive 1 removes the records with the prefix in its
-//! subkey, that of primitive 2 the chunks, and that of primitive 3 the records of `Archive`. That of primitive 4 has the subkey of a transfer.
+//! subkey, that of primitive 2 the chunks, that of primitive 3 the records of `Archive`, and that of primitive 5 those of `Payloads`. That of primitive 4 has the subkey of a transfer.
 //! The subkeys of deadlines of objects are `u` upload ID, `o` name and `c` content(8).
 //!
 //! Subkeys in `Ownership` are request IDs, candidates, and the subkeys of requests that wait for a queue or stream. Subkeys in `Timers` depend on the primitive type:

@@ -33,7 +33,7 @@ pub(crate) mod state_check;
 pub use history::{History, Recorded};
 pub use meta::{
     ADDRESS_BYTES_MAX, Applied, BootstrapConfiguration, Configuration, Members, check_member,
-    stored_feature_level,
+    feature_level_of, stored_feature_level,
 };
 pub use restore::AppliedEntry;
 pub use sessions::check_client_name;

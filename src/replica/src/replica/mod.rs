@@ -117,6 +117,8 @@ pub struct Status {
     pub state_bytes: u64,
     /// The size of the objects on disk, as limited by [`Limits::object_bytes`].
     pub object_bytes: u64,
+    /// The size of the messages of streams and queues on disk.
+    pub message_bytes: u64,
 }
 
 impl Replica {
@@ -295,6 +297,7 @@ impl Replica {
             limits: self.machine.configuration().limits.clone(),
             state_bytes: self.machine.store().bytes(),
             object_bytes: self.machine.store().disk_bytes(),
+            message_bytes: self.machine.store().payload_bytes(),
         }
     }
 

@@ -15,6 +15,11 @@ use crate::machine::Machine;
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.
 const RETRY: Duration = Duration::from_secs(5);
 
+/// The size of the objects and messages.
+fn bytes_on_disk(machine: &Machine) -> u64 {
+    machine.store().disk_bytes() + machine.store().payload_bytes()
+}
+
 /// The log since the newest snapshot, and the snapshot in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
@@ -28,6 +33,8 @@ pub(crate) struct Snapshots {
     /// The size of the newest snapshot in bytes.
     newest_bytes: u64,
     newest: SnapshotMetadata,
+    /// The size of the objects and messages in the last two snapshots. They keep their space on the disk.
+    kept_bytes: [u64; 2],
     in_progress: bool,
     requested: bool,
     /// The log is damaged, so the previous snapshot is useless.
@@ -119,10 +126,10 @@ impl Snapshots {
         let Options { snapshot_log_bytes, log_tail_bytes, .. } = *options;
         if let Some(keep_from) = self.trim_memory((snapshot_log_bytes / 8).max(log_tail_bytes)) {
             // A lagging member can need more of the log than fits into memory: then it receives a snapshot. The log must last
-            // until it has loaded that, which takes longer with objects. They are on disk, so the log gets only a bounded part
-            // of their size.
+            // until it has loaded that, which takes longer with objects and messages. They are on disk, so the log gets only a
+            // bounded part of their size.
             let store = machine.store();
-            let for_objects = (store.disk_bytes() / 2).min(snapshot_log_bytes);
+            let for_objects = (bytes_on_disk(machine) / 2).min(snapshot_log_bytes);
             let for_state = snapshot_log_bytes.min(machine.configuration().limits.state_bytes / 2);
             let bytes_max = for_state.max(store.bytes() / 2) + for_objects;
             protocol.compact(keep_from, bytes_max);
@@ -138,12 +145,15 @@ impl Snapshots {
         effects: &mut Vec<Effect>,
     ) {
         let threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
-        let due = self.requested || self.bytes_since >= threshold;
+        let (on_disk, [older, newer]) = (bytes_on_disk(machine), self.kept_bytes);
+        let frees_space = self.bytes_since > 0 && older.max(newer) > 2 * on_disk + options.snapshot_log_bytes;
+        let due = self.requested || self.bytes_since >= threshold || frees_space;
         if !due || self.in_progress || now < self.not_before {
             return;
         }
         self.requested = false;
         self.in_progress = true;
+        self.kept_bytes = [newer, on_disk];
         self.bytes_included = self.bytes_since;
         let applied = machine.applied();
         let metadata = SnapshotMetadata {

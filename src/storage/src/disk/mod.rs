@@ -108,6 +108,9 @@ pub trait DiskFile: Send + Sync {
     /// # Errors
     /// If the file system returns an error.
     fn size(&self) -> Result<u64>;
+
+    /// Advises that the whole file will be read soon. Does not wait for it.
+    fn will_need(&self) {}
 }
 
 /// The lock of a directory. Dropping it releases the lock.

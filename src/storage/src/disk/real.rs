@@ -126,6 +126,12 @@ impl DiskFile for RealFile {
         let metadata = self.file.metadata();
         Ok(metadata.map_err(at(Operation::Size, &self.path))?.len())
     }
+
+    #[cfg(target_os = "linux")]
+    fn will_need(&self) {
+        // If this fails, only the reads are slower.
+        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::WillNeed);
+    }
 }
 
 impl DirLock for RealLock {}

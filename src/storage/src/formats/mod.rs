@@ -14,7 +14,7 @@
 //! | `identity` | [identity of the replica](crate::identity) |
 //! | `SEQUENCE.wal` in the log's directory | a segment or a spare segment; the sequence has 16 hexadecimal digits |
 //! | `INDEX-TERM.snapshot` in the snapshots' directory | a snapshot; both numbers have 16 hexadecimal digits |
-//! | `NUMBER.chunk` in the chunks' directory | a large value of the current state, or past versions of keys, without a header; removed on startup |
+//! | `NUMBER-SIZE-CHECKSUM.chunk` in the chunks' directory | records of a table with files; the parts have 16, 8 and 16 hexadecimal digits, and the last is the XXH3-64 of the file; removed on startup unless a snapshot refers to it |
 //! | `lock` | empty; its file lock is the lock of the directory |
 //! | `*.tmp` | an unfinished file; removed on startup |
 //!
@@ -86,11 +86,31 @@
 //! | footer | number of pairs (8), number of section records (8), [hash of the state](crate::state::StateHash) (16) |
 //!
 //! The number of a record is that of its [table](crate::state::Table), or, from 128 on, that of a section that the
-//! caller defines. Tables are in the order of their numbers, and keys in byte order, except in `Archive`.
+//! caller defines. Tables are in the order of their numbers and keys in byte order, except that `Archive` is last and unordered.
 //! Records of sections can be anywhere between them.
 //!
 //! Version 1, of release `cd5f0c6`, has the same layout. Its hash of the state is the wrapping sum of the XXH3-128 of each
 //! table (1), length of the key (8), key and value. No release wrote the versions 2 and 3.
+//!
+//! # Snapshot, version 5
+//!
+//! A snapshot that refers to files has this version. It is as version 4, with these differences:
+//! - After the header comes a block of kind 4. It lists the files in ascending order: number (8), size (8), checksum (8).
+//! - The [tables with files](crate::state::Table::is_in_files) have the records below instead of their pairs: first all
+//!   segments in the order of their positions, then all pages in the order of their keys. The footer counts them as pairs.
+//!
+//! | number | key | value |
+//! |---|---|---|
+//! | 64 + table | position of a segment (8) | 0 and its records; or 1, the size of its records (8), and the file that starts with them (24) |
+//! | 96 + table | last key of a page of the index | at most 32 entries |
+//!
+//! | part | layout |
+//! |---|---|
+//! | record of a segment | length of the key (4), length of the value (4), key, value |
+//! | entry of a page | three varints: bytes shared with the previous key, other bytes, length of the place; these other bytes; the place |
+//! | place | 0 and the value; or 1 or 2, position of the record (varint), length of the value (varint), hash of the pair (8 or 16) |
+//!
+//! The key before the first entry is that of the page. A varint has 7 bits in each byte, the lowest first.
 //!
 //! # Identity, version 1
 //!
@@ -120,6 +140,7 @@ pub(crate) const SEGMENT_VERSION: u32 = 1;
 
 pub(crate) const SNAPSHOT_MAGIC: [u8; 8] = *b"SYNODSNP";
 pub(crate) const SNAPSHOT_VERSION: u32 = 4;
+pub(crate) const SNAPSHOT_WITH_FILES_VERSION: u32 = 5;
 pub(crate) const FIRST_SNAPSHOT_VERSION: u32 = 1;
 
 pub(crate) const IDENTITY_MAGIC: [u8; 8] = *b"SYNOD-ID";

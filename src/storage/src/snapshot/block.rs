@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::error::{Result, SnapshotError};
 use crate::disk::DiskFile;
 use crate::fields::Fields;
-use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_MAGIC, SNAPSHOT_VERSION};
+use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_MAGIC, SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
 use crate::state::StateHash;
 
 /// Length of the file's prefix, before the first block.
@@ -22,12 +22,13 @@ pub(crate) enum BlockKind {
     Header = 1,
     Records = 2,
     Footer = 3,
+    Files = 4,
 }
 
 /// The content of the last block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Footer {
-    /// The number of pairs of the state.
+    /// The number of records of the state.
     pub(crate) pairs: u64,
     /// The number of records of sections.
     pub(crate) section_records: u64,
@@ -78,8 +79,8 @@ pub(super) struct BlockWriter {
 
 impl BlockWriter {
     /// Starts a snapshot in an empty file. A block of records is written when it reaches `block_bytes`.
-    pub(super) fn start(file: Box<dyn DiskFile>, block_bytes: usize) -> Result<Self> {
-        let prefix = prefix(SNAPSHOT_VERSION);
+    pub(super) fn start(file: Box<dyn DiskFile>, version: u32, block_bytes: usize) -> Result<Self> {
+        let prefix = prefix(version);
         file.write_at(0, &prefix)?;
         Ok(Self {
             file,
@@ -175,7 +176,7 @@ impl<'a> BlockReader<'a> {
             return Err(reader.damaged("wrong magic number or prefix"));
         }
         let version = fields.u32().unwrap_or_default();
-        if version > SNAPSHOT_VERSION {
+        if version > SNAPSHOT_WITH_FILES_VERSION {
             return Err(reader.newer(format!("format version {version}")));
         }
         if (FIRST_SNAPSHOT_VERSION + 1..SNAPSHOT_VERSION).contains(&version) {
@@ -217,6 +218,7 @@ impl<'a> BlockReader<'a> {
             [1, 0, 0, 0] => BlockKind::Header,
             [2, 0, 0, 0] => BlockKind::Records,
             [3, 0, 0, 0] => BlockKind::Footer,
+            [4, 0, 0, 0] if self.version == SNAPSHOT_WITH_FILES_VERSION => BlockKind::Files,
             _ => return Err(self.newer(format!("block kind {kind:?}"))),
         };
         self.chain = chain;

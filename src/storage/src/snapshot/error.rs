@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::SnapshotId;
 use crate::disk::DiskError;
-use crate::state::Fault;
+use crate::state::{ChunkId, Fault};
 
 /// A result whose error is [`SnapshotError`].
 pub type Result<T, E = SnapshotError> = std::result::Result<T, E>;
@@ -98,6 +98,12 @@ pub enum SnapshotError {
         received: u64,
         /// Announced size of the snapshot.
         total: u64,
+    },
+    /// A received file does not match its name, or a received snapshot refers to a file that was not received.
+    #[error("the file {file} of the snapshot is missing or damaged")]
+    InvalidFile {
+        /// The file.
+        file: ChunkId,
     },
     /// The ID in the snapshot is not the expected one.
     #[error("expected the snapshot at {expected}, but found the one at {found}")]

@@ -1,4 +1,5 @@
-//! Snapshots: the complete state of a replica at one index, in one file.
+//! Snapshots: the complete state of a replica at one index, in one file. That of a large state refers to the files
+//! with its objects, past versions and messages, instead of copying them.
 //!
 //! A file is written under a temporary name, synced and renamed, so only complete snapshots exist. It is a sequence of
 //! blocks with chained checksums: a missing, repeated or reordered block breaks the chain. The last block contains the
@@ -9,12 +10,14 @@
 //!
 //! Invariants:
 //! - A damaged file gives an error, never a wrong state. Discard the store if loading fails.
+//! - The files that a snapshot refers to are durable before it gets its name, and stay as long as it does.
 //! - Writing and receiving proceed in steps whose size the caller chooses. They hold at most one block in memory.
 //!
 //! What must not go here: when to take a snapshot, and the meaning of the header and the sections.
 
 mod block;
 mod error;
+mod files;
 mod reader;
 mod receiver;
 mod store;

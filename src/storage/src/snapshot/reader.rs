@@ -1,6 +1,7 @@
 //! Reads snapshots to verify, load or send them.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_types::{LogIndex, Term};
@@ -10,8 +11,8 @@ use super::error::{Result, SnapshotError};
 use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta};
 use crate::disk::{Disk, DiskFile};
 use crate::fields::Fields;
-use crate::formats::FIRST_SNAPSHOT_VERSION;
-use crate::state::{StateHash, StateStore, Table};
+use crate::formats::{FIRST_SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
+use crate::state::{ChunkDir, ChunkFile, ChunkId, Fault, FileTables, Loader, StateHash, StateStore, Table};
 
 /// Maximum size of a chunk for sending, in bytes.
 const CHUNK_BYTES_MAX: u32 = 1_048_576;
@@ -29,6 +30,10 @@ pub struct SnapshotReader {
     bytes: u64,
     meta: SnapshotMeta,
     version: u32,
+    /// The files that it refers to, in ascending order.
+    ids: Vec<ChunkId>,
+    /// Their directory and their handles, if the snapshot was opened with them.
+    pub(super) files: Option<(Arc<ChunkDir>, Vec<ChunkFile>)>,
 }
 
 /// A record of a table or a section.
@@ -48,8 +53,26 @@ impl SnapshotReader {
         let file = disk.open(path)?;
         let bytes = file.size()?;
         let mut blocks = BlockReader::start(&*file, path)?;
-        let (meta, version) = (read_meta(&mut blocks)?, blocks.version);
-        Ok(Self { file, path: path.to_owned(), bytes, meta, version })
+        let ((meta, ids), version) = (read_meta(&mut blocks)?, blocks.version);
+        Ok(Self { file, path: path.to_owned(), bytes, meta, version, ids, files: None })
+    }
+
+    /// The files that the snapshot refers to. Another replica needs them before it receives the snapshot.
+    pub fn file_ids(&self) -> &[ChunkId] {
+        &self.ids
+    }
+
+    /// Reads and checks one of these files.
+    ///
+    /// # Errors
+    /// [`SnapshotError::InvalidFile`] if it is not one of them, and [`SnapshotError::State`] if it is damaged.
+    pub fn read_file(&self, id: ChunkId) -> Result<Bytes> {
+        let file = self.ids.binary_search(&id).ok().and_then(|at| self.handles().get(at));
+        Ok(file.ok_or(SnapshotError::InvalidFile { file: id })?.read_all()?.into())
+    }
+
+    fn handles(&self) -> &[ChunkFile] {
+        self.files.as_ref().map_or(&[], |(_, files)| files)
     }
 
     /// Whether the file has version 1 of the format. Its keys and values are then those of release `cd5f0c6`.
@@ -87,7 +110,8 @@ impl SnapshotReader {
         SnapshotFile { id: self.meta.id, path: self.path.clone(), bytes: self.bytes }
     }
 
-    /// Reads and checks the whole snapshot, including the hash of the state.
+    /// Reads and checks the whole snapshot, including the hash of the state. Of the files that it refers to, it checks only
+    /// that they exist and are not known to be damaged.
     ///
     /// # Errors
     /// As [`SnapshotReader::open`].
@@ -95,22 +119,28 @@ impl SnapshotReader {
         self.verify_paced(&mut |_| {})
     }
 
-    /// As [`SnapshotReader::verify`]. Calls `pause` with the size of each pair.
+    /// As [`SnapshotReader::verify`]. Calls `pause` with the size of each record of the state.
     ///
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn verify_paced(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
         let mut hash = StateHash::default();
         let add = if self.is_first_version() { StateHash::add_as_first_version } else { StateHash::add };
-        let footer = self.visit(
-            &mut |table, key, value| {
-                add(&mut hash, table, key, value);
-                pause((key.len() + value.len()) as u64);
-                Ok(())
-            },
-            &mut |_, _, _| Ok(()),
-        )?;
-        self.check_hash(&footer, hash)
+        let put = &mut |table, key: &[u8], value: &[u8]| {
+            add(&mut hash, table, key, value);
+            Ok(())
+        };
+        let mut loader = Loader::new(&[], None);
+        let footer = self.visit(put, &mut loader, &mut |_, _, _| Ok(()), pause)?;
+        hash.add_hash(loader.hash.as_u128());
+        self.check_hash(&footer, hash)?;
+        for file in self.handles() {
+            if !file.is_intact()? {
+                let reason = format!("its file {} is missing or damaged", file.id());
+                return Err(SnapshotError::Damaged { path: self.path.clone(), offset: 0, reason });
+            }
+        }
+        Ok(())
     }
 
     /// Loads the state into an empty store, and passes the records of sections to `section` in the order in which they
@@ -128,7 +158,15 @@ impl SnapshotReader {
             store.put(table, key, value)?;
             Ok(())
         };
-        let footer = self.visit(put, section)?;
+        let tables = self.files.as_ref().map(|(dir, _)| FileTables::new(Some(dir.clone())));
+        if tables.is_none() && !self.ids.is_empty() {
+            return Err(Fault("the snapshot refers to files: open it with their directory".into()).into());
+        }
+        let mut loader = Loader::new(self.handles(), tables);
+        let footer = self.visit(put, &mut loader, section, &mut |_| {})?;
+        if let Some(tables) = loader.tables {
+            store.set_file_tables(tables)?;
+        }
         if self.is_first_version() {
             self.verify()?;
         } else {
@@ -150,7 +188,13 @@ impl SnapshotReader {
     }
 
     /// Reads and checks the whole snapshot except the hash.
-    fn visit(&self, pair: &mut PairSink<'_>, section: &mut SectionSink<'_>) -> Result<Footer> {
+    fn visit(
+        &self,
+        pair: &mut PairSink<'_>,
+        loader: &mut Loader<'_>,
+        section: &mut SectionSink<'_>,
+        pause: &mut dyn FnMut(u64),
+    ) -> Result<Footer> {
         let mut blocks = BlockReader::start(&*self.file, &self.path)?;
         read_meta(&mut blocks)?;
         let mut seen = Footer::default();
@@ -168,11 +212,16 @@ impl SnapshotReader {
                             seen.section_records += 1;
                             let taken = section(number, key, value);
                             taken.map_err(|reason| SnapshotError::Section { number, reason })?;
-                        } else if let Some(table) = Table::from_number(number) {
-                            seen.pairs += 1;
+                            continue;
+                        }
+                        seen.pairs += 1;
+                        pause((key.len() + value.len()) as u64);
+                        if let Some(table) = Table::from_number(number) {
                             pair(table, key, value)?;
-                        } else {
+                        } else if self.ids.is_empty() || !Loader::knows(number) {
                             return Err(blocks.newer(format!("table {number}")));
+                        } else if loader.add(number, key, value).is_none() {
+                            return Err(blocks.damaged("a segment or a page of an index is invalid"));
                         }
                     }
                 }
@@ -185,7 +234,9 @@ impl SnapshotReader {
                         None => Err(blocks.damaged("the last block has a wrong number of records")),
                     };
                 }
-                BlockKind::Header => return Err(blocks.damaged("unexpected second header")),
+                BlockKind::Header | BlockKind::Files => {
+                    return Err(blocks.damaged("unexpected second header"));
+                }
             }
         }
     }
@@ -202,7 +253,18 @@ impl SnapshotReader {
     }
 }
 
-fn read_meta(blocks: &mut BlockReader<'_>) -> Result<SnapshotMeta> {
+/// Reads the blocks before the records.
+fn read_meta(blocks: &mut BlockReader<'_>) -> Result<(SnapshotMeta, Vec<ChunkId>)> {
+    let meta = read_header(blocks)?;
+    if blocks.version != SNAPSHOT_WITH_FILES_VERSION {
+        return Ok((meta, Vec::new()));
+    }
+    let (kind, payload) = blocks.next()?;
+    let ids = ChunkId::decode_all(payload).filter(|ids| kind == BlockKind::Files && ids.is_sorted());
+    Ok((meta, ids.ok_or_else(|| blocks.damaged("the second block is not a valid list of files"))?))
+}
+
+fn read_header(blocks: &mut BlockReader<'_>) -> Result<SnapshotMeta> {
     let (kind, payload) = blocks.next()?;
     let mut fields = Fields(payload);
     if let (BlockKind::Header, Some(index), Some(term)) = (kind, fields.u64(), fields.u64()) {

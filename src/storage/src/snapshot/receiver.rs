@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::error::{Result, SnapshotError};
+use super::files::{self, Files};
 use super::temporary::TemporaryFile;
 use super::{SnapshotFile, SnapshotId, SnapshotReader};
 use crate::disk::{Disk, DiskFile};
@@ -20,10 +21,17 @@ pub struct SnapshotReceiver {
     unsynced_bytes: u64,
     file: Box<dyn DiskFile>,
     temporary: TemporaryFile,
+    files: Option<Arc<Files>>,
 }
 
 impl SnapshotReceiver {
-    pub(super) fn create(disk: &Arc<dyn Disk>, dir: &Path, id: SnapshotId, total_bytes: u64) -> Result<Self> {
+    pub(super) fn create(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        id: SnapshotId,
+        total_bytes: u64,
+        files: Option<Arc<Files>>,
+    ) -> Result<Self> {
         let (temporary, file) = TemporaryFile::create(disk, dir, id, "receiving")?;
         Ok(Self {
             disk: Arc::clone(disk),
@@ -33,6 +41,7 @@ impl SnapshotReceiver {
             unsynced_bytes: 0,
             file,
             temporary,
+            files,
         })
     }
 
@@ -70,20 +79,24 @@ impl SnapshotReceiver {
     ///
     /// # Errors
     /// [`SnapshotError::Incomplete`], [`SnapshotError::WrongSnapshot`], [`SnapshotError::Damaged`],
-    /// [`SnapshotError::NewerVersion`], and disk errors. There is no new snapshot then, except that there might be one
+    /// [`SnapshotError::InvalidFile`], [`SnapshotError::NewerVersion`], and disk errors. There is no new snapshot then, except that there might be one
     /// if only the last sync of the directory failed.
     pub fn finish(self) -> Result<SnapshotFile> {
         if self.received_bytes < self.total_bytes {
             return Err(SnapshotError::Incomplete { received: self.received_bytes, total: self.total_bytes });
         }
         self.file.sync_data()?;
-        let reader = SnapshotReader::open(&*self.disk, &self.temporary.path)?;
+        let mut reader = SnapshotReader::open(&*self.disk, &self.temporary.path)?;
         let found = reader.meta().id;
         if found != self.id {
             return Err(SnapshotError::WrongSnapshot { found, expected: self.id });
         }
+        if let Some(first) = reader.file_ids().first() {
+            let files = self.files.as_ref().ok_or(SnapshotError::InvalidFile { file: *first })?;
+            reader.files = Some(files.take_received(reader.file_ids())?);
+        }
         reader.verify()?;
-        let path = self.temporary.install(self.id)?;
+        let path = files::install(self.temporary, self.id, reader.files.as_ref())?;
         Ok(SnapshotFile { id: self.id, path, bytes: self.total_bytes })
     }
 }

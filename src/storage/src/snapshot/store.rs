@@ -4,19 +4,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::{Result, SnapshotError};
+use super::files::Files;
 use super::temporary;
 use super::{SnapshotId, SnapshotMeta, SnapshotReader, SnapshotReceiver, SnapshotWriter};
 use crate::disk::{Disk, remove_if_exists};
-use crate::state::StateSnapshot;
+use crate::state::{ChunkDir, StateSnapshot};
 
 /// Size in bytes at which a block of records is written.
 const BLOCK_BYTES: usize = 256 * 1024;
 
 /// The snapshots of one replica. Use only one store per directory at a time.
 pub struct SnapshotStore {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
     block_bytes: usize,
+    /// The files that snapshots can refer to.
+    pub(super) files: Option<Arc<Files>>,
 }
 
 /// The newest intact snapshot, and the newer damaged ones.
@@ -41,7 +44,7 @@ impl SnapshotStore {
             }
         }
         disk.sync_dir(dir)?;
-        Ok(Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES })
+        Ok(Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES, files: None })
     }
 
     /// The snapshots in a directory, without the changes that [`SnapshotStore::open`] makes. `None` if it does not exist.
@@ -49,7 +52,19 @@ impl SnapshotStore {
     /// # Errors
     /// Disk errors.
     pub fn inspect(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<Self>> {
-        Ok(disk.exists(dir)?.then(|| Self { disk, dir: dir.to_owned(), block_bytes: BLOCK_BYTES }))
+        Ok(disk.exists(dir)?.then(|| Self {
+            disk,
+            dir: dir.to_owned(),
+            block_bytes: BLOCK_BYTES,
+            files: None,
+        }))
+    }
+
+    /// The same store for snapshots that can refer to the files in a directory. Removes none of them before a
+    /// [sweep](SnapshotStore::sweep).
+    #[must_use]
+    pub fn with_chunks(self, dir: Arc<ChunkDir>) -> Self {
+        Self { files: Some(Arc::new(Files::new(dir))), ..self }
     }
 
     #[cfg(test)]
@@ -74,7 +89,12 @@ impl SnapshotStore {
     /// # Errors
     /// [`SnapshotError::WrongSnapshot`] if the ID in the file differs from its name, and as [`SnapshotReader::open`].
     pub fn reader(&self, id: SnapshotId) -> Result<SnapshotReader> {
-        let reader = SnapshotReader::open(&*self.disk, &id.path(&self.dir))?;
+        let chunks = self.files.as_ref().map(|files| &files.dir);
+        let _listing = chunks.map(|dir| dir.lock_listing());
+        let mut reader = SnapshotReader::open(&*self.disk, &id.path(&self.dir))?;
+        if let Some(dir) = chunks.filter(|_| !reader.file_ids().is_empty()) {
+            reader.files = Some((dir.clone(), reader.file_ids().iter().map(|id| dir.listed(*id)).collect()));
+        }
         let found = reader.meta().id;
         if found != id {
             return Err(SnapshotError::WrongSnapshot { found, expected: id });
@@ -111,7 +131,21 @@ impl SnapshotStore {
     /// # Errors
     /// [`SnapshotError::TooLarge`] if the header is too large, and disk errors.
     pub fn writer(&self, meta: &SnapshotMeta, state: Box<dyn StateSnapshot>) -> Result<SnapshotWriter> {
-        SnapshotWriter::create(&self.disk, &self.dir, meta, state, self.block_bytes)
+        SnapshotWriter::create(&self.disk, &self.dir, meta, state, None, self.block_bytes)
+    }
+
+    /// As [`SnapshotStore::writer`], but the snapshot of a large state refers to its files. Releases before feature level 2
+    /// cannot read that.
+    ///
+    /// # Errors
+    /// As [`SnapshotStore::writer`].
+    pub fn writer_with_files(
+        &self,
+        meta: &SnapshotMeta,
+        state: Box<dyn StateSnapshot>,
+    ) -> Result<SnapshotWriter> {
+        let chunks = self.files.as_ref().map(|files| &files.dir);
+        SnapshotWriter::create(&self.disk, &self.dir, meta, state, chunks, self.block_bytes)
     }
 
     /// Starts to receive a snapshot of `total_bytes` from a peer.
@@ -119,10 +153,10 @@ impl SnapshotStore {
     /// # Errors
     /// Disk errors.
     pub fn receiver(&self, id: SnapshotId, total_bytes: u64) -> Result<SnapshotReceiver> {
-        SnapshotReceiver::create(&self.disk, &self.dir, id, total_bytes)
+        SnapshotReceiver::create(&self.disk, &self.dir, id, total_bytes, self.files.clone())
     }
 
-    /// Removes all snapshots except the newest `keep`, durably. Call it only when the newest snapshot is known to be
+    /// Removes all snapshots except the newest `keep`, durably, and the files that only they needed. Call it only when the newest snapshot is known to be
     /// intact and the log starts at or before it. Keep two, so that one is left if the other gets damaged.
     ///
     /// # Errors
@@ -136,7 +170,8 @@ impl SnapshotStore {
         if !old.is_empty() {
             self.disk.sync_dir(&self.dir)?;
         }
-        Ok(())
+        self.files.iter().for_each(|files| files.forget_received());
+        self.sweep()
     }
 
     /// Removes one snapshot, durably. Succeeds if it does not exist.

@@ -151,7 +151,7 @@ fn forge(footer: &block::Footer) -> Vec<u8> {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new(DIR)).unwrap();
     let path = id(1).path(Path::new(DIR));
-    let mut blocks = block::BlockWriter::start(disk.create(&path).unwrap(), 200).unwrap();
+    let mut blocks = block::BlockWriter::start(disk.create(&path).unwrap(), 4, 200).unwrap();
     let (index, term) = (id(1).index.get(), id(1).term.get());
     blocks.write(block::BlockKind::Header, &[index.to_le_bytes(), term.to_le_bytes()].concat()).unwrap();
     blocks.record(Table::Data as u8, b"key", b"value").unwrap();
@@ -179,7 +179,7 @@ fn verify_reports_a_table_of_a_newer_version() {
     let disk = SimDisk::new(1);
     let store = store(&disk);
     let path = id(1).path(Path::new(DIR));
-    let mut blocks = block::BlockWriter::start(disk.create(&path).unwrap(), 200).unwrap();
+    let mut blocks = block::BlockWriter::start(disk.create(&path).unwrap(), 4, 200).unwrap();
     blocks.write(block::BlockKind::Header, &[0; 16]).unwrap();
     blocks.record(99, b"key", b"value").unwrap();
     blocks.finish(&block::Footer::default()).unwrap();
@@ -199,7 +199,7 @@ fn writer_and_reader_reject_invalid_calls() {
     assert!(disk.list(Path::new(DIR)).unwrap().is_empty(), "no file is left");
     write(&store, 1, &state(), 50).unwrap();
     let reader = store.reader(id(1)).unwrap();
-    assert_eq!(reader.load(&mut state(), &mut |_, _, _| Ok(())), Err(SnapshotError::NotEmpty { keys: 36 }));
+    assert_eq!(reader.load(&mut state(), &mut |_, _, _| Ok(())), Err(SnapshotError::NotEmpty { keys: 40 }));
     let rejected = reader.load(&mut MemoryStore::default(), &mut |_, _, _| Err("not mine".into()));
     assert_eq!(rejected.unwrap_err().to_string(), "invalid record in section 200 of the snapshot: not mine");
 }

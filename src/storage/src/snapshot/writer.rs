@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::block::{BlockKind, BlockWriter, Footer};
 use super::error::{Result, SnapshotError};
 use super::temporary::TemporaryFile;
-use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta};
+use super::{SECTION_FIRST, SnapshotFile, SnapshotId, SnapshotMeta, files};
 use crate::disk::Disk;
-use crate::state::{ArchivedPairs, Blob, KeyRange, StateSnapshot, Table};
+use crate::formats::{SNAPSHOT_VERSION, SNAPSHOT_WITH_FILES_VERSION};
+use crate::state::{ChunkDir, ChunkFile, ChunkId, Records, StatePairs, StateSnapshot};
 
 /// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,39 +23,46 @@ pub enum Progress {
 /// Writes the snapshot of a state. If it is dropped before [`SnapshotWriter::finish`], no file remains.
 pub struct SnapshotWriter {
     id: SnapshotId,
-    /// Until all tables before the archive are written. That is the last one.
-    state: Option<Box<dyn StateSnapshot>>,
-    /// From then on, the rest of the archive.
-    archive: ArchivedPairs,
+    /// The rest of the state, until it is written.
+    records: Option<Records>,
+    /// The files that the snapshot refers to, if any, and their directory.
+    files: Option<(Arc<ChunkDir>, Vec<ChunkFile>)>,
     blocks: BlockWriter,
     temporary: TemporaryFile,
     footer: Footer,
-    /// The tables still to be written, and the last key written of the first of them.
-    tables: &'static [Table],
-    last_key: Option<Blob>,
 }
 
-/// The tables in the order in which they are written.
-static TABLES: [Table; Table::ALL.len()] = Table::ALL;
-
 impl SnapshotWriter {
+    /// The snapshot can refer to the files of the state that are in `chunks`.
     pub(super) fn create(
         disk: &Arc<dyn Disk>,
         dir: &Path,
         meta: &SnapshotMeta,
         state: Box<dyn StateSnapshot>,
+        chunks: Option<&Arc<ChunkDir>>,
         block_bytes: usize,
     ) -> Result<Self> {
         let bytes = meta.header.len() as u64;
         u32::try_from(bytes + 16).map_err(|_| SnapshotError::TooLarge { bytes })?;
+        let with_files = chunks.and_then(|dir| Some((dir.clone(), state.file_tables()?.into_records(dir)?)));
         let (temporary, file) = TemporaryFile::create(disk, dir, meta.id, "writing")?;
-        let mut blocks = BlockWriter::start(file, block_bytes)?;
+        let version = if with_files.is_some() { SNAPSHOT_WITH_FILES_VERSION } else { SNAPSHOT_VERSION };
+        let mut blocks = BlockWriter::start(file, version, block_bytes)?;
         let id = meta.id;
         let start = [id.index.get().to_le_bytes(), id.term.get().to_le_bytes()].concat();
         blocks.write(BlockKind::Header, &[&start, &meta.header[..]].concat())?;
         let footer = Footer { hash: state.hash(), ..Footer::default() };
-        let (state, archive) = (Some(state), Box::new(std::iter::empty()));
-        Ok(Self { id, state, archive, blocks, temporary, footer, tables: &TABLES, last_key: None })
+        let numbered =
+            |pairs: StatePairs| pairs.map(|pair| pair.map(|(table, key, value)| (table as u8, key, value)));
+        let (records, files): (Records, _) = match with_files {
+            Some((dir, (mut files, records))) => {
+                files.sort_unstable_by_key(ChunkFile::id);
+                blocks.write(BlockKind::Files, &ChunkId::encode_all(files.iter().map(ChunkFile::id)))?;
+                (Box::new(numbered(StatePairs::without_files(state)).chain(records)), Some((dir, files)))
+            }
+            None => (Box::new(numbered(StatePairs::new(state))), None),
+        };
+        Ok(Self { id, records: Some(records), files, blocks, temporary, footer })
     }
 
     /// Writes about `bytes_max` more bytes of the state, and at least one pair.
@@ -63,30 +71,15 @@ impl SnapshotWriter {
     /// Disk errors and faults of the state. Drop the writer after an error.
     pub fn step(&mut self, bytes_max: u64) -> Result<Progress> {
         let mut bytes = 0;
-        while let Some((table, later)) = self.tables.split_first() {
-            if let Some(state) = self.state.take_if(|_| *table == Table::Archive) {
-                self.archive = state.into_archive();
+        for record in self.records.iter_mut().flatten() {
+            let (number, key, value) = record?;
+            bytes += self.blocks.record(number, &key, &value)?;
+            self.footer.pairs += 1;
+            if bytes >= bytes_max {
+                return Ok(Progress::More);
             }
-            let range = match self.last_key.take() {
-                // The smallest key that is greater than the last one.
-                Some(last) => KeyRange::all().starting_at([&last[..], &[0]].concat()),
-                None => KeyRange::all(),
-            };
-            let pairs = match &self.state {
-                Some(state) => state.scan(*table, range),
-                None => Box::new(&mut self.archive),
-            };
-            for pair in pairs {
-                let (key, value) = pair?;
-                bytes += self.blocks.record(*table as u8, &key, &value)?;
-                self.footer.pairs += 1;
-                if bytes >= bytes_max {
-                    self.last_key = Some(key);
-                    return Ok(Progress::More);
-                }
-            }
-            self.tables = later;
         }
+        self.records = None;
         Ok(Progress::Done)
     }
 
@@ -108,15 +101,15 @@ impl SnapshotWriter {
     /// Completes the snapshot and gives the file its final name. Durable on return.
     ///
     /// # Errors
-    /// [`SnapshotError::Unfinished`] if [`SnapshotWriter::step`] has not returned [`Progress::Done`], and disk errors.
-    /// In either case there is no new snapshot, except that there might be one if only the last sync of the directory
+    /// [`SnapshotError::Unfinished`] if [`SnapshotWriter::step`] has not returned [`Progress::Done`], disk errors, and
+    /// faults of its files. In each case there is no new snapshot, except that there might be one if only the last sync of the directory
     /// failed.
     pub fn finish(mut self) -> Result<SnapshotFile> {
-        if !self.tables.is_empty() {
+        if self.records.is_some() {
             return Err(SnapshotError::Unfinished { id: self.id });
         }
         let bytes = self.blocks.finish(&self.footer)?;
-        let path = self.temporary.install(self.id)?;
+        let path = files::install(self.temporary, self.id, self.files.as_ref())?;
         Ok(SnapshotFile { id: self.id, path, bytes })
     }
 }

@@ -7,8 +7,8 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64_with_seed, xxh3_128_with_seed};
 use super::Table;
 
 /// A 128-bit hash of a set of (table, key, value): the wrapping sum of the XXH3-128 of each value. Its seed is the
-/// XXH3-64 of the key, whose seed is the table. In [`Table::Archive`], the hash of a value is its XXH3-64, because each
-/// hash stays in memory.
+/// XXH3-64 of the key, whose seed is the table. In [`Table::Archive`] and [`Table::Payloads`], the hash of a value is its
+/// XXH3-64, because each hash stays in memory.
 ///
 /// The sum does not depend on the order of writes, and a change costs one hash and one addition. It detects differences
 /// between replicas. It does not protect against an attacker who chooses content that collides.
@@ -43,7 +43,7 @@ impl StateHash {
     }
 
     /// Adds a pair with this hash.
-    pub(super) const fn add_hash(&mut self, pair: u128) {
+    pub(crate) const fn add_hash(&mut self, pair: u128) {
         self.0 = self.0.wrapping_add(pair);
     }
 
@@ -60,15 +60,11 @@ impl StateHash {
 
 /// The hash of one pair.
 pub(super) fn pair(table: Table, key: &[u8], value: &[u8]) -> u128 {
+    let seed = xxh3_64_with_seed(key, table as u64);
     match table {
-        Table::Archive => archived(key, value).into(),
-        _ => xxh3_128_with_seed(value, xxh3_64_with_seed(key, table as u64)),
+        Table::Archive | Table::Payloads => xxh3_64_with_seed(value, seed).into(),
+        _ => xxh3_128_with_seed(value, seed),
     }
-}
-
-/// The hash of a pair in [`Table::Archive`].
-pub(super) fn archived(key: &[u8], value: &[u8]) -> u64 {
-    xxh3_64_with_seed(value, xxh3_64_with_seed(key, Table::Archive as u64))
 }
 
 impl fmt::Display for StateHash {

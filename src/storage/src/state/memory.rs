@@ -2,31 +2,28 @@
 
 use std::sync::Arc;
 
-use super::archive::{Archive, Place};
-use super::chunks::{Chunk, Chunks};
 use super::pair::Pair;
 use super::tree::Tree;
 use super::{
-    ArchivedPairs, Blob, ChunkDir, Fault, KeyRange, Scan, StateHash, StateRead, StateSnapshot, StateStore,
-    Table, disk_bytes, memory_bytes, pair_bytes,
+    ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Scan, StateHash, StateRead, StateSnapshot,
+    StateStore, Table, pair_bytes,
 };
 
-/// A [`StateStore`] in memory. With a directory, it keeps large values of [`Table::Chunks`] and older ones of
-/// [`Table::Archive`] in files. A snapshot shares the tree's nodes until they are written.
+/// A [`StateStore`] in memory. With a directory, it keeps the older values of [some tables](Table::is_in_files) in files. A
+/// snapshot shares the tree's nodes until they are written.
 ///
-/// Its only faults are a key of 4 GiB or more, a file that cannot be read, and files that cannot be written: before the first
-/// commit any chunk, and later more than 16 MiB.
+/// Its only faults are a key of 4 GiB or more, a file that cannot be read, and more than 16 MiB of a table that cannot be
+/// written to files.
 #[derive(Clone, Default)]
 pub struct MemoryStore {
     tables: Tables,
-    chunks: Chunks,
-    archive: Archive,
+    /// The hash and the size of these tables.
     hash: StateHash,
     bytes: u64,
-    disk_bytes: u64,
+    files: FileTables,
 }
 
-/// One tree for each table except `Chunks` and `Archive`, which keeps small tables shallow.
+/// One tree for each table without files, which keeps small tables shallow.
 #[derive(Clone, Default)]
 struct Tables {
     meta: Tree,
@@ -39,7 +36,7 @@ struct Tables {
 }
 
 impl Tables {
-    /// The tree of a table; none for `Chunks` and `Archive`.
+    /// The tree of a table; none for one with files.
     const fn get(&self, table: Table) -> Option<&Tree> {
         Some(match table {
             Table::Meta => &self.meta,
@@ -49,7 +46,7 @@ impl Tables {
             Table::Ownership => &self.ownership,
             Table::Timers => &self.timers,
             Table::Data => &self.data,
-            Table::Chunks | Table::Archive => return None,
+            Table::Chunks | Table::Archive | Table::Payloads => return None,
         })
     }
 
@@ -62,15 +59,15 @@ impl Tables {
             Table::Ownership => &mut self.ownership,
             Table::Timers => &mut self.timers,
             Table::Data => &mut self.data,
-            Table::Chunks | Table::Archive => return None,
+            Table::Chunks | Table::Archive | Table::Payloads => return None,
         })
     }
 }
 
 impl MemoryStore {
-    /// Creates an empty store that keeps large values and past versions in a directory.
+    /// Creates an empty store that keeps objects, past versions and messages in a directory.
     pub fn with_chunks_in(dir: Arc<ChunkDir>) -> Self {
-        Self { chunks: Chunks::in_dir(dir.clone()), archive: Archive::in_dir(dir), ..Self::default() }
+        Self { files: FileTables::new(Some(dir)), ..Self::default() }
     }
 
     /// Updates hash and size after a pair was removed. Returns whether there was one.
@@ -79,38 +76,6 @@ impl MemoryStore {
         self.hash.remove(table, key, value);
         self.bytes -= pair_bytes(table, key, value);
         true
-    }
-
-    /// As [`MemoryStore::removed`], for a chunk.
-    fn chunk_removed(&mut self, key: &[u8], chunk: Option<&Chunk>) -> bool {
-        let Some(chunk) = chunk else { return false };
-        self.hash.remove_hash(chunk.hash);
-        self.bytes -= memory_bytes(Table::Chunks, key.len(), chunk.bytes);
-        self.disk_bytes -= disk_bytes(chunk.bytes);
-        true
-    }
-
-    /// As [`MemoryStore::removed`], for the archive.
-    fn archived_removed(&mut self, key: &[u8], place: Option<Place>) -> bool {
-        let Some(place) = place else { return false };
-        self.hash.remove_hash(place.hash.into());
-        self.bytes -= memory_bytes(Table::Archive, key.len(), place.value_bytes as usize);
-        true
-    }
-
-    fn put_archived(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
-        let (place, old) = self.archive.put(key, value)?;
-        self.hash.add_hash(place.hash.into());
-        self.bytes += pair_bytes(Table::Archive, key, value);
-        Ok(self.archived_removed(key, old))
-    }
-
-    fn put_chunk(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
-        let (chunk, old) = self.chunks.put(key, value)?;
-        self.hash.add_hash(chunk.hash);
-        self.bytes += pair_bytes(Table::Chunks, key, value);
-        self.disk_bytes += disk_bytes(value.len());
-        Ok(self.chunk_removed(key, old.as_deref()))
     }
 }
 
@@ -123,8 +88,7 @@ impl StateRead for MemoryStore {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Blob>, Fault> {
         match self.tables.get(table) {
             Some(tree) => Ok(tree.get(key).map(Pair::value)),
-            None if table == Table::Archive => self.archive.get(key),
-            None => self.chunks.get(key),
+            None => self.files.get(table).get(key),
         }
     }
 
@@ -133,10 +97,7 @@ impl StateRead for MemoryStore {
             (Some(_), Some(tree)) => {
                 Box::new(pairs_in(tree, range).map(|pair| Ok((pair.key(), pair.value()))))
             }
-            (Some(_), None) if table == Table::Archive => {
-                Box::new(self.archive.index().ascending(range).map(|entry| self.archive.read(entry)))
-            }
-            (Some(bounds), None) => Box::new(self.chunks.range(bounds)),
+            (Some(_), None) => Box::new(self.files.get(table).ascending(range)),
             (None, _) => Box::new(std::iter::empty()),
         }
     }
@@ -148,10 +109,7 @@ impl StateRead for MemoryStore {
                     tree.descending(range.end()).take_while(move |pair| pair.key_slice() >= range.start());
                 Box::new(pairs.map(|pair| Ok((pair.key(), pair.value()))))
             }
-            (Some(_), None) if table == Table::Archive => {
-                Box::new(self.archive.index().descending(range).map(|entry| self.archive.read(entry)))
-            }
-            (Some(bounds), None) => Box::new(self.chunks.range(bounds).rev()),
+            (Some(_), None) => Box::new(self.files.get(table).descending(range)),
             (None, _) => Box::new(std::iter::empty()),
         }
     }
@@ -159,44 +117,42 @@ impl StateRead for MemoryStore {
     fn keys<'a>(&'a self, table: Table, range: KeyRange) -> Box<dyn Iterator<Item = Blob> + 'a> {
         match (range.bounds(), self.tables.get(table)) {
             (Some(_), Some(tree)) => Box::new(pairs_in(tree, range).map(Pair::key)),
-            (Some(_), None) if table == Table::Archive => {
-                Box::new(self.archive.index().ascending(range).map(|(key, _)| key))
-            }
-            (Some(bounds), None) => Box::new(self.chunks.keys(bounds)),
+            (Some(_), None) => Box::new(self.files.get(table).keys(range)),
             (None, _) => Box::new(std::iter::empty()),
         }
     }
 
     fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)> {
-        let (key, place) = self.archive.index().descending(range).next()?;
-        Some((key, place.value_bytes as usize))
+        self.files.archive.last(range)
     }
 
     fn len(&self) -> u64 {
-        let trees = Table::ALL.iter().filter_map(|table| self.tables.get(*table));
-        trees.map(|tree| tree.len() as u64).sum::<u64>()
-            + (self.chunks.len() + self.archive.index().len()) as u64
+        let trees = Table::ALL.iter().filter_map(|table| self.tables.get(*table)).map(Tree::len);
+        trees.chain(self.files.all().map(|table| table.len())).sum::<usize>() as u64
     }
 
     fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes + self.files.all().iter().map(|table| table.totals().bytes).sum::<u64>()
     }
 
     fn disk_bytes(&self) -> u64 {
-        self.disk_bytes
+        self.files.chunks.totals().disk_bytes
+    }
+
+    fn payload_bytes(&self) -> u64 {
+        self.files.payloads.totals().disk_bytes
     }
 
     fn hash(&self) -> StateHash {
-        self.hash
+        let mut hash = self.hash;
+        self.files.all().iter().for_each(|table| hash.add_hash(table.totals().hash.as_u128()));
+        hash
     }
 }
 
 impl StateStore for MemoryStore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
-        if table == Table::Archive {
-            return self.put_archived(key, value);
-        }
-        let Some(tree) = self.tables.get_mut(table) else { return self.put_chunk(key, value) };
+        let Some(tree) = self.tables.get_mut(table) else { return self.files.get_mut(table).put(key, value) };
         let old = tree.insert(Pair::new(key, value)?);
         self.hash.add(table, key, value);
         self.bytes += pair_bytes(table, key, value);
@@ -204,31 +160,32 @@ impl StateStore for MemoryStore {
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault> {
-        if table == Table::Archive {
-            let old = self.archive.remove(key)?;
-            return Ok(self.archived_removed(key, old));
-        }
-        let Some(tree) = self.tables.get_mut(table) else {
-            let old = self.chunks.remove(key);
-            return Ok(self.chunk_removed(key, old.as_deref()));
-        };
+        let Some(tree) = self.tables.get_mut(table) else { return self.files.get_mut(table).remove(key) };
         let old = tree.remove(key);
         Ok(self.removed(table, key, old.as_ref()))
     }
 
     fn commit(&mut self) -> Result<(), Fault> {
-        self.chunks.complete();
         Ok(())
     }
 
     fn snapshot(&self) -> Box<dyn StateSnapshot> {
         Box::new(self.clone())
     }
+
+    fn set_file_tables(&mut self, tables: FileTables) -> Result<(), Fault> {
+        self.files = tables;
+        Ok(())
+    }
 }
 
 impl StateSnapshot for MemoryStore {
     fn into_archive(self: Box<Self>) -> ArchivedPairs {
-        Box::new(self.archive.into_pairs())
+        Box::new(self.files.archive.into_pairs())
+    }
+
+    fn file_tables(&self) -> Option<FileTables> {
+        Some(self.files.clone())
     }
 }
 

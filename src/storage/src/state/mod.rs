@@ -1,8 +1,8 @@
 //! The state store: one ordered keyspace per partition, divided into tables, behind the trait [`StateStore`].
 //!
-//! It contains all replicated state except the log, so snapshots and hashes need only one implementation, and so would
-//! a state larger than memory. The write-ahead log is the source of truth. An engine can lose any data in a crash,
-//! because the state is rebuilt from a snapshot and the log after it.
+//! It contains all replicated state except the log, so snapshots and hashes need only one implementation. Keys are
+//! in memory, and the values of three tables can be in files. An engine can lose any data in a crash, because the state is
+//! rebuilt from a snapshot and the log after it.
 //!
 //! Invariants:
 //! - Keys are ordered as unsigned bytes, and scans return them in that order.
@@ -10,19 +10,23 @@
 //! - Taking a snapshot is O(1), and a snapshot never changes.
 //! - Every access can [`Fault`], because the state is not necessarily in memory.
 
-mod archive;
 mod chunk_dir;
-mod chunks;
+mod file_table;
 mod hash;
 mod memory;
 mod pair;
+mod pairs;
 mod range;
 mod tree;
 
-pub use chunk_dir::{ChunkDir, FileThresholds};
+pub(crate) use chunk_dir::ChunkFile;
+pub use chunk_dir::{ChunkDir, ChunkId, FileThresholds};
+pub use file_table::stored::FileTables;
+pub(crate) use file_table::stored::{Loader, Records};
 pub use hash::StateHash;
 pub use memory::MemoryStore;
 pub use pair::Blob;
+pub use pairs::StatePairs;
 pub use range::KeyRange;
 
 use synod_types::{Error, ErrorCode};
@@ -60,11 +64,13 @@ pub enum Table {
     Chunks = 8,
     /// The past versions and changes of keys. They are rarely read: an engine can keep their values outside of memory.
     Archive = 9,
+    /// The messages of streams and queues. An engine can keep their values outside of memory.
+    Payloads = 10,
 }
 
 impl Table {
     /// All tables, in the order of their numbers.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Meta,
         Self::Registry,
         Self::Sessions,
@@ -74,23 +80,35 @@ impl Table {
         Self::Data,
         Self::Chunks,
         Self::Archive,
+        Self::Payloads,
     ];
 
     /// The table with this number, if there is one.
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|table| *table as u8 == number)
     }
+
+    /// Whether an engine can keep the values of this table in files.
+    pub const fn is_in_files(self) -> bool {
+        matches!(self, Self::Chunks | Self::Archive | Self::Payloads)
+    }
 }
 
 /// Memory that a pair uses in addition to its key and value, approximately. Part of [`pair_bytes`].
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
-/// Minimum size of a value in [`Table::Chunks`] that an engine can keep outside of memory. Smaller ones are not worth a
-/// file.
+/// Minimum size of a value in [`Table::Chunks`] that counts as outside of memory.
 const LARGE_BYTES: usize = 4_096;
 
 /// Memory that replaces such a value, approximately.
 const HANDLE_BYTES: usize = 128;
+
+/// Maximum size of a value in [`Table::Payloads`] that counts as in memory. No engine keeps it in a file.
+pub const SMALL_BYTES: usize = 32;
+
+/// Memory that replaces a larger one, and that each pair of this table uses in addition, approximately.
+const PLACE_BYTES: usize = 16;
+const ENTRY_OVERHEAD_BYTES: usize = 8;
 
 /// The size of a pair in memory, as counted by [`StateRead::bytes`]. A pair in [`Table::Archive`] counts in full: its file
 /// must fit into the cache of the operating system, or reads would wait for the disk.
@@ -99,14 +117,21 @@ pub const fn pair_bytes(table: Table, key: &[u8], value: &[u8]) -> u64 {
 }
 
 const fn memory_bytes(table: Table, key_bytes: usize, value_bytes: usize) -> u64 {
-    let is_outside = matches!(table, Table::Chunks) && value_bytes >= LARGE_BYTES;
-    let value_bytes = if is_outside { HANDLE_BYTES } else { value_bytes };
-    (PAIR_OVERHEAD_BYTES + key_bytes + value_bytes) as u64
+    let is_outside = disk_bytes(table, value_bytes) > 0;
+    let rest = match table {
+        Table::Payloads => ENTRY_OVERHEAD_BYTES + if is_outside { PLACE_BYTES } else { value_bytes },
+        _ => PAIR_OVERHEAD_BYTES + if is_outside { HANDLE_BYTES } else { value_bytes },
+    };
+    (key_bytes + rest) as u64
 }
 
-/// The size of a value in [`Table::Chunks`], as counted by [`StateRead::disk_bytes`].
-const fn disk_bytes(value_bytes: usize) -> u64 {
-    if value_bytes >= LARGE_BYTES { value_bytes as u64 } else { 0 }
+/// The size of a value, as counted by [`StateRead::disk_bytes`] or [`StateRead::payload_bytes`].
+const fn disk_bytes(table: Table, value_bytes: usize) -> u64 {
+    match table {
+        Table::Chunks if value_bytes >= LARGE_BYTES => value_bytes as u64,
+        Table::Payloads if value_bytes > SMALL_BYTES => value_bytes as u64,
+        _ => 0,
+    }
 }
 
 /// The (key, value) pairs of a scan.
@@ -142,6 +167,13 @@ pub trait StateRead {
     /// KiB. Equal for equal content in every engine. O(1).
     fn disk_bytes(&self) -> u64;
 
+    /// The total size of the values in [`Table::Payloads`] that an engine can keep outside of memory: those above
+    /// [`SMALL_BYTES`]. Equal for equal content in every engine. O(1) in the engines of this crate.
+    fn payload_bytes(&self) -> u64 {
+        let pairs = self.scan(Table::Payloads, KeyRange::all()).map_while(Result::ok);
+        pairs.map(|(_, value)| disk_bytes(Table::Payloads, value.len())).sum()
+    }
+
     /// Whether all tables are empty.
     fn is_empty(&self) -> bool {
         self.len() == 0
@@ -174,6 +206,14 @@ pub trait StateStore: StateRead + Send {
 
     /// Returns the current content. It can be read from any thread and stays valid until it is dropped. O(1).
     fn snapshot(&self) -> Box<dyn StateSnapshot>;
+
+    /// Replaces the tables with files by those of a snapshot that refers to its files.
+    ///
+    /// # Errors
+    /// [`Fault`] if the engine does not use such files.
+    fn set_file_tables(&mut self, _tables: FileTables) -> Result<(), Fault> {
+        Err(Fault("the engine cannot use the files of a snapshot".into()))
+    }
 }
 
 /// The content of a store at one moment.
@@ -181,6 +221,11 @@ pub trait StateSnapshot: StateRead + Send + Sync {
     /// Releases all other tables, and returns the pairs of [`Table::Archive`] in no defined order. Unlike a scan, this reads
     /// files from start to end. It can take long, but does not keep the values that the store replaces meanwhile in memory.
     fn into_archive(self: Box<Self>) -> ArchivedPairs;
+
+    /// The tables with files, if the engine has files that a snapshot can refer to.
+    fn file_tables(&self) -> Option<FileTables> {
+        None
+    }
 }
 
 /// The (key, value) pairs of [`Table::Archive`]. A fault ends the iteration.

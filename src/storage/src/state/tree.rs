@@ -82,6 +82,11 @@ impl Tree {
         leaves.flat_map(|(_, leaf)| leaf.iter()).chain(first).rev()
     }
 
+    /// All pairs, in ascending order.
+    pub(super) fn into_pairs(self) -> impl Iterator<Item = Pair> {
+        self.leaves.into_iter().map(|(_, leaf)| leaf).chain([self.last]).flat_map(Arc::unwrap_or_clone)
+    }
+
     fn leaf(&self, key: &[u8]) -> &[Pair] {
         self.leaves.get_next(&Key(key)).map_or(&self.last, |(_, leaf)| leaf)
     }

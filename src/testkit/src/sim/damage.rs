@@ -1,4 +1,4 @@
-//! Damage that a running replica repairs: to the files with large values and past versions, and what the background check finds.
+//! Damage that a running replica repairs: to the files of the state, and what the background check finds.
 //! It corresponds to the repairs of the server.
 
 use synod_node::{ReplicaDirError, Write};
@@ -9,6 +9,7 @@ use synod_types::Error;
 
 use super::invariants::{Check, Violation};
 use super::node::Mail;
+use super::plan::Fault;
 use super::world::World;
 
 /// A node with such files loses one at one in this many turns of the operator.
@@ -18,9 +19,14 @@ const DAMAGE_ONE_IN: u64 = 24;
 const CHECK_ONE_IN: u64 = 48;
 
 impl World {
-    /// Sometimes damages or removes a file with a large value or past versions. They are copies, so any number of nodes can lose them.
+    /// Sometimes damages or removes a file of the state. If snapshots copy them, any number of nodes can lose them.
     pub(super) fn damage_chunk(&mut self, node: usize) {
-        if !self.nodes[node].has_chunk_files || self.faults_ended || !self.random.one_in(DAMAGE_ONE_IN) {
+        let is_planned = self.plan.has(Fault::BitFlip) || self.plan.has(Fault::Truncation);
+        if !is_planned
+            || self.plan.refers_to_files()
+            || self.faults_ended
+            || !self.random.one_in(DAMAGE_ONE_IN)
+        {
             return;
         }
         let state = &self.nodes[node];

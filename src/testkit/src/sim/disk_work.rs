@@ -1,5 +1,6 @@
 //! Disk activity of a node outside its replica's thread: the log writer and snapshots.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use synod_protocol::{Message, SnapshotMetadata};
 use synod_replica::{Input, SnapshotJob};
 use synod_storage::disk::Operation;
 use synod_storage::snapshot::{SnapshotFile, SnapshotId};
+use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, MemberId};
 
 use super::invariants::{Check, failed_sync};
@@ -22,6 +24,13 @@ const IDLE: Duration = Duration::from_millis(20);
 const SPARE_STEP_BYTES: u64 = 128 << 10;
 
 const CHUNK_BYTES: u32 = 4 << 10;
+
+/// A snapshot on its way, and the files that it refers to.
+#[derive(Clone, Debug)]
+pub(super) struct Sent {
+    snapshot: Bytes,
+    files: BTreeMap<ChunkId, Bytes>,
+}
 
 impl World {
     pub(super) fn push_write(&mut self, node: usize, write: Write) {
@@ -190,15 +199,17 @@ impl World {
     }
 
     /// The node to send a snapshot to, and the bytes of the snapshot that a message offers.
-    fn read_snapshot(&self, node: usize, to: MemberId, message: &Message) -> Option<(usize, Bytes)> {
+    fn read_snapshot(&self, node: usize, to: MemberId, message: &Message) -> Option<(usize, Box<Sent>)> {
         let target = *self.nodes[node].process()?.addresses.get(&to)?;
         let id = id(message.snapshot.as_ref()?);
         let reader = self.nodes[node].replica_dir.snapshot_to_send(id).ok()?;
-        let mut file = Vec::new();
+        let files = reader.file_ids().iter().map(|id| Some((*id, reader.read_file(*id).ok()?)));
+        let (files, mut file) = (files.collect::<Option<_>>()?, Vec::new());
         loop {
             let chunk = reader.read_chunk(file.len() as u64, CHUNK_BYTES).ok()?;
             if chunk.is_empty() {
-                return (file.len() as u64 == reader.file().bytes).then(|| (target, file.into()));
+                return (file.len() as u64 == reader.file().bytes)
+                    .then(|| (target, Box::new(Sent { snapshot: file.into(), files })));
             }
             file.extend_from_slice(&chunk);
         }
@@ -211,7 +222,7 @@ impl World {
         from_incarnation: u64,
         to: usize,
         message: Message,
-        file: &Bytes,
+        file: &Sent,
     ) -> Check {
         let (member, offered) = (message.to, message.snapshot.clone().unwrap_or_default());
         let is_cut = self.network.is_cut(Endpoint::Node(from), Endpoint::Node(to));
@@ -243,8 +254,13 @@ impl World {
         }
     }
 
-    fn receive(&mut self, node: usize, offered: &SnapshotMetadata, bytes: &Bytes) -> Option<SnapshotFile> {
-        let store = self.nodes[node].replica_dir.snapshots().ok()?;
+    fn receive(&mut self, node: usize, offered: &SnapshotMetadata, sent: &Sent) -> Option<SnapshotFile> {
+        let (store, Sent { snapshot: bytes, files }) = (self.nodes[node].replica_dir.snapshots().ok()?, sent);
+        if !files.is_empty() {
+            for id in store.missing_files(&Vec::from_iter(files.keys().copied())).ok()? {
+                store.add_file(id, files.get(&id)?).ok()?;
+            }
+        }
         let mut receiver = store.receiver(id(offered), bytes.len() as u64).ok()?;
         for chunk in bytes.chunks(CHUNK_BYTES as usize) {
             receiver.append(receiver.received_bytes(), chunk).ok()?;

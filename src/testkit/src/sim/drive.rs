@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use synod_node::Write;
+use synod_proto::session::v1::reply;
 use synod_protocol::Message;
 use synod_replica::{Effect, Input, payload_bytes, wire};
 use synod_types::{Error, MemberId, Monotonic, Position};
@@ -105,6 +106,13 @@ impl World {
         }
         let mut effects = process.replica.flush_writes(local);
         effects.extend(process.replica.flush(local));
+        if effects.iter().any(|effect| matches!(effect, Effect::Failed(_))) {
+            // The checker does not see which entries this turn has committed, so their results are lost with the connections.
+            effects.retain(|effect| match effect {
+                Effect::Reply { body, .. } => matches!(body, reply::Body::Error(error) if !error.is_final),
+                other => !matches!(other, Effect::Deliver { .. }),
+            });
+        }
         let configured = self.register.as_ref().map(|register| register.configuration.members.as_slice());
         // Without leases, no replica serves reads without confirmation. If clocks jump, the end of a lease is
         // meaningless.

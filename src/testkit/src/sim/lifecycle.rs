@@ -9,7 +9,6 @@ use synod_types::{Error, ErrorCode};
 
 use super::invariants::{Check, Violation};
 use super::node::{Mail, Node, Process, Stage};
-use super::plan::Fault;
 use super::world::{Event, World};
 
 impl World {
@@ -51,7 +50,7 @@ impl World {
         }
         self.nodes[node].incarnation += 1;
         self.choose_version(node);
-        self.nodes[node].has_chunk_files = self.plan.has(Fault::BitFlip) || self.plan.has(Fault::Truncation);
+        self.nodes[node].file_thresholds = self.plan.file_thresholds();
         self.nodes[node].reopen_replica_dir();
         match self.nodes[node].replica_dir.identity() {
             Ok(None) => self.nodes[node].stage = Stage::Uninitialized,

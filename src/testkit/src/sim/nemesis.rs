@@ -235,6 +235,10 @@ impl World {
         };
         let mut files = list(&dir.join("log"));
         files.extend(list(&dir.join("snapshots")));
+        if self.plan.refers_to_files() {
+            // Not all, so that the other kinds of files are still damaged often.
+            files.extend(list(&dir.join("chunks")).into_iter().take(3));
+        }
         files.push(dir.join("identity"));
         files
     }

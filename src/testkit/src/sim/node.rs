@@ -35,7 +35,7 @@ pub(super) struct Node {
     pub(super) replica_dir: Arc<ReplicaDir>,
     segment_bytes: u64,
     /// Whether the next process keeps large values and past versions in files.
-    pub(super) has_chunk_files: bool,
+    pub(super) file_thresholds: FileThresholds,
     /// The features of the version that runs on the node.
     pub(super) features: Features,
     pub(super) clock: NodeClock,
@@ -142,7 +142,7 @@ impl Node {
             replica_dir: Arc::new(replica_dir(&disk, segment_bytes, features)),
             disk,
             segment_bytes,
-            has_chunk_files: false,
+            file_thresholds: FileThresholds::default(),
             features,
             clock,
             pace: Pace::NORMAL,
@@ -161,8 +161,7 @@ impl Node {
     /// Opens the replica directory again for a new process.
     pub(super) fn reopen_replica_dir(&mut self) {
         let dir = replica_dir(&self.disk, self.segment_bytes, self.features);
-        let dir = if self.has_chunk_files { dir.with_file_thresholds(FileThresholds::SMALLEST) } else { dir };
-        self.replica_dir = Arc::new(dir);
+        self.replica_dir = Arc::new(dir.with_file_thresholds(self.file_thresholds));
     }
 
     /// Replaces the volume with an empty one.

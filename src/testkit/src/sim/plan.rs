@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use synod_node::FileThresholds;
 use synod_protocol::{ProtocolKind, raft};
 use synod_types::{FeatureLevel, Limits};
 
@@ -210,6 +211,20 @@ impl Plan {
 
     pub(super) fn has(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
+    }
+
+    /// Which parts of the state are in files. In half of all runs, nearly all are, and snapshots refer to them. In the others,
+    /// snapshots copy the files, so every node can lose any of them.
+    pub(super) fn file_thresholds(&self) -> FileThresholds {
+        let mut thresholds = FileThresholds::SMALLEST;
+        if self.refers_to_files() {
+            thresholds.copied_bytes = 0;
+        }
+        thresholds
+    }
+
+    pub(super) const fn refers_to_files(&self) -> bool {
+        (self.segment_bytes / 4_096) % 2 == 1
     }
 }
 

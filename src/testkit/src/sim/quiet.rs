@@ -176,7 +176,9 @@ impl World {
     /// The number of keys that primitives of other types store. Most of their data never expires.
     fn keys_of_others(&self) -> Result<u64, Violation> {
         let (store, mut keys) = (self.checker.committed_log.machine().store(), 0);
-        for key in store.keys(Table::Data, KeyRange::all()).chain(store.keys(Table::Archive, KeyRange::all()))
+        for key in [Table::Data, Table::Archive, Table::Payloads]
+            .into_iter()
+            .flat_map(|table| store.keys(table, KeyRange::all()))
         {
             let primitive = key.first_chunk().copied().map(u64::from_be_bytes);
             keys += u64::from(!primitive.is_some_and(is_short_lived));

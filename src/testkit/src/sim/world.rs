@@ -12,6 +12,7 @@ use synod_types::{Index, LogTime, MemberId, Monotonic, PartitionId, Position, Ra
 
 use super::client::Client;
 use super::clock::NodeClock;
+use super::disk_work::Sent;
 use super::history::Recorder;
 use super::invariant_checker::InvariantChecker;
 use super::invariants::Violation;
@@ -46,7 +47,7 @@ pub(super) enum Event {
     /// The pending snapshot is written.
     Save { node: usize, incarnation: u64 },
     /// A snapshot arrives at a node.
-    Offer { from: usize, from_incarnation: u64, to: usize, message: Message, file: Bytes },
+    Offer { from: usize, from_incarnation: u64, to: usize, message: Message, file: Box<Sent> },
     /// The process of a node starts.
     Start { node: usize },
     /// A message arrives at a client.

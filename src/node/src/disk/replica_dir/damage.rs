@@ -4,13 +4,13 @@
 //! no damage, such as too many open files, is not a finding.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{MutexGuard, PoisonError};
 
 use synod_replica::machine::Machine;
 use synod_storage::disk::DiskErrorKind;
 use synod_storage::identity::{Identity, Stage};
-use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader, SnapshotStore};
-use synod_storage::state::{ChunkDir, Fault};
+use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader};
+use synod_storage::state::Fault;
 use synod_storage::wal::{self, LogChecker};
 use synod_types::{Error, ErrorCode, LogIndex};
 
@@ -30,28 +30,21 @@ impl ReplicaDir {
         self.findings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn opened_chunk_dir(&self) -> Option<Arc<ChunkDir>> {
-        self.chunks.as_ref()?.1.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
     /// Waits until a stopped replica no longer saves a snapshot, and forgets all findings.
     pub(crate) fn forget_replica(&self) {
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         *self.findings() = Findings::default();
-        if let Some(chunks) = self.opened_chunk_dir() {
-            chunks.reset();
-        }
+        self.chunks.reset();
     }
 
-    /// The first damaged file with large values or past versions that anything has read. [`ReplicaDir::open`] rebuilds them.
+    /// The first damaged file of the state that anything has read. [`ReplicaDir::open`] rebuilds it, unless both snapshots refer to it.
     pub fn chunk_damage(&self) -> Option<Fault> {
-        self.opened_chunk_dir()?.damage()
+        self.chunks.damage()
     }
 
     /// The reason why a replica has stopped. A fault of the state is not damage if the disk could not write a file.
     pub(crate) fn cause_of(&self, failure: Error) -> Error {
-        let unwritten = self.opened_chunk_dir().and_then(|chunks| chunks.take_load_error());
-        unwritten.map_or(failure, |error| ReplicaDirError::from(error).into())
+        self.chunks.take_load_error().map_or(failure, |error| ReplicaDirError::from(error).into())
     }
 
     /// Whether the log or a snapshot was found damaged, and is not known to be replaced.
@@ -60,11 +53,9 @@ impl ReplicaDir {
         findings.is_log_damaged || !findings.snapshots.is_empty()
     }
 
-    /// Reads all files with large values and past versions. [`ReplicaDir::chunk_damage`] returns the result.
+    /// Reads all files of the state. [`ReplicaDir::chunk_damage`] returns the result.
     pub fn check_chunks(&self, pause: &mut dyn FnMut(u64)) {
-        if let Some(chunks) = self.opened_chunk_dir() {
-            chunks.check(pause);
-        }
+        self.chunks.check(pause);
     }
 
     /// Reads the log. Returns the first damage.
@@ -152,7 +143,7 @@ impl ReplicaDir {
     pub(crate) fn rebuild_identity(&self, node: &str, group: &str, partition: u32) -> Option<Identity> {
         let member = wal::owner(&*self.disk, &self.log_dir())?;
         self.check_versions().ok()?;
-        let newest = SnapshotStore::inspect(self.disk.clone(), &self.snapshot_dir()).ok()??.newest().ok()?;
+        let newest = self.inspect_snapshots().ok()??.newest().ok()?;
         let reader = newest.reader.filter(|_| newest.damaged.is_empty())?;
         let (store, history) = self.load_state(&reader).ok()?;
         let machine = Machine::load(Box::new(store), history, self.features).ok()?;

@@ -7,7 +7,7 @@
 //!      protocol        name of the replication protocol; can be missing for Raft
 //!      log/            the write-ahead log
 //!      snapshots/      the newest two snapshots
-//!      chunks/         large values and past versions of the current state; not durable
+//!      chunks/         objects, past versions and messages; durable if a snapshot refers to them
 //! ```
 //!
 //! Everything here is synchronous and accesses files through a [`Disk`], so the simulator runs the same code.
@@ -21,8 +21,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use synod_protocol::{HardState, SnapshotMetadata, Start};
-use synod_replica::machine::{Machine, migration};
-use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
+use synod_replica::machine::{Machine, feature_level_of, migration};
+use synod_replica::{
+    BootstrapConfiguration, FIRST_LEVEL, Features, History, PersistedState, SnapshotJob, recover,
+};
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
@@ -40,6 +42,9 @@ const HISTORY_SECTION: u8 = 128;
 
 /// Number of bytes of a snapshot that are written per step. The writer can pause between steps.
 const SNAPSHOT_STEP_BYTES: u64 = 1 << 20;
+
+/// The name of the directory with the files of the state.
+const CHUNKS: &str = "chunks";
 
 /// Number of snapshots to keep.
 const SNAPSHOTS_KEPT: usize = 2;
@@ -149,8 +154,7 @@ pub struct ReplicaDir {
     features: Features,
     /// Opened only once, because opening deletes unfinished files.
     snapshots: Mutex<Option<Arc<SnapshotStore>>>,
-    /// Where large values of the state are; `None` if they are in memory. Opened only once, because opening deletes all files.
-    chunks: Option<(FileThresholds, Mutex<Option<Arc<ChunkDir>>>)>,
+    chunks: Arc<ChunkDir>,
     /// Held while a snapshot is saved. That can outlast the replica that has started it.
     saving: Mutex<()>,
     findings: Mutex<Findings>,
@@ -161,10 +165,11 @@ impl ReplicaDir {
     pub fn new(disk: Arc<dyn Disk>, path: PathBuf, segment_bytes: u64, features: Features) -> Self {
         let (log_bytes_max, snapshots) = (long_log::BYTES_MAX, Mutex::new(None));
         let (saving, findings) = (Mutex::default(), Mutex::default());
-        Self { disk, path, segment_bytes, log_bytes_max, features, snapshots, chunks: None, saving, findings }
+        let chunks = ChunkDir::new(disk.clone(), path.join(CHUNKS), FileThresholds::default());
+        Self { disk, path, segment_bytes, log_bytes_max, features, snapshots, chunks, saving, findings }
     }
 
-    /// Keeps large values of the state on the disk instead of in memory.
+    /// Keeps large values of the state on the disk instead of in memory. That is the default.
     #[must_use]
     pub fn with_chunks_on_disk(self) -> Self {
         self.with_file_thresholds(FileThresholds::default())
@@ -172,23 +177,22 @@ impl ReplicaDir {
 
     /// As [`ReplicaDir::with_chunks_on_disk`], from other sizes on.
     #[must_use]
-    pub fn with_file_thresholds(mut self, thresholds: FileThresholds) -> Self {
-        self.chunks = Some((thresholds, Mutex::new(None)));
-        self
+    pub fn with_file_thresholds(self, thresholds: FileThresholds) -> Self {
+        let chunks = ChunkDir::new(self.disk.clone(), self.path.join(CHUNKS), thresholds);
+        Self { chunks, snapshots: Mutex::new(None), ..self }
     }
 
     /// An empty state.
     pub(crate) fn new_store(&self) -> Result<MemoryStore, ReplicaDirError> {
-        Ok(self.chunk_dir()?.map_or_else(MemoryStore::default, MemoryStore::with_chunks_in))
+        // This removes the files that an earlier process has left.
+        self.snapshots()?;
+        Ok(MemoryStore::with_chunks_in(self.chunks.clone()))
     }
 
-    fn chunk_dir(&self) -> Result<Option<Arc<ChunkDir>>, ReplicaDirError> {
-        let Some((thresholds, chunks)) = &self.chunks else { return Ok(None) };
-        let mut opened = chunks.lock().unwrap_or_else(PoisonError::into_inner);
-        if opened.is_none() {
-            *opened = Some(ChunkDir::open_with(self.disk.clone(), self.path.join("chunks"), *thresholds)?);
-        }
-        Ok(opened.clone())
+    /// The snapshots, without any change of the directory. `None` if there is no directory for them.
+    fn inspect_snapshots(&self) -> Result<Option<SnapshotStore>, SnapshotError> {
+        let store = SnapshotStore::inspect(self.disk.clone(), &self.snapshot_dir())?;
+        Ok(store.map(|store| store.with_chunks(self.chunks.clone())))
     }
 
     /// The path of the directory.
@@ -337,7 +341,7 @@ impl ReplicaDir {
 
     fn read(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
         self.check_versions()?;
-        let snapshots = SnapshotStore::inspect(self.disk.clone(), &self.snapshot_dir())?;
+        let snapshots = self.inspect_snapshots()?;
         let newest = snapshots.map_or(Ok(Newest { reader: None, damaged: Vec::new() }), |it| it.newest())?;
         let is_unmigrated = newest.reader.as_ref().map(|reader| self.check_snapshot(reader)).transpose()?;
         let after = newest.reader.as_ref().map_or(LogIndex(0), |reader| reader.meta().id.index);
@@ -388,7 +392,12 @@ impl ReplicaDir {
         let SnapshotJob { metadata, state, history } = job;
         let store = self.snapshots()?;
         let id = SnapshotId { index: metadata.index, term: metadata.term };
-        let mut writer = store.writer(&SnapshotMeta { id, header: bytes::Bytes::new() }, state)?;
+        let meta = SnapshotMeta { id, header: bytes::Bytes::new() };
+        // Until the level is raised, the previous release must be able to read the snapshot.
+        let mut writer = match feature_level_of(&*state)? {
+            Some(level) if level > FIRST_LEVEL => store.writer_with_files(&meta, state)?,
+            _ => store.writer(&meta, state)?,
+        };
         for (key, value) in history.records() {
             writer.section(HISTORY_SECTION, &key, &value)?;
         }
@@ -410,7 +419,9 @@ impl ReplicaDir {
         if let Some(store) = &*opened {
             return Ok(store.clone());
         }
-        let store = Arc::new(SnapshotStore::open(self.disk.clone(), &self.snapshot_dir())?);
+        let store = SnapshotStore::open(self.disk.clone(), &self.snapshot_dir())?;
+        let store = Arc::new(store.with_chunks(self.chunks.clone()));
+        store.sweep()?;
         *opened = Some(store.clone());
         Ok(store)
     }
@@ -440,8 +451,8 @@ impl ReplicaDir {
             HISTORY_SECTION => history.restore(value).map_err(|fault| fault.to_string()),
             _ => Err(String::new()),
         });
-        if let Some(error) =
-            self.chunk_dir()?.filter(|_| loaded.is_err()).and_then(|dir| dir.take_load_error())
+        if loaded.is_err()
+            && let Some(error) = self.chunks.take_load_error()
         {
             return Err(error.into());
         }

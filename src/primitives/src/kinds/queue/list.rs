@@ -18,8 +18,9 @@ impl Execute for ListRequest {
         let (mut page, mut next) = (Page::new(self.limit.into()), Bytes::new());
         for pair in contents.scan_from(record, &self.after) {
             let (place, stored) = pair?;
-            let bytes = stored.len();
-            let mut message = decode::<Stored>(stored, "message")?.message(0);
+            let (record_bytes, stored) = (stored.len(), decode::<Stored>(stored, "message")?);
+            let mut message = stored.message(stored.value(&contents)?, 0);
+            let bytes = record_bytes + message.value.len() - stored.value.len();
             if self.dead {
                 message.dead_letter_id = keys::subkey_number(&place).unwrap_or_default();
             }

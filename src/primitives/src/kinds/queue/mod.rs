@@ -13,7 +13,7 @@
 //! Records: `Header`, counts, while the queue is in use; `Queue`, a waiting request by the index of its command; `Request`,
 //! the place of a waiting request. In the [contents](crate::records::contents): `Item`, a ready message by priority and order;
 //! `Holder`, a hidden message by receipt; `Dead`, a dead letter by its number; `Deadline`, the end of each hidden message
-//! and the TTL of each ready one.
+//! and the TTL of each ready one. A large value is in the table `Payloads`, and stays there while its message changes places.
 
 mod acknowledge;
 mod clear;
@@ -130,12 +130,13 @@ impl StateMachine for Queue {
     }
 
     fn plan_move(&self, view: &View<'_>, from_back: bool) -> Outcome<Option<Move>> {
-        let next = Stored::next(&view.within(Header::read(view)?.contents), from_back)?;
-        Ok(next.map(|Stored { value, priority, deadline_ms, .. }| Move {
+        let contents = view.within(Header::read(view)?.contents);
+        let Some(next) = Stored::next(&contents, from_back)? else { return Ok(None) };
+        Ok(Some(Move {
             value: Transferred {
-                value,
-                priority,
-                ttl_ms: deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
+                value: next.value(&contents)?,
+                priority: next.priority,
+                ttl_ms: next.deadline_ms.map(|end| end.saturating_sub(view.environment.now.get()).max(1)),
             },
             remove: Command::QueuePop(PopRequest { back: from_back, ..Default::default() }),
         }))

@@ -18,10 +18,12 @@ impl Apply for PopRequest {
         let mut transition = Transition::start(context)?;
         let mut page = Page::new(count);
         while let Some(message) = transition.next_ready(self.back)? {
-            if !page.push(message.value.clone(), message.value.len()) {
+            let value = message.value(&transition.contents().view())?;
+            if !page.push(value.clone(), value.len()) {
                 break;
             }
             transition.remove_ready(&message)?;
+            message.forget(&mut transition.contents())?;
         }
         let count = page.items.len() as u64;
         transition.report(count, EventKind::Popped(Popped { count }));

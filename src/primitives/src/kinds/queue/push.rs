@@ -33,7 +33,8 @@ impl Apply for PushRequest {
         }
         for value in values {
             let order = transition.header.next_order(self.front);
-            let message = Stored { value, priority: self.priority, order, deadline_ms, ..Stored::default() };
+            let message = Stored::new(&mut transition.contents(), value, order)?;
+            let message = Stored { priority: self.priority, deadline_ms, ..message };
             match self.delay_ms {
                 None | Some(0) => transition.add_ready(message)?,
                 Some(delay_ms) => transition.delay(message, delay_ms)?,

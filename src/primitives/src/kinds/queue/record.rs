@@ -2,13 +2,17 @@
 
 use bytes::Bytes;
 use synod_proto::queue::v1::Message;
+use synod_storage::state::Table;
 
-use crate::engine::context::{Context, Outcome, View, decode};
+use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::records::keys::Record;
 
 /// The order of the first message. Later messages have greater numbers, and messages at the front have smaller ones.
 const MIDDLE: u64 = 1 << 63;
+
+/// A larger value is stored once, in the table `Payloads`. All replicas must use the same number.
+const INLINE_BYTES_MAX: usize = 256;
 
 /// The state of the queue as a whole.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -40,6 +44,7 @@ pub(super) struct Header {
 /// A message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Stored {
+    /// Empty if the message has a payload: use [`Stored::value`].
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) value: Bytes,
     #[prost(uint32, tag = "2")]
@@ -60,6 +65,9 @@ pub(super) struct Stored {
     /// The limit of the request that has received the message. 0: as in the options.
     #[prost(uint32, tag = "8")]
     pub(super) max_deliveries: u32,
+    /// The subkey of the value in the table `Payloads`: the first order of the message.
+    #[prost(fixed64, optional, tag = "9")]
+    pub(super) payload: Option<u64>,
 }
 
 impl Header {
@@ -95,6 +103,28 @@ impl Header {
 }
 
 impl Stored {
+    /// A new message. Stores a large value, until the message is [forgotten](Stored::forget).
+    pub(super) fn new(contents: &mut Context<'_>, value: Bytes, order: u64) -> Outcome<Self> {
+        if value.len() <= INLINE_BYTES_MAX || contents.environment.is_first_level() {
+            return Ok(Self { value, order, ..Self::default() });
+        }
+        contents.in_table(Table::Payloads).put(Record::Item, &order.to_be_bytes(), &value)?;
+        Ok(Self { payload: Some(order), order, ..Self::default() })
+    }
+
+    /// Reads the value.
+    pub(super) fn value(&self, contents: &View<'_>) -> Outcome<Bytes> {
+        let Some(payload) = self.payload else { return Ok(self.value.clone()) };
+        let stored = contents.in_table(Table::Payloads).get(Record::Item, &payload.to_be_bytes())?;
+        stored.map(Bytes::from_owner).ok_or_else(|| Failure::unreadable("value of a message"))
+    }
+
+    /// Removes the value of a message that has left the queue for good.
+    pub(super) fn forget(&self, contents: &mut Context<'_>) -> Outcome<()> {
+        let Some(payload) = self.payload else { return Ok(()) };
+        Ok(contents.in_table(Table::Payloads).delete(Record::Item, &payload.to_be_bytes())?)
+    }
+
     /// The next ready message from the front or the end. `contents` is the view of the contents.
     pub(super) fn next(contents: &View<'_>, back: bool) -> Outcome<Option<Self>> {
         let found = if back {
@@ -113,8 +143,9 @@ impl Stored {
         place
     }
 
-    pub(super) fn message(self, receipt: u64) -> Message {
-        let Self { value, deliveries, priority, .. } = self;
+    /// The message with its [value](Stored::value).
+    pub(super) const fn message(&self, value: Bytes, receipt: u64) -> Message {
+        let Self { deliveries, priority, .. } = *self;
         Message { receipt, value, deliveries, priority, dead_letter_id: 0 }
     }
 }

@@ -49,12 +49,12 @@ impl Transition<'_, '_> {
     fn redrive(&mut self, number: &[u8], stored: Blob, discard: bool) -> Outcome<()> {
         self.contents().delete(Record::Dead, number)?;
         self.header.dead = self.header.dead.saturating_sub(1);
-        if !discard {
-            let order = self.header.next_order(false);
-            let message = decode::<Stored>(stored, "message")?;
-            self.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })?;
+        let message = decode::<Stored>(stored, "message")?;
+        if discard {
+            return message.forget(&mut self.contents());
         }
-        Ok(())
+        let order = self.header.next_order(false);
+        self.add_ready(Stored { deliveries: 0, deadline_ms: None, order, ..message })
     }
 
     fn finish_redrive(mut self, moved: u64, discard: bool) -> Outcome<RedriveResponse> {

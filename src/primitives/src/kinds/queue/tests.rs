@@ -6,6 +6,7 @@ use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_proto::queue::v1::event::Event as EventKind;
 use synod_proto::queue::v1::*;
+use synod_storage::state::StateRead as _;
 use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind, SessionId};
 
 use crate::testing::Machine;
@@ -439,4 +440,49 @@ fn redrive_of_one_dead_letter_leaves_the_others() {
         assert_eq!(done, Ok(RedriveResponse { moved, left }));
     }
     assert_eq!(queue.pop(9, false), ["b"]);
+}
+
+#[test]
+fn large_value_is_stored_once_and_removed_with_its_message() {
+    let large: &'static str = "x".repeat(1_000).leak();
+    let limited = || ReceiveRequest { max_deliveries: 1, ..Default::default() };
+    let redrive = |discard| Operation::QueueRedrive(RedriveRequest { discard, ..Default::default() });
+    let ends: [&dyn Fn(&mut Queue); 7] = [
+        &|queue| assert_eq!(queue.pop(1, false), [large]),
+        &|queue| {
+            let (receipt, value, _) = queue.take().unwrap();
+            assert!(value == large && queue.acknowledge(receipt));
+        },
+        &|queue| assert!(queue.machine.advance_ms(1_000) > 0),
+        &|queue| {
+            queue.machine.advance_ms(950);
+            queue.take().unwrap();
+            queue.machine.advance_ms(100);
+        },
+        &|queue| {
+            queue.receive(limited());
+            queue.machine.advance_ms(100);
+            queue.machine.apply::<()>(queue.id, redrive(true)).unwrap();
+        },
+        &|queue| {
+            queue.receive(limited());
+            queue.machine.advance_ms(100);
+            queue.machine.apply::<()>(queue.id, redrive(false)).unwrap();
+            assert_eq!(
+                (queue.machine.store.payload_bytes(), queue.pop(1, false)),
+                (1_000, vec![large.into()])
+            );
+        },
+        &|queue| queue.machine.apply::<()>(queue.id, Operation::QueueClear(Default::default())).unwrap(),
+    ];
+    for (number, end) in ends.iter().enumerate() {
+        let mut queue = Queue::new();
+        queue.push(&[large], PushRequest { ttl_ms: Some(1_000), ..Default::default() });
+        assert!(queue.machine.store.payload_bytes() == 1_000 && queue.machine.store.bytes() < 1_000);
+        let listed: ListResponse =
+            queue.machine.query(queue.id, Query::QueueList(Default::default())).unwrap();
+        assert_eq!(shown(listed.messages).unwrap().1, large);
+        end(&mut queue);
+        assert!(queue.machine.is_empty(), "case {number}");
+    }
 }

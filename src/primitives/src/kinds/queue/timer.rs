@@ -3,6 +3,7 @@
 use synod_proto::queue::v1::event::{DelayEnded, Event as EventKind, Expired, Returned};
 
 use super::dead_letters;
+use super::record::Stored;
 use super::transition::{CONTINUE, Transition};
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::records::deadlines;
@@ -28,7 +29,9 @@ pub(super) fn timer_fired(context: &mut Context<'_>, timer: Timer, subkey: &[u8]
     let Some(receipt) = keys::subkey_number(&subkey) else {
         // The place of a ready message is longer than a receipt.
         let message = transition.contents().view().read(Record::Item, &subkey, "message")?;
-        transition.remove_ready(&message.ok_or_else(|| Failure::unreadable("deadline of a message"))?)?;
+        let message: Stored = message.ok_or_else(|| Failure::unreadable("deadline of a message"))?;
+        transition.remove_ready(&message)?;
+        message.forget(&mut transition.contents())?;
         transition.report(1, EventKind::Expired(Expired {}));
         return transition.finish().map(drop);
     };

@@ -101,7 +101,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         if let Some(deadline) = message.deadline_ms.map(LogTime) {
             if deadline <= self.context.now() {
                 self.report(1, EventKind::Expired(Expired {}));
-                return Ok(());
+                return message.forget(&mut self.contents());
             }
             message.timer = Some(deadlines::set(&mut self.contents(), deadline, &message.place())?.into());
         }
@@ -183,7 +183,8 @@ impl<'c, 'a> Transition<'c, 'a> {
         while self.can_deliver()
             && let Some(mut message) = self.next_ready(back)?
         {
-            if page.is_full(message.value.len()) {
+            let value = message.value(&self.contents().view())?;
+            if page.is_full(value.len()) {
                 break;
             }
             let receipt = self.next_receipt();
@@ -198,8 +199,8 @@ impl<'c, 'a> Transition<'c, 'a> {
             if !self.context.environment.is_first_level() {
                 message.max_deliveries = max_deliveries;
             }
-            let bytes = message.value.len();
-            page.push(message.clone().message(receipt), bytes);
+            let bytes = value.len();
+            page.push(message.message(value, receipt), bytes);
             self.remove_ready(&message)?;
             self.hide(message, receipt, until, visibility_ms)?;
         }
@@ -223,6 +224,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         let removed = self.header.messages();
         if removed > 0 {
             self.context.discard_contents(self.header.contents)?;
+            self.context.discard_payloads(self.header.contents)?;
             let contents = self.context.environment.index.get();
             self.header = Header { contents, waiting: self.header.waiting, ..Header::default() };
             super::emit(self.context, "", EventKind::Cleared(Cleared {}));

@@ -6,7 +6,6 @@ use super::record::{self, Header};
 use super::{consumers, subject};
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
-use crate::records::keys::Record;
 
 /// How many messages a query examines.
 const EXAMINED_MAX: usize = 10_000;
@@ -27,7 +26,7 @@ impl Execute for BacklogRequest {
             return Ok(BacklogResponse { messages: count_from(from), next_sequence: 0 });
         }
         let mut messages = 0;
-        for (examined, pair) in log.scan_from(Record::Item, &from.to_be_bytes()).enumerate() {
+        for (examined, pair) in record::scan(&log, from).enumerate() {
             let (subkey, stored) = pair?;
             let message = record::message(&subkey, stored)?;
             let next_sequence = message.sequence + 1;

@@ -195,9 +195,7 @@ impl Transition<'_, '_> {
         }
         let mut left = EXAMINED_MAX;
         while filters.is_empty() || filters.iter().any(|filter| !subject::is_exact(filter)) {
-            let last = log.last_before(Record::Item, &before.to_be_bytes())?;
-            let Some((subkey, stored)) = last else { break };
-            let message = record::message(&subkey, stored)?;
+            let Some(message) = record::previous(&log, before)? else { break };
             before = message.sequence;
             if before <= found || subject::is_selected(self.meter(), filters, &message.subject) {
                 found = before.max(found);

@@ -138,7 +138,7 @@ impl Transition<'_, '_> {
         let mut from = consumer.number.to_be_bytes().to_vec();
         let (mut removed, mut first_stored) = (Vec::new(), u64::MAX);
         while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
-            if !self.log_view().contains(Record::Item, &receipt.sequence.to_be_bytes()) {
+            if !record::contains(&self.log_view(), receipt.sequence) {
                 removed.push(receipt);
             } else {
                 first_stored = first_stored.min(receipt.sequence);
@@ -203,7 +203,7 @@ impl Transition<'_, '_> {
         let (mut next, mut capacity, mut is_full) = (consumer.next_sequence, consumer.capacity(), false);
         let view = self.log_view();
         if next <= self.header.last_sequence && capacity > 0 {
-            for pair in view.scan_from(Record::Item, &next.to_be_bytes()).take(EXAMINED_MAX) {
+            for pair in record::scan(&view, next).take(EXAMINED_MAX) {
                 let (subkey, stored) = pair?;
                 is_full = view.is_exhausted();
                 if is_full {

@@ -5,11 +5,11 @@
 
 use synod_types::LogTime;
 
-use super::record::{Consumer, Receipt};
+use super::record::{self, Consumer, Receipt};
 use super::transition::Transition;
 use crate::engine::context::Outcome;
 use crate::engine::timers::StoredTimer;
-use crate::records::keys::{Record, Timer};
+use crate::records::keys::Timer;
 
 /// How many deliveries one step examines. All replicas must use the same number.
 const AT_ONCE: usize = 100;
@@ -25,7 +25,7 @@ impl Transition<'_, '_> {
     /// Ends a pending message that is not delivered again. An event names it, unless the stream has removed it.
     pub(super) fn fail(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
         self.delete_pending(consumer, receipt)?;
-        if self.log_view().contains(Record::Item, &receipt.sequence.to_be_bytes()) {
+        if record::contains(&self.log_view(), receipt.sequence) {
             self.report_failure(consumer, receipt.sequence);
             self.remember_failure(consumer, receipt)?;
         }

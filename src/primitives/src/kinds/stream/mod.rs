@@ -183,6 +183,7 @@ impl StateMachine for Stream {
         if header.log != 0 {
             context.discard_contents(header.log)?;
         }
+        context.discard_payloads(header.log())?;
         context.delete(Record::Header, b"")?;
         emit(context, "", EventKind::Deleted(Deleted {}));
         Ok(())

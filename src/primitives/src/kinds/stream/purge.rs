@@ -12,7 +12,6 @@ use super::{CHANGES, record, subject};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::meter::Meter;
-use crate::records::keys::Record;
 
 /// How many messages one command examines and removes. All replicas must use the same numbers.
 const AT_ONCE: usize = 1_000;
@@ -111,20 +110,13 @@ impl Transition<'_, '_> {
         max: usize,
     ) -> Outcome<(Vec<u64>, Option<u64>)> {
         let (log, mut selected) = (self.log_view(), Vec::new());
-        if let [exact] = filters
-            && subject::is_exact(exact)
-        {
-            let mut next = record::next_of(&log, exact, range.start)?;
-            while let Some(sequence) = next.filter(|next| *next < range.end) {
-                if selected.len() == max {
-                    return Ok((selected, next));
-                }
-                selected.push(sequence);
-                next = record::next_of(&log, exact, sequence + 1)?;
-            }
-            return Ok((selected, None));
+        let exact = filters.first().filter(|filter| filters.len() == 1 && subject::is_exact(filter));
+        if exact.is_some() || filters.is_empty() {
+            selected.extend(record::sequences(&log, exact.map(String::as_str), range).take(max + 1));
+            let next = if selected.len() > max { selected.pop() } else { None };
+            return Ok((selected, next));
         }
-        for (examined, pair) in log.scan_from(Record::Item, &range.start.to_be_bytes()).enumerate() {
+        for (examined, pair) in record::scan(&log, range.start).enumerate() {
             let (subkey, stored) = pair?;
             let message = record::message(&subkey, stored)?;
             if message.sequence >= range.end {

@@ -50,7 +50,7 @@ impl Execute for ListRequest {
             }
             return Ok(ListResponse { messages: page.items, next_sequence: next.unwrap_or(0) });
         }
-        for (examined, pair) in log.scan_from(Record::Item, &self.sequence.to_be_bytes()).enumerate() {
+        for (examined, pair) in record::scan(&log, self.sequence).enumerate() {
             let (subkey, stored) = pair?;
             let message = record::message(&subkey, stored)?;
             let sequence = message.sequence;

@@ -1,8 +1,10 @@
 //! Stored records of a stream. The tags are persisted: they and their meaning never change.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
-use synod_storage::state::{Blob, KeyRange, Table};
+use synod_storage::state::{Blob, Fault, KeyRange, Table};
 use synod_types::LogTime;
 
 use crate::engine::context::{Failure, Outcome, View, decode};
@@ -217,43 +219,110 @@ pub(super) fn message(subkey: &[u8], stored: Blob) -> Outcome<Message> {
     Ok(Message { sequence, ..decode(stored, "message")? })
 }
 
+/// The tables with the messages, the older ones first. The first feature level has only `Data`, and its messages stay there.
+fn tables<'a>(contents: &View<'a>) -> impl DoubleEndedIterator<Item = View<'a>> + use<'a> {
+    let payloads = (!contents.environment.is_first_level()).then(|| contents.in_table(Table::Payloads));
+    std::iter::once(contents.in_table(Table::Data)).chain(payloads)
+}
+
+/// The table of new messages.
+pub(super) const fn newest_table(contents: &View<'_>) -> Table {
+    if contents.environment.is_first_level() { Table::Data } else { Table::Payloads }
+}
+
+/// The table with the records of a stored message.
+pub(super) fn table_of(contents: &View<'_>, sequence: u64) -> Table {
+    let newest = newest_table(contents);
+    if newest == Table::Data || contents.contains(Record::Item, &sequence.to_be_bytes()) {
+        Table::Data
+    } else {
+        newest
+    }
+}
+
+/// The first result in some tables.
+fn first<'a, T, E>(
+    mut tables: impl Iterator<Item = View<'a>>,
+    mut find: impl FnMut(&View<'a>) -> Result<Option<T>, E>,
+) -> Result<Option<T>, E> {
+    tables.find_map(|table| find(&table).transpose()).transpose()
+}
+
+/// Whether a message is stored. Does not read it.
+pub(super) fn contains(contents: &View<'_>, sequence: u64) -> bool {
+    tables(contents).any(|table| table.contains(Record::Item, &sequence.to_be_bytes()))
+}
+
 /// The message with a sequence number.
 pub(super) fn get(contents: &View<'_>, sequence: u64) -> Outcome<Option<Message>> {
     let subkey = sequence.to_be_bytes();
-    contents.get(Record::Item, &subkey)?.map(|stored| message(&subkey, stored)).transpose()
+    let stored = first(tables(contents), |table| table.get(Record::Item, &subkey))?;
+    stored.map(|stored| message(&subkey, stored)).transpose()
+}
+
+/// The messages from a sequence number on, as (subkey, value).
+pub(super) fn scan<'a>(
+    contents: &View<'a>,
+    from: u64,
+) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
+    tables(contents).flat_map(move |table| table.scan_from(Record::Item, &from.to_be_bytes()))
 }
 
 /// The first message from a sequence number on.
 pub(super) fn next(contents: &View<'_>, from: u64) -> Outcome<Option<Message>> {
-    let first = contents.scan_from(Record::Item, &from.to_be_bytes()).next().transpose()?;
-    first.map(|(subkey, stored)| message(&subkey, stored)).transpose()
+    scan(contents, from).next().transpose()?.map(|(subkey, stored)| message(&subkey, stored)).transpose()
 }
 
-/// Whether a message before a sequence number is stored. Reads no message.
+/// The last message before a sequence number.
+pub(super) fn previous(contents: &View<'_>, before: u64) -> Outcome<Option<Message>> {
+    let last = first(tables(contents).rev(), |table| table.last_before(Record::Item, &before.to_be_bytes()))?;
+    last.map(|(subkey, stored)| message(&subkey, stored)).transpose()
+}
+
+/// The sequence numbers in a range of all messages, or of those of a subject. Reads no message.
+pub(super) fn sequences<'a>(
+    contents: &View<'a>,
+    subject: Option<&str>,
+    range: &Range<u64>,
+) -> impl Iterator<Item = u64> + use<'a> {
+    let key = |sequence: u64| match subject {
+        Some(subject) => keys::data(contents.primitive, Record::Subject, &of_subject(subject, sequence)),
+        None => keys::data(contents.primitive, Record::Item, &sequence.to_be_bytes()),
+    };
+    let range = KeyRange::between(key(range.start), key(range.end));
+    let keys = tables(contents).flat_map(move |View { store, table, .. }| store.keys(table, range.clone()));
+    keys.filter_map(|key| key.last_chunk().copied().map(u64::from_be_bytes))
+}
+
+/// Whether a message before a sequence number is stored.
 pub(super) fn has_before(contents: &View<'_>, sequence: u64) -> bool {
-    let key = |sequence: u64| keys::data(contents.primitive, Record::Item, &sequence.to_be_bytes());
-    let range = KeyRange::between(key(0), key(sequence));
-    contents.store.keys(Table::Data, range).next().is_some()
+    sequences(contents, None, &(0..sequence)).next().is_some()
 }
 
 /// The sequence number of the first message, and the log time from which its age counts.
 pub(super) fn oldest(contents: &View<'_>) -> Outcome<Option<(u64, LogTime)>> {
-    let first = contents.numbered::<Stored>(Record::Item, "message").next().transpose()?;
-    Ok(first.map(|(sequence, stored)| (sequence, LogTime(stored.log_time_ms.unwrap_or(stored.time_ms)))))
+    let oldest = first(tables(contents), |table| {
+        table.numbered::<Stored>(Record::Item, "message").next().transpose()
+    })?;
+    Ok(oldest.map(|(sequence, stored)| (sequence, LogTime(stored.log_time_ms.unwrap_or(stored.time_ms)))))
 }
 
 /// The sequence number of the last message of a subject, and the number of its messages.
 pub(super) fn last_of(contents: &View<'_>, subject: &str) -> Outcome<Option<(u64, u64)>> {
-    let last = contents.last_before(Record::Subject, &of_subject(subject, u64::MAX))?;
-    let Some((subkey, stored)) = last else { return Ok(None) };
-    let Some(sequence) = sequence_in(&subkey, subject) else { return Ok(None) };
-    Ok(Some((sequence, decode::<OfSubject>(stored, "subject")?.count)))
+    first(tables(contents).rev(), |table| {
+        let last = table.last_before(Record::Subject, &of_subject(subject, u64::MAX))?;
+        let Some((subkey, stored)) = last else { return Ok(None) };
+        let Some(sequence) = sequence_in(&subkey, subject) else { return Ok(None) };
+        Ok(Some((sequence, decode::<OfSubject>(stored, "subject")?.count)))
+    })
 }
 
 /// The sequence number of the first message of a subject from another one on.
 pub(super) fn next_of(contents: &View<'_>, subject: &str, from: u64) -> Outcome<Option<u64>> {
-    let next = contents.scan_from(Record::Subject, &of_subject(subject, from)).next().transpose()?;
-    Ok(next.and_then(|(subkey, _)| sequence_in(&subkey, subject)))
+    first(tables(contents), |table| {
+        let next = table.scan_from(Record::Subject, &of_subject(subject, from)).next().transpose()?;
+        Ok(next.and_then(|(subkey, _)| sequence_in(&subkey, subject)))
+    })
 }
 
 /// The sequence number in the subkey of a message, if it has this subject.

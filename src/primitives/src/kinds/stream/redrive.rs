@@ -59,7 +59,7 @@ impl Apply for RedriveRequest {
         let mut consumer = transition.consumer(&self.consumer)?;
         let (sequence, subkey) = (self.sequence, subkey(&consumer, self.sequence));
         let found = transition.view().contains(Record::Dead, &subkey)
-            && transition.log_view().contains(Record::Item, &sequence.to_be_bytes());
+            && record::contains(&transition.log_view(), sequence);
         if !found {
             return Ok(RedriveResponse { found });
         }

@@ -99,7 +99,9 @@ impl<'c, 'a> Transition<'c, 'a> {
         self.header.subjects += u64::from(count == 1);
         self.header.messages += 1;
         self.header.bytes += record::size(&message) as u64;
+        let table = record::newest_table(&self.log_view());
         let mut log = self.log();
+        let mut log = log.in_table(table);
         log.write(Record::Subject, &of_subject(&message.subject, sequence), &OfSubject { count })?;
         let stored = Stored::new(message, log.now());
         log.write(Record::Item, &sequence.to_be_bytes(), &stored)?;
@@ -110,12 +112,12 @@ impl<'c, 'a> Transition<'c, 'a> {
     pub(super) fn remove(&mut self, sequence: u64) -> Outcome<bool> {
         let view = self.log_view();
         let Some(message) = record::get(&view, sequence)? else { return Ok(false) };
-        let last = record::last_of(&view, &message.subject)?;
+        let (last, table) = (record::last_of(&view, &message.subject)?, record::table_of(&view, sequence));
         self.header.messages = self.header.messages.saturating_sub(1);
         self.header.bytes = self.header.bytes.saturating_sub(record::size(&message) as u64);
         let mut log = self.log();
-        log.delete(Record::Item, &sequence.to_be_bytes())?;
-        log.delete(Record::Subject, &of_subject(&message.subject, sequence))?;
+        log.in_table(table).delete(Record::Item, &sequence.to_be_bytes())?;
+        log.in_table(table).delete(Record::Subject, &of_subject(&message.subject, sequence))?;
         // The last message of the subject knows how many there are.
         let count = last.map_or(0, |(_, count)| count.saturating_sub(1));
         let last = match last {
@@ -126,7 +128,9 @@ impl<'c, 'a> Transition<'c, 'a> {
         };
         match last {
             Some(last) => {
-                log.write(Record::Subject, &of_subject(&message.subject, last), &OfSubject { count })?;
+                let (table, subkey) =
+                    (record::table_of(&log.view(), last), of_subject(&message.subject, last));
+                log.in_table(table).write(Record::Subject, &subkey, &OfSubject { count })?;
             }
             None => self.header.subjects = self.header.subjects.saturating_sub(1),
         }
@@ -149,6 +153,7 @@ impl<'c, 'a> Transition<'c, 'a> {
         } else {
             self.context.discard_contents(self.header.log)?;
         }
+        self.context.discard_payloads(self.header.log())?;
         self.header = Header { log: index, messages: 0, bytes: 0, subjects: 0, unchecked: 0, ..self.header };
         self.note_removal(0, self.header.last_sequence)?;
         Ok(removed)

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::disk::{Disk as _, RealDisk};
-use crate::state::LARGE_BYTES;
+use crate::state::{FileThresholds, LARGE_BYTES, SMALL_BYTES};
 
 /// A write: table number, key, and the value, or none to delete the key.
 type Write = (u8, Vec<u8>, Option<Vec<u8>>);
@@ -15,7 +15,9 @@ type Write = (u8, Vec<u8>, Option<Vec<u8>>);
 /// A store with large values in a directory, and the directory.
 fn on_disk() -> (MemoryStore, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let chunks = ChunkDir::open(Arc::new(RealDisk), dir.path().join("chunks")).unwrap();
+    std::fs::create_dir(dir.path().join("chunks")).unwrap();
+    let thresholds = FileThresholds { chunk_bytes: LARGE_BYTES as u64, ..FileThresholds::SMALLEST };
+    let chunks = ChunkDir::new(Arc::new(RealDisk), dir.path().join("chunks"), thresholds);
     (MemoryStore::with_chunks_in(chunks), dir)
 }
 
@@ -27,7 +29,7 @@ fn files(dir: &Path) -> usize {
 fn check(mut store: MemoryStore, writes: &[Write]) {
     let mut model: BTreeMap<(Table, Vec<u8>), Vec<u8>> = BTreeMap::new();
     for (table, key, value) in writes {
-        let table = Table::from_number(table % 9 + 1).unwrap();
+        let table = Table::from_number(table % 10 + 1).unwrap();
         let existed = match value {
             Some(value) => {
                 let existed = model.insert((table, key.clone()), value.clone()).is_some();
@@ -50,6 +52,9 @@ fn check(mut store: MemoryStore, writes: &[Write]) {
     let chunks = model.iter().filter(|((table, _), _)| *table == Table::Chunks);
     let large = chunks.map(|(_, value)| value.len()).filter(|bytes| *bytes >= LARGE_BYTES);
     assert_eq!(store.disk_bytes(), large.sum::<usize>() as u64);
+    let payloads = model.iter().filter(|((table, _), _)| *table == Table::Payloads);
+    let large = payloads.map(|(_, value)| value.len()).filter(|bytes| *bytes > SMALL_BYTES);
+    assert_eq!(store.payload_bytes(), large.sum::<usize>() as u64);
     for table in Table::ALL {
         let seen: Vec<_> = store
             .scan(table, KeyRange::all())
@@ -79,7 +84,7 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 
 fn writes() -> impl Strategy<Value = Vec<Write>> {
     // Most writes are for the tables with files.
-    let table = prop_oneof![any::<u8>(), Just(7), Just(8)];
+    let table = prop_oneof![any::<u8>(), Just(7), Just(8), Just(9)];
     // Some keys differ around the words that are compared as numbers.
     let key = (prop::sample::select(vec![0, 0, 6, 7, 14, 15]), prop::collection::vec(0u8..4, 0..3));
     let key = key.prop_map(|(common, end)| [vec![1; common], end].concat());
@@ -188,14 +193,11 @@ fn removed_directory_is_created_again() {
 #[test]
 fn limited_number_of_chunks_stays_in_memory_if_the_disk_cannot_store_them() {
     let disk = crate::disk::SimDisk::new(1);
-    let dir = ChunkDir::open(Arc::new(disk.clone()), "/chunks".into()).unwrap();
-    let (mut store, value) = (MemoryStore::with_chunks_in(dir.clone()), vec![1; LARGE_BYTES]);
+    let dir = ChunkDir::new(Arc::new(disk.clone()), "/chunks".into(), FileThresholds::SMALLEST);
+    let (mut store, value) = (MemoryStore::with_chunks_in(dir.clone()), vec![1; LARGE_BYTES - 9]);
     disk.set_capacity_bytes(Some(0));
-    store.put(Table::Chunks, b"k", &value).expect_err("a snapshot is being loaded");
-    assert!(dir.take_load_error().is_some());
-    store.commit().unwrap();
     let stored = (0..100).take_while(|key| store.put(Table::Chunks, &[*key], &value).is_ok()).count();
-    assert_eq!(stored, crate::state::chunk_dir::UNWRITTEN_BYTES_MAX / LARGE_BYTES);
+    assert_eq!(stored * LARGE_BYTES, 64 << 10);
     assert_eq!(store.get(Table::Chunks, &[0]).unwrap().as_deref(), Some(&value[..]));
     assert!(dir.take_load_error().is_some() && dir.damage().is_none());
 }

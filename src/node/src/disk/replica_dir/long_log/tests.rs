@@ -13,7 +13,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create};
 use synod_proto::types::v1::Member;
 use synod_replica::{BootstrapConfiguration, Configuration, FIRST_LEVEL, Features};
-use synod_storage::disk::{DiskErrorKind, SimDisk};
+use synod_storage::disk::SimDisk;
 use synod_storage::state::{StateStore as _, Table};
 use synod_storage::wal::{self, Batch, HardState};
 use synod_types::{Limits, LogTime, PartitionId, PrimitiveId, PrimitiveKind, Random, SlotTable, Term};
@@ -116,11 +116,13 @@ fn full_disk_ends_the_loading_of_objects_instead_of_filling_the_memory() {
     let dir = replica_dir(&disk, BYTES_MAX).with_chunks_on_disk();
     let newest = || dir.snapshots().unwrap().newest().unwrap().reader.unwrap();
     let (mut store, history) = dir.load_state(&newest()).unwrap();
-    store.put(Table::Chunks, b"k", &[1; 10_000]).unwrap();
+    for key in 0..20 {
+        store.put(Table::Chunks, &[key], &vec![1; 1 << 20]).unwrap();
+    }
     let machine = Machine::load(Box::new(store.clone()), history.clone(), Features::default()).unwrap();
     let job = SnapshotJob { metadata: metadata_of(&machine), state: store.snapshot(), history };
     dir.save_snapshot(job, || {}).unwrap();
-    disk.fail_nth(synod_storage::disk::Operation::Create, 1, DiskErrorKind::NoSpace);
+    disk.set_capacity_bytes(Some(0));
     let error = Error::from(dir.load_state(&newest()).map(drop).unwrap_err());
     assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
 }

@@ -1,6 +1,7 @@
 //! Tests of the messages of a stream.
 
 mod consumers;
+mod payloads;
 
 use std::collections::BTreeMap;
 
@@ -389,7 +390,9 @@ fn retry_of_a_conditional_publish_is_a_duplicate() {
     assert_eq!(stream.send(vec![new("a"), new("b")], Some(0)), Ok(vec![(1, true), (2, true)]));
     assert_eq!(stream.send(vec![new("a"), new("c")], Some(0)), Err(ErrorCode::Conflict));
     assert_eq!(stream.send(Vec::new(), Some(0)), Err(ErrorCode::Conflict));
+    let mut stream = Stream::new();
     stream.machine.level = synod_types::FeatureLevel::FIRST;
+    assert_eq!(stream.send(vec![new("a")], None), Ok(vec![(1, false)]));
     assert_eq!(stream.send(vec![new("a")], None), Err(ErrorCode::Conflict));
 }
 

@@ -1,24 +1,30 @@
-//! Tests of the archive. Its segments are much smaller here than in the program.
+//! Tests of a table with files. Its segments are much smaller here than in the program.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 
-use super::segments::{MEMORY_BYTES, SEGMENT_BYTES};
+use super::segments::UNWRITTEN_BYTES_MAX;
 use super::*;
 use crate::disk::{Disk as _, SimDisk};
-use crate::state::chunk_dir::UNWRITTEN_BYTES_MAX;
-use crate::state::{KeyRange, hash};
+use crate::state::FileThresholds;
 
 const DIR: &str = "/chunks";
+
+/// The size of the newest records, and that of a segment.
+const MEMORY_BYTES: u64 = 256;
+const SEGMENT_BYTES: u64 = 256;
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn on_disk() -> (Archive, SimDisk) {
+fn on_disk() -> (FileTable, SimDisk) {
     let disk = SimDisk::new(1);
-    (Archive::in_dir(ChunkDir::open(Arc::new(disk.clone()), DIR.into()).unwrap()), disk)
+    disk.create_dir_all(Path::new(DIR)).unwrap();
+    let thresholds = FileThresholds { recent_bytes: MEMORY_BYTES, ..FileThresholds::default() };
+    let dir = ChunkDir::new(Arc::new(disk.clone()), DIR.into(), thresholds);
+    (FileTable::new(Table::Archive, Some(dir)), disk)
 }
 
 fn files(disk: &SimDisk) -> Vec<PathBuf> {
@@ -30,17 +36,20 @@ fn file_bytes(disk: &SimDisk) -> u64 {
 }
 
 /// Puts a pair whose record has 64 bytes.
-fn put(archive: &mut Archive, number: u64) {
+fn put(archive: &mut FileTable, number: u64) {
     archive.put(&number.to_be_bytes(), &number.to_le_bytes().repeat(6)).unwrap();
 }
 
-fn pairs(archive: &Archive) -> Result<Pairs, Fault> {
+fn pairs(archive: &FileTable) -> Result<Pairs, Fault> {
     let pairs = archive.clone().into_pairs();
     pairs.map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec()))).collect()
 }
 
-fn assert_matches(archive: &Archive, model: &Model, start: &[u8], end: &[u8]) {
-    assert_eq!(archive.index().len(), model.len());
+fn assert_matches(archive: &FileTable, model: &Model, start: &[u8], end: &[u8]) {
+    assert_eq!(archive.len(), model.len());
+    let mut hash = StateHash::default();
+    model.iter().for_each(|(key, value)| hash.add(Table::Archive, key, value));
+    assert_eq!(archive.totals().hash, hash);
     let mut all = pairs(archive).unwrap();
     all.sort();
     assert_eq!(all, Vec::from_iter(model.clone()));
@@ -50,9 +59,10 @@ fn assert_matches(archive: &Archive, model: &Model, start: &[u8], end: &[u8]) {
     let range = KeyRange::between(start, end);
     let Some(bounds) = range.bounds() else { return };
     let expected = || model.range::<[u8], _>(bounds).map(|(key, value)| (key.clone(), value.clone()));
-    let read = |entry| archive.read(entry).map(|(key, value)| (key.to_vec(), value.to_vec())).unwrap();
-    assert!(archive.index().ascending(range.clone()).map(read).eq(expected()));
-    assert!(archive.index().descending(range.clone()).map(read).eq(expected().rev()));
+    let read =
+        |pair: Result<(Blob, Blob), Fault>| pair.map(|(key, value)| (key.to_vec(), value.to_vec())).unwrap();
+    assert!(archive.ascending(range.clone()).map(read).eq(expected()));
+    assert!(archive.descending(range.clone()).map(read).eq(expected().rev()));
 }
 
 /// Keys that share prefixes. Some are so long that few fit into a page.
@@ -69,7 +79,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn archive_and_its_copy_match_their_models(writes in writes(), start in key(), end in key()) {
+    fn table_and_its_copy_match_their_models(writes in writes(), start in key(), end in key()) {
         let mut copies = vec![(on_disk().0, Model::new())];
         for (number, (key, value)) in writes.iter().enumerate() {
             if number == writes.len() / 2 {
@@ -78,10 +88,10 @@ proptest! {
             let chosen = number % copies.len();
             let (archive, model) = &mut copies[chosen];
             let (old, expected) = match value {
-                Some(value) => (archive.put(key, value).unwrap().1, model.insert(key.clone(), value.clone())),
+                Some(value) => (archive.put(key, value).unwrap(), model.insert(key.clone(), value.clone())),
                 None => (archive.remove(key).unwrap(), model.remove(key)),
             };
-            prop_assert_eq!(old.map(|old| old.hash), expected.map(|value| hash::archived(key, &value)));
+            prop_assert_eq!(old, expected.is_some());
         }
         for (archive, model) in &copies {
             assert_matches(archive, model, &start, &end);
@@ -103,7 +113,7 @@ fn files_are_removed_with_their_last_value_unless_a_snapshot_needs_them() {
     let (mut archive, disk) = on_disk();
     (0..100).for_each(|number| put(&mut archive, number));
     let snapshot = archive.clone();
-    (0..100_u64).for_each(|number| assert!(archive.remove(&number.to_be_bytes()).unwrap().is_some()));
+    (0..100_u64).for_each(|number| assert!(archive.remove(&number.to_be_bytes()).unwrap()));
     assert_eq!(pairs(&snapshot).unwrap().len(), 100);
     drop(snapshot);
     assert_eq!(file_bytes(&disk), 0);
@@ -146,13 +156,13 @@ fn limited_number_of_values_stays_in_memory_until_the_disk_can_store_them() {
     (0..100).for_each(|number| put(&mut archive, number));
     assert_eq!(pairs(&archive).unwrap().len(), 100);
     disk.set_capacity_bytes(None);
-    put(&mut archive, 100);
-    assert_eq!(files(&disk).len() as u64, (6_400 - MEMORY_BYTES) / SEGMENT_BYTES);
-    assert_eq!(pairs(&archive).unwrap().len(), 101);
+    (100..104).for_each(|number| put(&mut archive, number));
+    assert_eq!(files(&disk).len() as u64, (104 * 64 - MEMORY_BYTES) / SEGMENT_BYTES);
+    assert_eq!(pairs(&archive).unwrap().len(), 104);
     disk.set_capacity_bytes(Some(0));
     let stored =
-        (101..10_000_u64).take_while(|key| archive.put(&key.to_be_bytes(), &[1; 48]).is_ok()).count();
-    assert!(stored * 64 <= UNWRITTEN_BYTES_MAX + 2 * SEGMENT_BYTES as usize, "{stored}");
+        (104..10_000_u64).take_while(|key| archive.put(&key.to_be_bytes(), &[1; 48]).is_ok()).count();
+    assert!(stored * 64 <= (UNWRITTEN_BYTES_MAX + 2 * SEGMENT_BYTES) as usize, "{stored}");
 }
 
 /// The bound in `docs/limits.md`, although removals reclaim no sparse files.
@@ -162,7 +172,7 @@ fn files_never_exceed_twice_the_largest_size_so_far() {
         let (mut archive, disk) = on_disk();
         for numbers in (0..6_u64).map(|round| round * 60..(round + 1) * 60) {
             numbers.clone().for_each(|number| put(&mut archive, number));
-            let largest = 64 * archive.index().len() as u64;
+            let largest = 64 * archive.len() as u64;
             assert!(file_bytes(&disk) <= 2 * largest, "{} for {largest}", file_bytes(&disk));
             for number in numbers.filter(|number| number % kept_one_in != 0) {
                 archive.remove(&number.to_be_bytes()).unwrap();

@@ -1,0 +1,292 @@
+//! The directory with the segments of a state that are not in memory.
+//!
+//! A file never changes, and its name has its size and checksum. It is temporary at first: it is not synced, and is removed with
+//! its last handle. Loading the state again from the snapshot and the log rebuilds it. Once a snapshot refers to a file, it is
+//! durable, and only a [sweep](crate::snapshot::SnapshotStore::sweep) removes it.
+//!
+//! Every access to these files passes through here. So the directory knows whether one of them is damaged, regardless of
+//! whether a command, a scan, a snapshot or the background check has read it.
+
+mod file;
+mod id;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(crate) use self::file::ChunkFile;
+pub use self::id::ChunkId;
+use super::Fault;
+use crate::disk::{self, Disk, DiskError, DiskErrorKind, DiskFile, remove_if_exists};
+
+/// The sizes from which parts of a state are in files. They affect neither its hash nor its limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FileThresholds {
+    /// Size from which chunks of objects get a file, in bytes. Defaults to 64 KiB.
+    pub chunk_bytes: u64,
+    /// Size of the newest past versions, which stay in memory, in bytes. Messages get half as much. Defaults to 16 MiB.
+    pub recent_bytes: u64,
+    /// Size of all files up to which a snapshot copies them, so that it can rebuild a damaged one, in bytes. Defaults to 64 MiB.
+    pub copied_bytes: u64,
+}
+
+impl FileThresholds {
+    /// Thresholds with which even a small state has all kinds of files. Its snapshots copy them.
+    pub const SMALLEST: Self = Self { chunk_bytes: 1, recent_bytes: 256, copied_bytes: u64::MAX };
+}
+
+impl Default for FileThresholds {
+    fn default() -> Self {
+        Self { chunk_bytes: 64 << 10, recent_bytes: 16 << 20, copied_bytes: 64 << 20 }
+    }
+}
+
+/// A directory for the values that are not in memory. Several stores can share it.
+pub struct ChunkDir {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    thresholds: FileThresholds,
+    files: Mutex<Files>,
+    /// Held during a sweep, and while a snapshot with files gets its name or is opened.
+    listing: Mutex<()>,
+}
+
+/// The files that have handles, and what went wrong.
+#[derive(Default)]
+struct Files {
+    /// The greatest number of a file. No number is used twice.
+    last: u64,
+    used: BTreeMap<ChunkId, Use>,
+    /// The files that could not be read, or had the wrong content.
+    suspects: BTreeSet<ChunkId>,
+    damage: Option<Fault>,
+    write_error: Option<DiskError>,
+}
+
+#[derive(Default)]
+struct Use {
+    handles: usize,
+    is_temporary: bool,
+    is_synced: bool,
+    /// A later sync would prove nothing.
+    has_failed_sync: bool,
+    /// Whether a state has got the file since [`ChunkDir::reset`].
+    is_in_state: bool,
+}
+
+impl ChunkDir {
+    /// A directory whose existing files stay. Does not access the disk yet. Use only one at a time for a path.
+    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, thresholds: FileThresholds) -> Arc<Self> {
+        Arc::new(Self { disk, path, thresholds, files: Mutex::default(), listing: Mutex::default() })
+    }
+
+    /// Opens a directory and removes all files in it. Creates the directory if it does not exist. Use only one at a time
+    /// for a path.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> disk::Result<Arc<Self>> {
+        disk.create_dir_all(&path)?;
+        let dir = Self::new(disk, path, FileThresholds::default());
+        dir.remove_unused(dir.unused(&BTreeSet::new())?)?;
+        Ok(dir)
+    }
+
+    /// Forgets the current state and its problems, before it is loaded again. Its files stay readable for the scans that
+    /// still use them.
+    pub fn reset(&self) {
+        let mut files = self.files();
+        files.used.values_mut().for_each(|file| file.is_in_state = false);
+        (files.damage, files.write_error) = (None, None);
+    }
+
+    /// The disk error that made a store return a fault, once.
+    pub fn take_load_error(&self) -> Option<DiskError> {
+        self.files().write_error.take()
+    }
+
+    /// The first damaged or missing file of the state that a read or [`ChunkDir::check`] has found.
+    pub fn damage(&self) -> Option<Fault> {
+        self.files().damage.clone()
+    }
+
+    /// Reads and checks all files of the state, until it finds [damage](ChunkDir::damage). Calls `pause` with the size of each.
+    pub fn check(&self, pause: &mut dyn FnMut(u64)) {
+        let ids: Vec<_> = self.files().used.keys().copied().collect();
+        for id in ids {
+            let files = self.files();
+            if files.damage.is_some() {
+                return;
+            }
+            if files.used.get(&id).is_some_and(|file| file.is_in_state) {
+                drop(files);
+                match self.read(id) {
+                    Ok(None) => drop(self.damaged(id)),
+                    Err(error) if error.is_damage() => drop(self.unreadable(id, &error)),
+                    Ok(Some(_)) | Err(_) => {}
+                }
+                pause(id.bytes);
+            }
+        }
+    }
+
+    pub(super) const fn thresholds(&self) -> FileThresholds {
+        self.thresholds
+    }
+
+    /// Writes a temporary file for a state.
+    pub(super) fn write(self: &Arc<Self>, content: &[u8]) -> disk::Result<ChunkFile> {
+        let number = {
+            let mut files = self.files();
+            files.last += 1;
+            files.last
+        };
+        let file = self.handle(ChunkId::of(number, content), |file| {
+            file.is_temporary = file.handles == 1;
+            file.is_in_state = true;
+        });
+        self.create(&self.path_of(file.id()))?.write_at(0, content)?;
+        Ok(file)
+    }
+
+    /// The fault for a file that could not be written, if its content cannot stay in memory.
+    pub(super) fn give_up(&self, error: DiskError) -> Fault {
+        let fault = Fault(format!("cannot store a chunk: {error}"));
+        self.files().write_error = Some(error);
+        fault
+    }
+
+    pub(crate) fn lock_listing(&self) -> MutexGuard<'_, ()> {
+        self.listing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A file that a complete snapshot refers to.
+    pub(crate) fn listed(self: &Arc<Self>, id: ChunkId) -> ChunkFile {
+        self.handle(id, |file| (file.is_temporary, file.is_synced) = (false, true))
+    }
+
+    /// A file, if it is here and not known to be damaged. Reads it, unless it is in use.
+    pub(crate) fn find(self: &Arc<Self>, id: ChunkId) -> disk::Result<Option<ChunkFile>> {
+        let (mut is_in_use, mut has_failed_sync) = (false, false);
+        let file =
+            self.handle(id, |file| (is_in_use, has_failed_sync) = (file.handles > 1, file.has_failed_sync));
+        Ok((!has_failed_sync && self.is_intact(id, !is_in_use)?).then_some(file))
+    }
+
+    /// Stores a file of another replica, which replaces a damaged one. Its content is durable on return.
+    pub(crate) fn receive(self: &Arc<Self>, id: ChunkId, content: &[u8]) -> disk::Result<ChunkFile> {
+        let (file, path) = (self.handle(id, |file| file.is_temporary = false), self.path_of(id));
+        let temporary = path.with_extension("tmp");
+        remove_if_exists(&*self.disk, &temporary)?;
+        let created = self.create(&temporary)?;
+        created.write_at(0, content)?;
+        created.sync_data()?;
+        self.disk.rename(&temporary, &path)?;
+        self.files().suspects.remove(&id);
+        self.update(id, |file| (file.is_synced, file.has_failed_sync) = (true, false));
+        Ok(file)
+    }
+
+    /// Makes the names of the files durable.
+    pub(crate) fn sync(&self) -> disk::Result<()> {
+        self.disk.sync_dir(&self.path)
+    }
+
+    /// The names in the directory that are neither listed nor in use. The directory does not have to exist.
+    pub(crate) fn unused(&self, listed: &BTreeSet<ChunkId>) -> disk::Result<Vec<String>> {
+        let mut names = if self.disk.exists(&self.path)? { self.disk.list(&self.path)? } else { Vec::new() };
+        let Files { last, used, suspects, .. } = &mut *self.files();
+        let is_needed = |id: &ChunkId| listed.contains(id) || used.contains_key(id);
+        suspects.retain(is_needed);
+        names.retain(|name| {
+            let id = ChunkId::of_file(name);
+            *last = id.map_or(0, |id| id.number).max(*last);
+            !id.is_some_and(|id| is_needed(&id))
+        });
+        Ok(names)
+    }
+
+    /// Removes the [unused](ChunkDir::unused) files that have not got a handle since.
+    pub(crate) fn remove_unused(&self, names: Vec<String>) -> disk::Result<()> {
+        for name in names {
+            let files = self.files();
+            if !ChunkId::of_file(&name).is_some_and(|id| files.used.contains_key(&id)) {
+                remove_if_exists(&*self.disk, &self.path.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a file exists and has its size. Checks its content if `reads`, or if it was found damaged.
+    fn is_intact(&self, id: ChunkId, reads: bool) -> disk::Result<bool> {
+        let is_intact = if reads || self.files().suspects.contains(&id) {
+            self.read(id).map(|content| content.is_some())
+        } else {
+            self.disk.open(&self.path_of(id)).and_then(|file| Ok(file.size()? == id.bytes))
+        };
+        match is_intact {
+            Ok(true) => {
+                self.files().suspects.remove(&id);
+                Ok(true)
+            }
+            Err(error) if error.is_damage() => Ok(false),
+            other => other,
+        }
+    }
+
+    /// The content of a file, unless it differs from its name.
+    fn read(&self, id: ChunkId) -> disk::Result<Option<Vec<u8>>> {
+        let mut content = Vec::new();
+        disk::read_all(&*self.disk.open(&self.path_of(id))?, &mut content)?;
+        Ok(id.matches(&content).then_some(content))
+    }
+
+    fn create(&self, path: &std::path::Path) -> disk::Result<Box<dyn DiskFile>> {
+        self.disk.create(path).or_else(|error| match error.kind {
+            DiskErrorKind::NotFound => {
+                self.disk.create_dir_all(&self.path).and_then(|()| self.disk.create(path))
+            }
+            _ => Err(error),
+        })
+    }
+
+    fn handle(self: &Arc<Self>, id: ChunkId, change: impl FnOnce(&mut Use)) -> ChunkFile {
+        let mut files = self.files();
+        files.last = files.last.max(id.number);
+        let file = files.used.entry(id).or_default();
+        file.handles += 1;
+        change(file);
+        ChunkFile::counted(self.clone(), id)
+    }
+
+    fn update<T>(&self, id: ChunkId, change: impl FnOnce(&mut Use) -> T) -> Option<T> {
+        self.files().used.get_mut(&id).map(change)
+    }
+
+    fn files(&self) -> MutexGuard<'_, Files> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn path_of(&self, id: ChunkId) -> PathBuf {
+        self.path.join(id.to_string())
+    }
+
+    fn damaged(&self, id: ChunkId) -> Fault {
+        self.note(id, format!("the chunk in \"{}\" is damaged", self.path_of(id).display()))
+    }
+
+    fn unreadable(&self, id: ChunkId, error: &DiskError) -> Fault {
+        self.note(id, format!("cannot read a chunk: {error}"))
+    }
+
+    /// Records a problem of a file. It is damage only if the current state has the file.
+    fn note(&self, id: ChunkId, problem: String) -> Fault {
+        let (fault, mut files) = (Fault(problem), self.files());
+        files.suspects.insert(id);
+        if files.used.get(&id).is_some_and(|file| file.is_in_state) {
+            files.damage.get_or_insert_with(|| fault.clone());
+        }
+        fault
+    }
+}

@@ -1,0 +1,170 @@
+//! A table whose values can be in files: chunks of objects, past versions of keys, or messages.
+//!
+//! Pairs are appended to [segments]. The newest segments are in memory, and each older one is a file that never changes. An
+//! [index] in memory has the [place] of each value. So a read accesses the disk only for an old value, and a removal never reads
+//! it. A put that fills a segment can write older ones to files, and the next put can read one to reclaim its space.
+//!
+//! Each table has its own segments, because their data dies at different times.
+//!
+//! Source: Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast Key/Value Data".
+
+mod index;
+mod place;
+mod segments;
+pub(crate) mod stored;
+
+use std::sync::Arc;
+
+use self::index::Index;
+use self::place::{Place, Record};
+use self::segments::{Segment, Segments};
+use super::pair::Pair;
+use super::{Blob, ChunkDir, Fault, KeyRange, StateHash, Table, disk_bytes, hash, memory_bytes};
+
+/// The sums over the pairs of a table.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Totals {
+    pub(super) hash: StateHash,
+    pub(super) bytes: u64,
+    pub(super) disk_bytes: u64,
+}
+
+impl Totals {
+    fn add(&mut self, table: Table, key: &[u8], place: Place<'_>) {
+        self.hash.add_hash(place.hash(table, key));
+        self.bytes += memory_bytes(table, key.len(), place.value_bytes());
+        self.disk_bytes += disk_bytes(table, place.value_bytes());
+    }
+
+    fn remove(&mut self, table: Table, key: &[u8], place: Place<'_>) {
+        self.hash.remove_hash(place.hash(table, key));
+        self.bytes -= memory_bytes(table, key.len(), place.value_bytes());
+        self.disk_bytes -= disk_bytes(table, place.value_bytes());
+    }
+}
+
+/// The table.
+#[derive(Clone)]
+pub(super) struct FileTable {
+    table: Table,
+    index: Index,
+    segments: Segments,
+    totals: Totals,
+}
+
+impl FileTable {
+    /// An empty table. Without a directory, all values stay in memory.
+    pub(super) fn new(table: Table, dir: Option<Arc<ChunkDir>>) -> Self {
+        let segments = Segments::new(table, dir);
+        Self { table, index: Index::default(), segments, totals: Totals::default() }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    pub(super) const fn totals(&self) -> Totals {
+        self.totals
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Blob>, Fault> {
+        self.index.get(key).map(|place| self.value(key, place)).transpose()
+    }
+
+    /// The keys in a range, in ascending order. Reads no value.
+    pub(super) fn keys(&self, range: KeyRange) -> impl Iterator<Item = Blob> {
+        self.index.ascending(range).map(|(key, _)| key)
+    }
+
+    /// The last key in a range and the length of its value. Does not read the value.
+    pub(super) fn last(&self, range: KeyRange) -> Option<(Blob, usize)> {
+        let (key, place) = self.index.descending(range).next()?;
+        Some((key, Place::decode(place)?.value_bytes()))
+    }
+
+    /// The pairs in a range. Each value is read when the iterator reaches it.
+    pub(super) fn ascending(&self, range: KeyRange) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
+        self.index.ascending(range).map(|(key, place)| self.value(&key, place).map(|value| (key, value)))
+    }
+
+    /// As [`FileTable::ascending`], in reverse order.
+    pub(super) fn descending(&self, range: KeyRange) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
+        self.index.descending(range).map(|(key, place)| self.value(&key, place).map(|value| (key, value)))
+    }
+
+    /// Returns whether the key had a value.
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+        if value.len() <= self.segments.layout().inline_bytes {
+            return self.set(key, Some(Place::Inline(value)));
+        }
+        if let Some((start, segment)) = self.segments.to_reclaim() {
+            for (key, value) in self.pairs_of(start, &segment)? {
+                self.append(&key, &value)?;
+            }
+        }
+        self.append(key, value)
+    }
+
+    /// Returns whether the key had a value. Does not read it.
+    pub(super) fn remove(&mut self, key: &[u8]) -> Result<bool, Fault> {
+        self.set(key, None)
+    }
+
+    /// All pairs, in no defined order. Reads one segment at a time, from start to end.
+    pub(super) fn into_pairs(self) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
+        let inline = self.index.clone().into_pages().map(|page| {
+            let entries = index::entries(&page).into_iter();
+            let values = entries.filter_map(|(key, place)| match Place::decode(place)? {
+                Place::Inline(value) => Some(Pair::new(&key, value).map(|pair| (key, pair.value()))),
+                Place::Record(_) => None,
+            });
+            values.collect()
+        });
+        let segments = self.segments.all().into_iter();
+        inline.chain(segments.map(move |(start, segment)| self.pairs_of(start, &segment))).flat_map(|pairs| {
+            let (pairs, fault) = pairs.map_or_else(|fault| (Vec::new(), Some(fault)), |pairs| (pairs, None));
+            pairs.into_iter().map(Ok).chain(fault.map(Err))
+        })
+    }
+
+    fn value(&self, key: &[u8], place: &[u8]) -> Result<Blob, Fault> {
+        match Place::decode(place).ok_or_else(segments::damaged_in_memory)? {
+            Place::Inline(value) => Ok(Pair::new(&[], value)?.value()),
+            Place::Record(record) => self.segments.value(key, record),
+        }
+    }
+
+    /// The records of a segment that the index refers to.
+    fn pairs_of(&self, start: u64, segment: &Segment) -> Result<Vec<(Blob, Blob)>, Fault> {
+        let is_live = |offset: usize, key: &[u8]| {
+            let place = self.index.get(key).and_then(Place::decode);
+            matches!(place, Some(Place::Record(record)) if record.position == start + offset as u64)
+        };
+        let bytes = segment.read_all()?;
+        let live =
+            segments::records(&bytes).filter(|(at, key, _)| segment.is_all_live() || is_live(*at, key));
+        live.map(|(_, key, value)| Pair::new(key, value).map(|pair| (pair.key(), pair.value()))).collect()
+    }
+
+    fn append(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+        let (position, value_bytes) = self.segments.append(key, value)?;
+        let record = Record { position, value_bytes, hash: hash::pair(self.table, key, value) };
+        self.set(key, Some(Place::Record(record)))
+    }
+
+    fn set(&mut self, key: &[u8], place: Option<Place<'_>>) -> Result<bool, Fault> {
+        let old = self.index.set(key, place.map(Place::encode).as_deref())?;
+        if let Some(place) = place {
+            self.totals.add(self.table, key, place);
+        }
+        let Some(old) = old.as_deref().and_then(Place::decode) else { return Ok(false) };
+        self.totals.remove(self.table, key, old);
+        if let Place::Record(record) = old {
+            self.segments.release(key, record);
+        }
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests;
