@@ -15,6 +15,7 @@ mod requests;
 mod server;
 mod snapshots;
 mod statuses;
+mod threads;
 mod tls;
 mod watches;
 mod websocket;

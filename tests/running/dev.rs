@@ -98,6 +98,13 @@ impl Dev {
         Self::spawn(command, dir, arguments)
     }
 
+    /// As [`Dev::start_with_arguments`], with a variable for all processes, as `NAME=VALUE`.
+    pub fn start_with_variable(variable: &str, dir: &Path, arguments: &[&str]) -> Self {
+        let mut command = Command::new("env");
+        command.arg(variable).arg(binary());
+        Self::spawn(command, dir, arguments)
+    }
+
     fn spawn(mut command: Command, dir: &Path, arguments: &[&str]) -> Self {
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("SYNOD_"))
         {

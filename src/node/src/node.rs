@@ -19,6 +19,7 @@ use synod_replica::Admin as Command;
 use synod_storage::disk::{DirLock, Disk, RealDisk};
 use synod_types::{Error, ErrorCode, without_ipv6};
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -99,6 +100,8 @@ pub struct Node {
     metrics_address: Option<SocketAddr>,
     shutdown: watch::Sender<bool>,
     servers: JoinSet<()>,
+    /// The runtime of the port for clients and of gateways.
+    connections: Handle,
     tls: Option<Arc<Tls>>,
     /// The gRPC health service, for the ports of gateways.
     health: axum::Router,
@@ -112,6 +115,15 @@ impl Node {
     /// # Errors
     /// [`StartError`]. A replica that cannot start is not an error: its status is `failed`.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with_connections_on(config, Handle::current()).await
+    }
+
+    /// As [`Node::start`], but another runtime serves the port for clients and the gateways, with their TLS. The replicas and
+    /// the connections between nodes stay on the current runtime. Both runtimes must run until the node has stopped.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with_connections_on(config: Config, connections: Handle) -> Result<Self, StartError> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let data = |error: synod_storage::disk::DiskError| StartError::Data {
             dir: config.data_dir.display().to_string(),
@@ -120,7 +132,7 @@ impl Node {
         disk.create_dir_all(&config.data_dir).map_err(data)?;
         let lock = disk.lock_dir(&config.data_dir).map_err(data)?;
         let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?.map(Arc::new);
-        let clients = listen(config.client_listen, "clients")?;
+        let clients = within(&connections, || listen(config.client_listen, "clients"))?;
         let peers = listen(config.peer_listen, "other nodes")?;
         let administrators = listen(config.admin_listen, "administrators")?;
         let metrics = config.metrics_listen.map(|address| listen(address, "metrics")).transpose()?;
@@ -131,7 +143,7 @@ impl Node {
             peer_address: config.peer_address.clone().unwrap_or_else(|| peer_address.to_string()),
         };
         let (lost, lost_nodes) = mpsc::unbounded_channel();
-        let runtime = tokio::runtime::Handle::current();
+        let runtime = Handle::current();
         let counters = Arc::new(Metrics::new(&config.name, env!("CARGO_PKG_VERSION")));
         counters.add_certificate(tls.clone());
         let links =
@@ -157,7 +169,7 @@ impl Node {
             tls::serve(acceptor, tls.clone(), side, host.metrics.handshake_failures(port))
         };
         let from_clients = incoming(accept(clients, "clients", CLIENTS_MAX), Port::Clients, "clients");
-        serve(&mut servers, server(), routes, from_clients, stopping.clone());
+        within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
         let from_nodes = incoming(accept(peers, "nodes", NODES_MAX), Port::Nodes, "nodes");
         serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
         let routes = Routes::new(AdminServer::new(AdminService { host: host.clone(), authenticator }));
@@ -180,6 +192,7 @@ impl Node {
             metrics_address,
             shutdown,
             servers,
+            connections,
             tls,
             health: axum::Router::new().route_service("/grpc.health.v1.Health/{method}", health),
             _http: http,
@@ -230,15 +243,18 @@ impl Node {
         front: impl FnOnce(axum::Router) -> axum::Router,
     ) -> Result<SocketAddr, StartError> {
         let own = tls_dir.map(Tls::open_for_gateway).transpose()?.map(Arc::new);
-        let listener = listen(address, name)?;
-        if let Some(own) = own.clone() {
+        let (tls, runtime) = (self.tls.clone().or(own.clone()), self.connections.clone());
+        let listener = within(&runtime, || listen(address, name))?;
+        if let Some(own) = own {
             self.servers.spawn(until_shutdown(own.watch_files(), self.shutdown.subscribe()));
         }
-        Ok(self.serve_gateway(listener, name, self.tls.clone().or(own), routes, front))
+        Ok(within(&runtime, || self.serve_gateway(listener, name, tls, routes, front)))
     }
 
     /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions.
     /// Several processes can share the port, which then distributes the connections between them.
+    ///
+    /// The current runtime serves this port. On a single thread, calls reach the replica in the order in which they start.
     ///
     /// # Errors
     /// [`StartError::Listen`].
@@ -360,6 +376,12 @@ impl Node {
             tracing::warn!("timeout while handing over leadership");
         }
     }
+}
+
+/// Calls a function so that its sockets and tasks belong to a runtime.
+fn within<T>(runtime: &Handle, function: impl FnOnce() -> T) -> T {
+    let _entered = runtime.enter();
+    function()
 }
 
 fn serve_http(

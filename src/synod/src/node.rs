@@ -12,6 +12,7 @@ use synod_gateways::{atomix_2019, etcd};
 use synod_node::{AuditLevel, ClientAccess, Config, Node};
 use synod_protocol::{ProtocolKind, raft};
 use synod_replica::{self as replica, Features};
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::SignalKind;
 
 use synod_signals::SignalReceiver;
@@ -121,6 +122,13 @@ pub(crate) struct Arguments {
     /// Accesses to primitives to log: with user, address, operation, key and result, but without values.
     #[arg(long, value_name = "LEVEL", env = "SYNOD_AUDIT", default_value = "none")]
     audit: Audit,
+
+    /// Number of threads for client connections, 0 to 64 [default: 0 with 1 or 2 cores, otherwise cores minus 1, at most 8]
+    ///
+    /// These threads serve the ports for clients and for etcd clients, including TLS. With 0, the thread of the replicas serves
+    /// them. A CPU limit counts as the number of cores.
+    #[arg(long, value_name = "N", env = "SYNOD_CONNECTION_THREADS", value_parser = clap::value_parser!(u8).range(..=64))]
+    connection_threads: Option<u8>,
 
     /// Size of a segment of the write-ahead log, in bytes.
     #[arg(long, value_name = "BYTES", env = "SYNOD_WAL_SEGMENT_BYTES", default_value_t = 64 << 20, value_parser = synod_commands::size::<u64>(0..=u64::MAX))]
@@ -236,6 +244,26 @@ const LEASE_HEARTBEATS: u32 = 4;
 /// Minimum length of an election timeout, in heartbeats: one late heartbeat must not start an election.
 const ELECTION_HEARTBEATS_MIN: u128 = 5;
 
+/// Maximum default number of threads for connections. More would only wait for the thread of the replicas.
+const CONNECTION_THREADS_DEFAULT_MAX: usize = 8;
+
+/// With one or two cores, waking another thread costs more than that thread saves.
+fn default_connection_threads(cores: usize) -> usize {
+    if cores <= 2 { 0 } else { (cores - 1).min(CONNECTION_THREADS_DEFAULT_MAX) }
+}
+
+/// The runtime for the connections of clients, if they have their own threads.
+fn connection_runtime(threads: Option<u8>) -> anyhow::Result<Option<Runtime>> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = threads.map_or(default_connection_threads(cores), usize::from);
+    if threads == 0 {
+        return Ok(None);
+    }
+    let runtime =
+        Builder::new_multi_thread().worker_threads(threads).thread_name("connections").enable_all().build();
+    runtime.map(Some).context("cannot start the threads for connections")
+}
+
 impl Arguments {
     fn raft(&self) -> anyhow::Result<raft::Options> {
         let default = raft::Options::default();
@@ -329,12 +357,15 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         restore_from: arguments.backup.source()?,
         ..config
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    // Dropped first, so that its threads never use a runtime that has ended.
+    let connections = connection_runtime(arguments.connection_threads)?;
     runtime.block_on(async {
         let mut terminate =
             SignalReceiver::new(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
         let mut interrupt = SignalReceiver::new(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
-        let mut node = Node::start(config).await?;
+        let connections = connections.as_ref().unwrap_or(&runtime).handle().clone();
+        let mut node = Node::start_with_connections_on(config, connections).await?;
         if let Some(declared) = declared
             && !declared.wait_for_data(&node, [&mut terminate, &mut interrupt]).await?
         {
@@ -358,10 +389,8 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
             let routes = |primitives| atomix_2019::routes(primitives, partition);
             node.add_plain_text_gateway(address, "atomix-2019", routes).await?;
         }
-        tokio::select! {
-            () = terminate.recv() => tracing::info!("received SIGTERM, stopping"),
-            () = interrupt.recv() => tracing::info!("received SIGINT, stopping"),
-        }
+        let signal = tokio::select! { () = terminate.recv() => "SIGTERM", () = interrupt.recv() => "SIGINT" };
+        tracing::info!("received {signal}, stopping");
         node.stop().await;
         Ok(())
     })
@@ -382,6 +411,11 @@ mod tests {
             let arguments = Arguments::from_arg_matches(&matches.unwrap()).unwrap();
             assert_eq!(arguments.raft().unwrap().lease, Duration::from_millis(lease_ms));
         }
+    }
+
+    #[test]
+    fn connections_get_their_own_threads_with_three_or_more_cores() {
+        assert_eq!([1, 2, 3, 8, 9, 64].map(default_connection_threads), [0, 0, 2, 7, 8, 8]);
     }
 
     /// The defaults of the custom resource, of this command and of its help are the same.
