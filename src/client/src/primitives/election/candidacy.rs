@@ -106,10 +106,10 @@ impl Candidacy {
             Error::new(ErrorCode::Timeout, "cannot watch the election; the candidate was not entered")
         })??;
         registration.withdraw_on_drop = true.into();
-        let enter =
-            Write::ElectionEnter(wire::EnterRequest { primitive: None, candidate: candidate.clone() });
         let entered = loop {
-            match handle.write_in::<wire::EnterResponse>(partition, enter.clone(), SessionScope::Any).await {
+            let enter =
+                Write::ElectionEnter(wire::EnterRequest { primitive: None, candidate: candidate.clone() });
+            match handle.write_in::<wire::EnterResponse>(partition, enter, SessionScope::Any).await {
                 Err(error) if error.code() == ErrorCode::AlreadyExists => {
                     tracing::info!(
                         election = handle.name(),
