@@ -22,7 +22,7 @@ impl ChunkFile {
         self.id
     }
 
-    /// Another handle, for a state that is being loaded.
+    /// Another handle, for a state. Its file is checked in the background.
     pub(in crate::state) fn for_state(&self) -> Self {
         self.dir.handle(self.id, |file| file.is_in_state = true)
     }

@@ -142,12 +142,10 @@ impl ChunkDir {
             files.last += 1;
             files.last
         };
-        let file = self.handle(ChunkId::of(number, content), |file| {
-            file.is_temporary = file.handles == 1;
-            file.is_in_state = true;
-        });
+        let file = self.handle(ChunkId::of(number, content), |file| file.is_temporary = file.handles == 1);
         self.create(&self.path_of(file.id()))?.write_at(0, content)?;
-        Ok(file)
+        // Only now, so that a check does not take the unfinished file for a damaged one.
+        Ok(file.for_state())
     }
 
     /// The fault for a file that could not be written, if its content cannot stay in memory.
