@@ -56,7 +56,7 @@ pub(crate) const RULES: &[(&str, Rule, &[&str])] = &[
         ],
     ),
     ("synod.admin.v1.Admin", Rule::AdministratorsWhoRead, &["ExportBackup"]),
-    ("synod.peer.v1.Peer", Rule::Replicas, &["Stream", "InstallSnapshot"]),
+    ("synod.peer.v1.Peer", Rule::Replicas, &["Stream", "InstallSnapshot", "OfferFiles"]),
     (
         "synod.controller.v1.Controller",
         Rule::Rbac,

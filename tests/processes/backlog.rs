@@ -118,7 +118,7 @@ async fn consume(orders: &Stream, messages: u64) {
     let consumer = orders.consumer("all").acknowledgment(Acknowledgment::All).await.unwrap();
     let (begin, mut is_seen, mut sequence) = (Instant::now(), vec![false; messages as usize], 0);
     while sequence < messages {
-        let deliveries = consumer.fetch().max(32).await.unwrap();
+        let deliveries = consumer.fetch().max(BATCH).await.unwrap();
         for message in deliveries.iter().map(|delivery| &delivery.message) {
             sequence += 1;
             let number = u64::from_le_bytes(*message.payload.first_chunk().unwrap());

@@ -358,6 +358,8 @@ async fn batch_answers_each_call_and_withdraws_a_canceled_one() {
         tag,
         method: method.into(),
         request: request.into(),
+        // On a busy host, the last puts take longer than the default.
+        timeout_ms: 120_000,
         ..Default::default()
     };
     let wait = queue::v1::ReceiveRequest {

@@ -9,7 +9,7 @@ use synod_types::{LogIndex, MemberId, PartitionId, Term};
 use crate::disk::{Disk, SimDisk};
 use crate::identity::{Identity, Stage};
 use crate::snapshot::{Progress, SnapshotId, SnapshotMeta, SnapshotStore};
-use crate::state::{MemoryStore, StateStore, Table};
+use crate::state::{ChunkDir, FileThresholds, MemoryStore, StateStore, Table};
 use crate::wal::{Batch, Entry, EntryKind, HardState, SnapshotMark, Wal, WalOptions};
 
 /// The bytes as hexadecimal digits, eight bytes per row.
@@ -64,6 +64,29 @@ fn snapshot_layout_is_stable() {
     assert_eq!(disk.list(Path::new("/s")).unwrap(), [name]);
     let bytes = disk.contents(&Path::new("/s").join(name)).unwrap();
     assert_eq!(rows(&bytes), SNAPSHOT);
+}
+
+#[test]
+fn layout_of_a_snapshot_with_files_is_stable() {
+    let disk = SimDisk::new(1);
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let thresholds = FileThresholds { chunk_bytes: 2, recent_bytes: 256, copied_bytes: 0 };
+    let chunks = ChunkDir::new(shared.clone(), "/c".into(), thresholds);
+    let store = SnapshotStore::open(shared, Path::new("/s")).unwrap().with_chunks(chunks.clone());
+    let mut state = MemoryStore::with_chunks_in(chunks);
+    state.put(Table::Chunks, b"c", b"in a file").unwrap();
+    state.put(Table::Payloads, b"p1", b"in memory").unwrap();
+    state.put(Table::Payloads, b"p2", b"i").unwrap();
+    let meta = SnapshotMeta { id: SnapshotId { index: LogIndex(0x1f), term: Term(2) }, header: Bytes::new() };
+    let mut writer = store.writer_with_files(&meta, state.snapshot()).unwrap();
+    assert_eq!(writer.step(1000).unwrap(), Progress::Done);
+    let snapshot = disk.contents(&writer.finish().unwrap().path).unwrap();
+    let name = "0000000000000001-00000012-d80eacd4e122ac12.chunk";
+    assert_eq!(
+        (disk.list(Path::new("/c")).unwrap(), rows(&snapshot).concat()),
+        (vec![name.into()], SNAPSHOT_WITH_FILES.concat())
+    );
+    assert_eq!(disk.contents(&Path::new("/c").join(name)).unwrap(), b"\x01\0\0\0\x09\0\0\0cin a file");
 }
 
 #[test]
@@ -165,6 +188,15 @@ const SNAPSHOT: [&str; 17] = [
     "0000296faabb3abb",
     "aa27d9e59a805945",
     "6526",
+];
+
+const SNAPSHOT_WITH_FILES: [&str; 6] = [
+    "53594e4f44534e5005000000000000007558cb8410000000010000001f00000000000000020000000000000097a3e804",
+    "18000000040000000100000000000000120000000000000012ac22e1d4ac0ed827c8c6ba970000000200000048080000",
+    "002100000000000000000000000112000000000000000100000000000000120000000000000012ac22e1d4ac0ed86801",
+    "00000016000000630100130200095e1002161c8ecc2009ae8f638f4c47144a0800000014000000000000000000000000",
+    "02000000090000007031696e206d656d6f72796a0200000015000000703201010b310100094a9e634076969ffd010102",
+    "320069d424e185200000000300000004000000000000000000000000000000973f7c2467f9bdb70aae8f638f4c4714",
 ];
 
 const IDENTITY: [&str; 7] = [

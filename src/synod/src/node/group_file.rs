@@ -182,6 +182,7 @@ mod tests {
             "listen",
             "atomix_2019_listen",
             "tls_dir",
+            "connection_threads",
             "wal_segment_bytes",
             "exit_with_parent",
             "simulated_version",
