@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
 
+use synod_controller::backup::status;
 use synod_controller::backup::variables::{self, BACKUP, Paths, RESTORE};
 use synod_node::SystemClock;
 use synod_proto::admin::v1::StatusResponse;
@@ -94,15 +95,12 @@ impl Backups {
             return;
         };
         self.verification.try_join_next();
-        let with_base = leaders.values().filter(|leader| !leader.windows.is_empty()).count();
+        let all: Vec<_> = (0..spec.partitions).map(|partition| leaders.get(&partition)).collect();
+        let is_restorable = status::of(&id(group), &all, None, None).restorable_from.is_some();
         let last_ms = leaders.values().map(|leader| leader.verified_ms).fold(self.started_ms, u64::max);
         let now_ms = SystemClock.wall_ms();
         let is_due = u128::from(now_ms.saturating_sub(last_ms)) >= interval.as_millis();
-        if is_due
-            && !spec.paused
-            && self.verification.is_empty()
-            && u32::try_from(with_base) == Ok(spec.partitions)
-        {
+        if is_due && !spec.paused && self.verification.is_empty() && is_restorable {
             self.started_ms = now_ms;
             let variables = variables::of_verification(backup, &id(group), settings);
             self.verification.spawn(verify(command(&settings.executable, &variables), label));
