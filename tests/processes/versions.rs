@@ -25,7 +25,7 @@ const SEGMENT_HEADER_BYTES: usize = 64;
 /// files and log segments, the checksum of the header comes first.
 fn make_newer(file: &mut [u8]) {
     let header_bytes = match &file[..8] {
-        b"SYNODSNP" => return file[8] += 1,
+        b"SYNODSNP" => return file[8] += 100,
         b"SYNODWAL" => SEGMENT_HEADER_BYTES,
         _ => file.len(),
     };

@@ -33,7 +33,7 @@ pub(crate) struct Snapshots {
     /// The size of the newest snapshot in bytes.
     newest_bytes: u64,
     newest: SnapshotMetadata,
-    /// The size of the objects and messages in the last two snapshots. They keep their space on the disk.
+    /// The largest size of the objects and messages since each of the last two snapshots, which can keep that space on the disk.
     kept_bytes: [u64; 2],
     in_progress: bool,
     requested: bool,
@@ -146,6 +146,8 @@ impl Snapshots {
     ) {
         let threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
         let (on_disk, [older, newer]) = (bytes_on_disk(machine), self.kept_bytes);
+        let newer = newer.max(on_disk);
+        self.kept_bytes = [older, newer];
         let frees_space = self.bytes_since > 0 && older.max(newer) > 2 * on_disk + options.snapshot_log_bytes;
         let due = self.requested || self.bytes_since >= threshold || frees_space;
         if !due || self.in_progress || now < self.not_before {
