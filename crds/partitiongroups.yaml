@@ -1535,7 +1535,7 @@ spec:
                       messageExpression: '''%d is too short: use at least 5 times heartbeatMs, which is %d, so that a late heartbeat does not start an election''.format([self.electionTimeoutMs, 5 * self.heartbeatMs])'
                       rule: self.electionTimeoutMs >= 5 * self.heartbeatMs
                   reads:
-                    description: 'How the leader confirms that a linearizable read is current. `Lease`: by its clock, without a round trip; a pause of its virtual machine can cause stale reads. `Quorum`: by a round trip, which relies on no clock. Defaults to Lease. Can change on a running group.'
+                    description: 'How the leader confirms that a linearizable read is current. `Lease`: by its clock, without a round trip; a pause of its virtual machine can cause stale reads. `Quorum`: by a round trip, which relies on no clock. Defaults to Quorum. Can change on a running group.'
                     enum:
                     - Lease
                     - Quorum

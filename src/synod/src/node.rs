@@ -215,7 +215,7 @@ enum Reads {
 }
 
 /// Also applies to groups without `spec.protocol.reads`.
-const DEFAULT_READS: Reads = Reads::Lease;
+const DEFAULT_READS: Reads = Reads::Quorum;
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Audit {

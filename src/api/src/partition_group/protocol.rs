@@ -86,7 +86,7 @@ impl ProtocolType {
 }
 
 /// How the leader confirms that a linearizable read is current. `Lease`: by its clock, without a round trip; a pause of
-/// its virtual machine can cause stale reads. `Quorum`: by a round trip, which relies on no clock. Defaults to Lease. Can
+/// its virtual machine can cause stale reads. `Quorum`: by a round trip, which relies on no clock. Defaults to Quorum. Can
 /// change on a running group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
