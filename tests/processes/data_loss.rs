@@ -34,8 +34,8 @@ async fn f08_member_that_lost_its_data_is_replaced_from_a_snapshot() {
         let own = seen.iter().filter(|seen| seen.node == affected);
         own.map(|seen| seen.replica.member_id).collect()
     };
-    let before = members(&cluster.view.replica_statuses().await);
-    assert_eq!(before.len(), PARTITIONS);
+    let all_members = |seen: &[Seen]| Some(members(seen)).filter(|members| members.len() == PARTITIONS);
+    let before = cluster.view.wait_for("the node reports its members", all_members).await;
     std::fs::remove_dir_all(cluster.node_dir(&affected)).unwrap();
     cluster
         .view
