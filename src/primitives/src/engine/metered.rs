@@ -2,6 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
+use smallvec::SmallVec;
 use synod_storage::state::{
     Blob, Fault, KeyRange, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
 };
@@ -64,7 +65,7 @@ pub(crate) struct Metered<'a, S> {
 /// What the writes have replaced.
 #[derive(Default)]
 struct Journal {
-    replaced: Vec<(Table, Vec<u8>, Previous)>,
+    replaced: Vec<(Table, SmallVec<[u8; 48]>, Previous)>,
     /// The state before the first removal of a value that can be in a file. So a removal does not read the file.
     snapshot: Option<Box<dyn StateSnapshot>>,
 }
@@ -134,28 +135,30 @@ impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
         Ok(())
     }
 
-    /// Charges a write of `bytes`, or a removal, and records what it replaces.
-    fn before_write(&mut self, table: Table, key: &[u8], bytes: Option<usize>) -> Result<(), Fault> {
+    /// Sets a value or removes a key, records what that replaces, and charges it. Returns whether the key had a value. Only
+    /// operations with a journal are aborted, so a write that exceeds the budget is undone like the others.
+    fn write(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<bool, Fault> {
         let file = match table {
             Table::Chunks => FILE,
             Table::Payloads => MESSAGE,
             _ => 0,
         };
-        let previous = if bytes.is_none() && table.is_in_files() {
-            Previous::InSnapshot
+        let (existed, previous) = if value.is_none() && table.is_in_files() {
+            if let Some(journal) = &mut self.journal {
+                journal.snapshot.get_or_insert_with(|| self.store.snapshot());
+            }
+            (self.store.delete(table, key)?, Previous::InSnapshot)
         } else {
-            Previous::Value(self.store.get(table, key)?)
+            let previous = self.store.replace(table, key, value)?;
+            (previous.is_some(), Previous::Value(previous))
         };
         // The hash of the state needs the previous value.
         let hashed = if let Previous::Value(Some(value)) = &previous { value.len() } else { 0 };
-        self.charge(WRITE + file + copying(key.len() + bytes.unwrap_or(0)) + comparing(hashed))?;
         if let Some(journal) = &mut self.journal {
-            if matches!(previous, Previous::InSnapshot) {
-                journal.snapshot.get_or_insert_with(|| self.store.snapshot());
-            }
-            journal.replaced.push((table, key.to_vec(), previous));
+            journal.replaced.push((table, SmallVec::from_slice(key), previous));
         }
-        Ok(())
+        self.charge(WRITE + file + copying(key.len() + value.map_or(0, <[u8]>::len)) + comparing(hashed))?;
+        Ok(existed)
     }
 }
 
@@ -208,13 +211,11 @@ impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
 
 impl<'a, S: DerefMut<Target = dyn StateStore + 'a> + Send> StateStore for Metered<'_, S> {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
-        self.before_write(table, key, Some(value.len()))?;
-        self.store.put(table, key, value)
+        self.write(table, key, Some(value))
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault> {
-        self.before_write(table, key, None)?;
-        self.store.delete(table, key)
+        self.write(table, key, None)
     }
 
     fn commit(&mut self) -> Result<(), Fault> {
@@ -258,6 +259,18 @@ mod tests {
             metered.undo().unwrap();
             prop_assert_eq!((store.hash(), store.bytes(), store.len()), before);
         }
+    }
+
+    #[test]
+    fn write_that_exceeds_the_budget_is_undone() {
+        let (mut store, meter) = (MemoryStore::default(), Meter::default());
+        store.put(Table::Data, b"k", b"old").unwrap();
+        meter.begin(true, true);
+        meter.charge(Meter::BUDGET);
+        let mut metered = Metered::with_journal(&mut store as &mut dyn StateStore, &meter);
+        assert_eq!(metered.put(Table::Data, b"k", b"new"), Err(aborted()));
+        metered.undo().unwrap();
+        assert_eq!(store.get(Table::Data, b"k").unwrap().as_deref(), Some(&b"old"[..]));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::pair::Pair;
 use super::tree::Tree;
 use super::{
     ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Scan, StateHash, StateRead, StateSnapshot,
-    StateStore, Table, pair_bytes,
+    StateStore, Table, pair_bytes, read_and_write,
 };
 
 /// A [`StateStore`] in memory. With a directory, it keeps the older values of [some tables](Table::is_in_files) in files. A
@@ -68,14 +68,6 @@ impl MemoryStore {
     /// Creates an empty store that keeps objects, past versions and messages in a directory.
     pub fn with_chunks_in(dir: Arc<ChunkDir>) -> Self {
         Self { files: FileTables::new(Some(dir)), ..Self::default() }
-    }
-
-    /// Updates hash and size after a pair was removed. Returns whether there was one.
-    fn removed(&mut self, table: Table, key: &[u8], pair: Option<&Pair>) -> bool {
-        let Some(value) = pair.map(Pair::value_slice) else { return false };
-        self.hash.remove(table, key, value);
-        self.bytes -= pair_bytes(table, key, value);
-        true
     }
 }
 
@@ -152,17 +144,35 @@ impl StateRead for MemoryStore {
 
 impl StateStore for MemoryStore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
-        let Some(tree) = self.tables.get_mut(table) else { return self.files.get_mut(table).put(key, value) };
-        let old = tree.insert(Pair::new(key, value)?);
-        self.hash.add(table, key, value);
-        self.bytes += pair_bytes(table, key, value);
-        Ok(self.removed(table, key, old.as_ref()))
+        if table.is_in_files() {
+            return self.files.get_mut(table).put(key, value);
+        }
+        Ok(self.replace(table, key, Some(value))?.is_some())
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault> {
-        let Some(tree) = self.tables.get_mut(table) else { return self.files.get_mut(table).remove(key) };
-        let old = tree.remove(key);
-        Ok(self.removed(table, key, old.as_ref()))
+        if table.is_in_files() {
+            return self.files.get_mut(table).remove(key);
+        }
+        Ok(self.replace(table, key, None)?.is_some())
+    }
+
+    fn replace(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<Option<Blob>, Fault> {
+        let Some(tree) = self.tables.get_mut(table) else { return read_and_write(self, table, key, value) };
+        let old = match value {
+            Some(value) => {
+                let old = tree.insert(Pair::new(key, value)?);
+                self.hash.add(table, key, value);
+                self.bytes += pair_bytes(table, key, value);
+                old
+            }
+            None => tree.remove(key),
+        };
+        if let Some(value) = old.as_ref().map(Pair::value_slice) {
+            self.hash.remove(table, key, value);
+            self.bytes -= pair_bytes(table, key, value);
+        }
+        Ok(old.as_ref().map(Pair::value))
     }
 
     fn commit(&mut self) -> Result<(), Fault> {

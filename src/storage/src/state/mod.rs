@@ -17,6 +17,7 @@ mod memory;
 mod pair;
 mod pairs;
 mod range;
+mod sorted;
 mod tree;
 
 pub(crate) use chunk_dir::ChunkFile;
@@ -197,6 +198,14 @@ pub trait StateStore: StateRead + Send {
     /// [`Fault`] if the engine cannot write.
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault>;
 
+    /// Sets a value, or removes the key. Returns the previous value.
+    ///
+    /// # Errors
+    /// [`Fault`] if the engine cannot read or write.
+    fn replace(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<Option<Blob>, Fault> {
+        read_and_write(self, table, key, value)
+    }
+
     /// Ends an atomic step. After a crash, a persistent engine contains all writes since the previous commit, or none
     /// of them.
     ///
@@ -214,6 +223,21 @@ pub trait StateStore: StateRead + Send {
     fn set_file_tables(&mut self, _tables: FileTables) -> Result<(), Fault> {
         Err(Fault("the engine cannot use the files of a snapshot".into()))
     }
+}
+
+/// [`StateStore::replace`] with two searches.
+fn read_and_write(
+    store: &mut (impl StateStore + ?Sized),
+    table: Table,
+    key: &[u8],
+    value: Option<&[u8]>,
+) -> Result<Option<Blob>, Fault> {
+    let old = store.get(table, key)?;
+    match value {
+        Some(value) => store.put(table, key, value)?,
+        None => store.delete(table, key)?,
+    };
+    Ok(old)
 }
 
 /// The content of a store at one moment.

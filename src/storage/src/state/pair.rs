@@ -1,10 +1,8 @@
 //! A key and its value in one allocation. These pairs use most of a replica's memory.
 
-use std::cmp::Ordering;
 use std::fmt;
 use std::ops::{Deref, Range};
 
-use equivalent::{Comparable, Equivalent};
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
@@ -13,7 +11,7 @@ use super::Fault;
 /// The length of the key as the header, then the key and the value. The pointer takes one word.
 type Bytes = ThinArc<u32, u8>;
 
-/// A key and its value. Pairs are compared and looked up by their key alone.
+/// A key and its value.
 #[derive(Clone)]
 pub(super) struct Pair(Bytes);
 
@@ -60,54 +58,13 @@ impl Pair {
     }
 }
 
-/// A key to search for.
-pub(super) struct Key<'a>(pub(super) &'a [u8]);
-
-impl Comparable<Pair> for Key<'_> {
-    /// Keys start with one or two numbers, which often decide without a call of `memcmp`.
-    #[inline]
-    fn compare(&self, pair: &Pair) -> Ordering {
-        let (mut own, mut other) = (self.0, pair.key_slice());
-        for _ in 0..2 {
-            let Some(((first, rest), (other_first, other_rest))) =
-                own.split_first_chunk::<8>().zip(other.split_first_chunk::<8>())
-            else {
-                break;
-            };
-            if first != other_first {
-                return u64::from_be_bytes(*first).cmp(&u64::from_be_bytes(*other_first));
-            }
-            (own, other) = (rest, other_rest);
-        }
-        own.cmp(other)
-    }
+/// The length of the common prefix of two keys.
+pub(super) fn shared_bytes(own: &[u8], other: &[u8]) -> usize {
+    let words = own.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0);
+    let skipped = 8 * words.take_while(|(own, other)| own == other).count();
+    let bytes = own.iter().skip(skipped).zip(other.iter().skip(skipped));
+    skipped + bytes.take_while(|(own, other)| own == other).count()
 }
-
-impl Equivalent<Pair> for Key<'_> {
-    fn equivalent(&self, pair: &Pair) -> bool {
-        self.0 == pair.key_slice()
-    }
-}
-
-impl Ord for Pair {
-    fn cmp(&self, other: &Self) -> Ordering {
-        Key(self.key_slice()).compare(other)
-    }
-}
-
-impl PartialOrd for Pair {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Pair {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Pair {}
 
 /// A key or a value that was read from a store. It shares the memory of the pair, and keeps both key and value in
 /// memory.

@@ -1,33 +1,36 @@
-//! An ordered set of pairs that is cheap to clone.
+//! An ordered set of pairs that is cheap to clone: a B+ tree whose nodes are copied when a shared one is written.
 //!
-//! The pairs are in sorted leaves, and a persistent map finds the leaf of a key. The pairs cannot be in that map themselves: its
-//! branches keep copies of some entries after these were replaced or removed. Their values would stay in memory, beyond any limit.
+//! Only leaves have values. The persistent maps of libraries keep copies of some entries in their branches after these were
+//! replaced or removed. Those values would stay in memory, beyond any limit.
 
-use std::ops::Bound;
-use std::sync::Arc;
+use std::slice::Iter;
 
-use equivalent::Comparable as _;
-use imbl::OrdMap;
+use smallvec::SmallVec;
+use triomphe::Arc;
 
-use super::pair::{Key, Pair};
+use super::pair::Pair;
+use super::sorted::{PAIRS_MAX, Sorted};
 
-/// A leaf with more pairs is split. The first write to a leaf after a clone copies this many pointers.
-const LEAF_PAIRS_MAX: usize = if cfg!(test) { 8 } else { 48 };
+/// A node with fewer pairs is merged with a neighbor, unless it is the root.
+const PAIRS_MIN: usize = PAIRS_MAX / 4;
 
-/// A leaf with fewer pairs is merged with the next one.
-const LEAF_PAIRS_MIN: usize = LEAF_PAIRS_MAX / 4;
-
-type Leaf = Arc<Vec<Pair>>;
-
-/// The set. A key belongs to the first leaf whose bound is not less than the key.
+/// The set.
 #[derive(Clone, Default)]
 pub(super) struct Tree {
-    /// By their bound, which has no value.
-    leaves: OrdMap<Pair, Leaf>,
-    /// The leaf after these, which has no bound. It can be empty.
-    last: Leaf,
+    root: Arc<Node>,
     len: usize,
 }
+
+/// A leaf has no children. The pairs of a branch are bounds without values, one for each child except the last. A key belongs to
+/// the first child whose bound is not less than the key.
+#[derive(Clone, Default)]
+struct Node {
+    sorted: Sorted,
+    children: Vec<Arc<Node>>,
+}
+
+/// The children that an iteration has not visited yet, for each branch from the root down.
+type Path<'a> = SmallVec<[Iter<'a, Arc<Node>>; 4]>;
 
 impl Tree {
     pub(super) const fn len(&self) -> usize {
@@ -35,30 +38,29 @@ impl Tree {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Pair> {
-        let leaf = self.leaf(key);
-        leaf.get(search(leaf, key).ok()?)
+        let mut node = &self.root;
+        while !node.is_leaf() {
+            node = node.children.get(node.position(key))?;
+        }
+        node.sorted.pairs().get(node.sorted.search(key).ok()?)
     }
 
     /// Returns the previous pair with this key.
     pub(super) fn insert(&mut self, pair: Pair) -> Option<Pair> {
-        let leaf = self.leaf_mut(pair.key_slice());
-        match search(leaf, pair.key_slice()) {
-            Ok(at) => leaf.get_mut(at).map(|old| std::mem::replace(old, pair)),
-            Err(at) => {
-                leaf.insert(at, pair);
-                let first_half = split(leaf);
-                self.leaves.extend(first_half);
-                self.len += 1;
-                None
-            }
+        let old = Arc::make_mut(&mut self.root).insert(pair);
+        if self.root.len() > PAIRS_MAX {
+            let mut root = Node { sorted: Sorted::default(), children: vec![std::mem::take(&mut self.root)] };
+            root.split_if_large(0);
+            self.root = Arc::new(root);
         }
+        self.len += usize::from(old.is_none());
+        old
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Pair> {
-        let leaf = self.leaf_mut(key);
-        let old = leaf.remove(search(leaf, key).ok()?);
-        if leaf.len() < LEAF_PAIRS_MIN {
-            self.merge_with_next(key);
+        let old = Arc::make_mut(&mut self.root).remove(key)?;
+        if let [only] = self.root.children.as_slice() {
+            self.root = only.clone();
         }
         self.len -= 1;
         Some(old)
@@ -66,64 +68,132 @@ impl Tree {
 
     /// The pairs from a key on, in ascending order.
     pub(super) fn ascending<'a>(&'a self, start: &[u8]) -> impl Iterator<Item = &'a Pair> + use<'a> {
-        let leaves = self.leaves.range::<_, Key<'_>>((Bound::Included(Key(start)), Bound::Unbounded));
-        let mut leaves = leaves.map(|(_, leaf)| leaf).chain([&self.last]);
-        let first = leaves.next().map_or(&[][..], |leaf| split_before(leaf, start).1);
-        first.iter().chain(leaves.flat_map(|leaf| leaf.iter()))
+        let (mut node, mut path) = (&self.root, Path::new());
+        let first = loop {
+            let at = node.position(start);
+            let Some([child, later @ ..]) = node.children.get(at..) else {
+                break node.sorted.pairs().split_at(at).1;
+            };
+            path.push(later.iter());
+            node = child;
+        };
+        first.iter().chain(leaves(path, Iterator::next).flatten())
     }
 
     /// The pairs before a key, or all of them, in descending order.
     pub(super) fn descending<'a>(&'a self, end: Option<&[u8]>) -> impl Iterator<Item = &'a Pair> + use<'a> {
-        let (first, end) = match end {
-            Some(end) => (split_before(self.leaf(end), end).0, Bound::Excluded(Key(end))),
-            None => (self.last.as_slice(), Bound::Unbounded),
+        let (mut node, mut path) = (&self.root, Path::new());
+        let first = loop {
+            let at = end.map_or(node.len(), |end| node.position(end));
+            let Some([earlier @ .., child]) = node.children.get(..=at) else {
+                break node.sorted.pairs().split_at(at).0;
+            };
+            path.push(earlier.iter());
+            node = child;
         };
-        let leaves = self.leaves.range::<_, Key<'_>>((Bound::Unbounded, end));
-        leaves.flat_map(|(_, leaf)| leaf.iter()).chain(first).rev()
+        let earlier = leaves(path, DoubleEndedIterator::next_back);
+        first.iter().rev().chain(earlier.flat_map(|pairs| pairs.iter().rev()))
     }
 
-    /// All pairs, in ascending order.
+    /// All pairs, in ascending order. Releases each node when it is reached.
     pub(super) fn into_pairs(self) -> impl Iterator<Item = Pair> {
-        self.leaves.into_iter().map(|(_, leaf)| leaf).chain([self.last]).flat_map(Arc::unwrap_or_clone)
-    }
-
-    fn leaf(&self, key: &[u8]) -> &[Pair] {
-        self.leaves.get_next(&Key(key)).map_or(&self.last, |(_, leaf)| leaf)
-    }
-
-    fn leaf_mut(&mut self, key: &[u8]) -> &mut Vec<Pair> {
-        Arc::make_mut(self.leaves.get_next_mut(&Key(key)).map_or(&mut self.last, |(_, leaf)| leaf))
-    }
-
-    /// Moves the pairs from the leaf of a key to the next leaf, if there is one.
-    fn merge_with_next(&mut self, key: &[u8]) {
-        let bound = self.leaves.get_next(&Key(key)).map(|(bound, _)| bound.clone());
-        let Some(small) = bound.and_then(|bound| self.leaves.remove(&bound)) else { return };
-        let next = self.leaf_mut(key);
-        next.splice(..0, Arc::unwrap_or_clone(small));
-        let first_half = split(next);
-        self.leaves.extend(first_half);
+        let mut left = vec![self.root];
+        let leaves = std::iter::from_fn(move || {
+            let node = Arc::unwrap_or_clone(left.pop()?);
+            let pairs = node.is_leaf().then(|| node.sorted.into_pairs());
+            left.extend(node.children.into_iter().rev());
+            Some(pairs)
+        });
+        leaves.flatten().flatten()
     }
 }
 
-/// The position of a key in a leaf, or where it would be.
-fn search(leaf: &[Pair], key: &[u8]) -> Result<usize, usize> {
-    leaf.binary_search_by(|pair| Key(key).compare(pair).reverse())
+/// The pairs of each leaf below a path. `next` takes a child from one end of a branch.
+fn leaves<'a>(
+    mut path: Path<'a>,
+    next: impl Fn(&mut Iter<'a, Arc<Node>>) -> Option<&'a Arc<Node>>,
+) -> impl Iterator<Item = &'a [Pair]> {
+    std::iter::from_fn(move || {
+        loop {
+            match next(path.last_mut()?) {
+                Some(node) if node.is_leaf() => return Some(node.sorted.pairs()),
+                Some(node) => path.push(node.children.iter()),
+                None => drop(path.pop()),
+            }
+        }
+    })
 }
 
-/// The pairs before a key, and the others.
-fn split_before<'a>(leaf: &'a [Pair], key: &[u8]) -> (&'a [Pair], &'a [Pair]) {
-    leaf.split_at(search(leaf, key).unwrap_or_else(|at| at))
-}
-
-/// If a leaf is too large, removes its first half and returns that as a new leaf with its bound.
-fn split(leaf: &mut Vec<Pair>) -> Option<(Pair, Leaf)> {
-    if leaf.len() <= LEAF_PAIRS_MAX {
-        return None;
+impl Node {
+    const fn is_leaf(&self) -> bool {
+        self.children.is_empty()
     }
-    let first: Vec<_> = leaf.drain(..leaf.len() / 2).collect();
-    leaf.shrink_to_fit();
-    Some((first.last()?.without_value(), Arc::new(first)))
+
+    fn len(&self) -> usize {
+        self.sorted.pairs().len()
+    }
+
+    /// The number of pairs before a key. In a branch, that is the position of the key's child.
+    fn position(&self, key: &[u8]) -> usize {
+        self.sorted.search(key).unwrap_or_else(|at| at)
+    }
+
+    fn insert(&mut self, pair: Pair) -> Option<Pair> {
+        let found @ (Ok(at) | Err(at)) = self.sorted.search(pair.key_slice());
+        match self.children.get_mut(at) {
+            Some(child) => {
+                let old = Arc::make_mut(child).insert(pair);
+                self.split_if_large(at);
+                old
+            }
+            None if found.is_ok() => self.sorted.replace(at, pair),
+            None => {
+                self.sorted.insert(at, pair);
+                None
+            }
+        }
+    }
+
+    fn remove(&mut self, key: &[u8]) -> Option<Pair> {
+        let found @ (Ok(at) | Err(at)) = self.sorted.search(key);
+        let Some(child) = self.children.get_mut(at) else { return Some(self.sorted.remove(found.ok()?)) };
+        let old = Arc::make_mut(child).remove(key);
+        if child.len() < PAIRS_MIN {
+            self.merge_with_next(at.min(self.len() - 1));
+        }
+        old
+    }
+
+    /// Splits a child in halves if it has too many pairs.
+    fn split_if_large(&mut self, at: usize) {
+        let Some(child) = self.children.get_mut(at).filter(|child| child.len() > PAIRS_MAX) else { return };
+        let child = Arc::make_mut(child);
+        let mut pairs = std::mem::take(&mut child.sorted).into_pairs();
+        let mut next = Self { sorted: Sorted::new(pairs.split_off(pairs.len() / 2)), children: Vec::new() };
+        let bound = if child.is_leaf() {
+            pairs.last().map(Pair::without_value)
+        } else {
+            next.children = child.children.split_off(pairs.len());
+            pairs.pop()
+        };
+        pairs.shrink_to_fit();
+        child.sorted = Sorted::new(pairs);
+        if let Some(bound) = bound {
+            self.sorted.insert(at, bound);
+            self.children.insert(at + 1, Arc::new(next));
+        }
+    }
+
+    /// Moves the content of the next child into a child.
+    fn merge_with_next(&mut self, at: usize) {
+        let (bound, next) = (self.sorted.remove(at), Arc::unwrap_or_clone(self.children.remove(at + 1)));
+        let Some(child) = self.children.get_mut(at).map(Arc::make_mut) else { return };
+        let mut pairs = std::mem::take(&mut child.sorted).into_pairs();
+        pairs.extend((!next.is_leaf()).then_some(bound).into_iter().chain(next.sorted.into_pairs()));
+        child.sorted = Sorted::new(pairs);
+        child.children.extend(next.children);
+        self.split_if_large(at);
+    }
 }
 
 #[cfg(test)]
@@ -134,38 +204,56 @@ mod tests {
 
     use super::*;
 
-    type Model = BTreeMap<u8, u8>;
+    type Model = BTreeMap<Vec<u8>, u8>;
 
-    fn decode(pair: &Pair) -> (u8, u8) {
-        (pair.key_slice()[0], pair.value_slice()[0])
+    /// Keys with different prefixes and with equal heads. Some start with others, or differ from them only by zeros at the end.
+    fn key(number: u8) -> Vec<u8> {
+        let (group, middle, last) = (number >> 6, (number >> 2) & 15, usize::from(number & 3));
+        [vec![group; 1 + 13 * usize::from(group)], vec![middle], vec![0; last * last]].concat()
+    }
+
+    fn decode(pair: &Pair) -> (Vec<u8>, u8) {
+        (pair.key_slice().to_vec(), pair.value_slice()[0])
+    }
+
+    /// Checks the sizes below a node, and returns its height.
+    fn height(node: &Node) -> usize {
+        let Some(first) = node.children.first().map(|child| height(child)) else { return 0 };
+        assert_eq!(node.children.len(), node.len() + 1);
+        assert!(node.sorted.pairs().iter().all(|bound| bound.value_slice().is_empty()));
+        for child in &node.children {
+            assert!((PAIRS_MIN..=PAIRS_MAX).contains(&child.len()) && height(child) == first);
+        }
+        first + 1
     }
 
     fn assert_matches(tree: &Tree, model: &Model) {
-        let copy = |(key, value): (&u8, &u8)| (*key, *value);
+        let copy = |(key, value): (&Vec<u8>, &u8)| (key.clone(), *value);
         assert_eq!(tree.len(), model.len());
         assert!(tree.descending(None).map(decode).eq(model.iter().rev().map(copy)));
-        for key in 0..=u8::MAX {
-            assert_eq!(tree.get(&[key]).map(decode), model.get_key_value(&key).map(copy));
-            assert!(tree.ascending(&[key]).map(decode).eq(model.range(key..).map(copy)));
-            assert!(tree.descending(Some(&[key])).map(decode).eq(model.range(..key).rev().map(copy)));
+        assert!(tree.clone().into_pairs().map(|pair| decode(&pair)).eq(model.iter().map(copy)));
+        for key in (0..=u8::MAX).map(key).chain([vec![], vec![1; 7], vec![9]]) {
+            assert_eq!(tree.get(&key).map(decode), model.get_key_value(&key).map(copy));
+            assert!(tree.ascending(&key).map(decode).eq(model.range(key.clone()..).map(copy)));
+            assert!(tree.descending(Some(&key)).map(decode).eq(model.range(..key).rev().map(copy)));
         }
-        assert!(tree.leaves.values().all(|leaf| (LEAF_PAIRS_MIN..=LEAF_PAIRS_MAX).contains(&leaf.len())));
+        assert!(height(&tree.root) <= 5);
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// Each write sets or removes consecutive keys, so that leaves are split and merged.
+        /// Each write sets or removes consecutive keys, so that leaves and branches are split and merged.
         #[test]
         fn tree_and_its_earlier_clones_match_their_models(
-            writes in prop::collection::vec((any::<u8>(), 1..40_usize, any::<Option<u8>>()), 0..60),
+            writes in prop::collection::vec((any::<u8>(), 1..80_usize, any::<Option<u8>>()), 0..60),
         ) {
             let (mut tree, mut model, mut clones) = (Tree::default(), Model::new(), Vec::new());
             for (number, (first, count, value)) in writes.into_iter().enumerate() {
-                for key in (first..=u8::MAX).take(count) {
+                for key in (first..=u8::MAX).take(count).map(key) {
                     let (old, expected) = match value {
-                        Some(value) => (tree.insert(Pair::new(&[key], &[value]).unwrap()), model.insert(key, value)),
-                        None => (tree.remove(&[key]), model.remove(&key)),
+                        Some(value) => (tree.insert(Pair::new(&key, &[value]).unwrap()), model.insert(key, value)),
+                        None => (tree.remove(&key), model.remove(&key)),
                     };
                     prop_assert_eq!(old.map(|old| decode(&old).1), expected);
                 }

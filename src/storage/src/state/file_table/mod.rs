@@ -9,6 +9,7 @@
 //! Source: Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast Key/Value Data".
 
 mod index;
+mod page;
 mod place;
 mod segments;
 pub(crate) mod stored;
@@ -16,6 +17,7 @@ pub(crate) mod stored;
 use std::sync::Arc;
 
 use self::index::Index;
+use self::page::Page;
 use self::place::{Place, Record};
 use self::segments::{Segment, Segments};
 use super::pair::Pair;
@@ -113,7 +115,7 @@ impl FileTable {
     /// All pairs, in no defined order. Reads one segment at a time, from start to end.
     pub(super) fn into_pairs(self) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
         let inline = self.index.clone().into_pages().map(|page| {
-            let entries = index::entries(&page).into_iter();
+            let entries = Page::decode(&page).into_range(&KeyRange::all());
             let values = entries.filter_map(|(key, place)| match Place::decode(place)? {
                 Place::Inline(value) => Some(Pair::new(&key, value).map(|pair| (key, pair.value()))),
                 Place::Record(_) => None,

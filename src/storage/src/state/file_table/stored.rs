@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::FileTable;
-use super::index::Page;
+use super::page::Page;
 use super::place::Place;
 use super::segments::{Content, Segment};
 use crate::fields::Fields;

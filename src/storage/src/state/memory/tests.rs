@@ -85,7 +85,7 @@ fn value() -> impl Strategy<Value = Vec<u8>> {
 fn writes() -> impl Strategy<Value = Vec<Write>> {
     // Most writes are for the tables with files.
     let table = prop_oneof![any::<u8>(), Just(7), Just(8), Just(9)];
-    // Some keys differ around the words that are compared as numbers.
+    // Some keys differ around the words in which prefixes are compared.
     let key = (prop::sample::select(vec![0, 0, 6, 7, 14, 15]), prop::collection::vec(0u8..4, 0..3));
     let key = key.prop_map(|(common, end)| [vec![1; common], end].concat());
     prop::collection::vec((table, key, prop::option::of(value())), 0..200)

@@ -1,0 +1,255 @@
+//! A page of the index: neighboring keys and their places. Each key omits the prefix that it shares with the key before it, and
+//! the first one that which it shares with the key of the page, which is the last one.
+//!
+//! Snapshots contain the pages as they are. For the layout, see [formats](crate::formats).
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use crate::fields::{Fields, write_varint};
+use crate::state::pair::{Pair, shared_bytes};
+use crate::state::{Blob, Fault, KeyRange};
+
+/// No page has more entries.
+pub(super) const ENTRIES_MAX: usize = 32;
+
+/// Space for an entry with a typical key.
+const ENTRY_BYTES: usize = 96;
+
+/// The encoded entries of a page.
+type Encoded = SmallVec<[u8; 2_048]>;
+
+/// An entry as it is stored.
+#[derive(Clone, Copy)]
+struct Entry<'a> {
+    /// How many bytes the key shares with the one before it, and its other bytes.
+    shared: usize,
+    rest: &'a [u8],
+    place: &'a [u8],
+}
+
+impl<'a> Entry<'a> {
+    fn read(fields: &mut Fields<'a>) -> Option<Self> {
+        let mut length = || u32::try_from(fields.varint()?).ok();
+        let (shared, rest_bytes, place_bytes) = (length()?, length()?, length()?);
+        let (rest, place) = (fields.bytes(rest_bytes)?, fields.bytes(place_bytes)?);
+        Some(Self { shared: shared as usize, rest, place })
+    }
+
+    fn write(self, into: &mut Encoded) {
+        for length in [self.shared, self.rest.len(), self.place.len()] {
+            write_varint(length as u64, into);
+        }
+        into.extend_from_slice(self.rest);
+        into.extend_from_slice(self.place);
+    }
+
+    /// Writes the entry after another key, with which it shares this many bytes. `previous` has the bytes that it omits now.
+    fn write_sharing(self, shared: usize, previous: &[u8], into: &mut Encoded) {
+        let mut rest = SmallVec::<[u8; ENTRY_BYTES]>::new();
+        rest.extend_from_slice(previous.get(shared..self.shared).unwrap_or_default());
+        rest.extend_from_slice(self.rest.get(shared.saturating_sub(self.shared)..).unwrap_or_default());
+        Entry { shared, rest: &rest, place: self.place }.write(into);
+    }
+}
+
+/// The number of entries in a page, and the size of their whole keys.
+pub(super) fn size(page: &Pair) -> (usize, usize) {
+    let mut fields = Fields(page.value_slice());
+    let entries = std::iter::from_fn(|| Entry::read(&mut fields));
+    entries.fold((0, 0), |(count, bytes), entry| (count + 1, bytes + entry.shared + entry.rest.len()))
+}
+
+/// Where a key is in a page, or would be. Neither the search nor a change decodes the other keys.
+pub(super) struct Cursor<'a, 'k> {
+    page: &'a Pair,
+    key: &'k [u8],
+    /// The entries before the key, and how many bytes it shares with the last one; without any, with the key of the page.
+    before: &'a [u8],
+    shared_before: usize,
+    /// The first entry that is not before the key, how many bytes it shares with the key, and the entries after it.
+    entry: Option<Entry<'a>>,
+    shared: usize,
+    after: &'a [u8],
+}
+
+impl<'a, 'k> Cursor<'a, 'k> {
+    pub(super) fn seek(page: &'a Pair, key: &'k [u8]) -> Self {
+        let compare = |start: usize, rest: &[u8]| {
+            let own = key.get(start..).unwrap_or_default();
+            let shared = shared_bytes(rest, own);
+            (start + shared, rest.get(shared).cmp(&own.get(shared)))
+        };
+        let ((mut shared, mut order), all) = (compare(0, page.key_slice()), page.value_slice());
+        let mut fields = Fields(all);
+        loop {
+            let (before, shared_before) = (all.split_at(all.len() - fields.0.len()).0, shared);
+            let entry = Entry::read(&mut fields);
+            // An entry that repeats the byte in which the previous key differs from this one has the same order.
+            if let Some(entry) = entry.filter(|entry| entry.shared <= shared) {
+                (shared, order) = compare(entry.shared, entry.rest);
+            }
+            if entry.is_none() || order != Ordering::Less {
+                return Self { page, key, before, shared_before, entry, shared, after: fields.0 };
+            }
+        }
+    }
+
+    /// The place of the key, if the page has it.
+    pub(super) fn place(&self) -> Option<&'a [u8]> {
+        self.found().map(|entry| entry.place)
+    }
+
+    fn found(&self) -> Option<Entry<'a>> {
+        self.entry
+            .filter(|entry| self.shared == self.key.len() && entry.shared + entry.rest.len() == self.shared)
+    }
+
+    /// The page with this place for the key.
+    pub(super) fn set(&self, place: &[u8]) -> Result<Pair, Fault> {
+        let (mut encoded, mut before) = (Encoded::new(), Fields(self.before));
+        // After the last entry, the key becomes that of the page.
+        let page_key = if self.entry.is_some() { self.page.key_slice() } else { self.key };
+        if self.entry.is_none()
+            && let Some(first) = Entry::read(&mut before)
+        {
+            first.write_sharing(first.shared.min(self.shared_before), self.page.key_slice(), &mut encoded);
+        }
+        encoded.extend_from_slice(before.0);
+        let (shared, rest) = self.key.split_at(self.shared_before);
+        Entry { shared: shared.len(), rest, place }.write(&mut encoded);
+        if let Some(next) = self.entry.filter(|_| self.found().is_none()) {
+            // Only the first entry can share less with the new key than with the one before it.
+            next.write_sharing(self.shared, page_key, &mut encoded);
+        }
+        encoded.extend_from_slice(self.after);
+        Pair::new(page_key, &encoded)
+    }
+
+    /// The page without the key. `None` if the page does not have it, or ends with it.
+    pub(super) fn remove(&self) -> Result<Option<Pair>, Fault> {
+        let mut after = Fields(self.after);
+        let Some((removed, next)) = self.found().zip(Entry::read(&mut after)) else { return Ok(None) };
+        let mut encoded = Encoded::from_slice(self.before);
+        next.write_sharing(next.shared.min(removed.shared), self.key, &mut encoded);
+        encoded.extend_from_slice(after.0);
+        Pair::new(self.page.key_slice(), &encoded).map(Some)
+    }
+}
+
+/// A decoded page.
+pub(super) struct Page<'a> {
+    keys: Vec<u8>,
+    /// Where each key is in `keys`, and the place of its value.
+    entries: Vec<(Range<usize>, &'a [u8])>,
+    /// Whether the entries are all that the page contains.
+    is_whole: bool,
+}
+
+impl<'a> Page<'a> {
+    /// Ends before the first invalid entry.
+    pub(super) fn decode(stored: &'a Pair) -> Self {
+        let mut keys = Vec::with_capacity((ENTRIES_MAX + 1) * ENTRY_BYTES);
+        keys.extend_from_slice(stored.key_slice());
+        let mut entries = Vec::with_capacity(ENTRIES_MAX);
+        let (mut fields, mut previous, mut is_whole) = (Fields(stored.value_slice()), 0, false);
+        while let Some(Entry { shared, rest, place }) = Entry::read(&mut fields)
+            && shared <= keys.len() - previous
+            && entries.len() < ENTRIES_MAX
+        {
+            let start = keys.len();
+            keys.extend_from_within(previous..previous + shared);
+            keys.extend_from_slice(rest);
+            entries.push((start..keys.len(), place));
+            (previous, is_whole) = (start, fields.0.is_empty());
+        }
+        Self { keys, entries, is_whole }
+    }
+
+    /// Decodes a page from a snapshot, if its keys ascend from after `previous` to the key of the page.
+    pub(super) fn checked(stored: &'a Pair, previous: Option<&[u8]>) -> Option<Self> {
+        let page = Self::decode(stored);
+        let keys = || page.entries().map(|(key, _)| key);
+        let is_valid = page.is_whole
+            && keys().last() == Some(stored.key_slice())
+            && previous.into_iter().chain(keys()).is_sorted_by(|first, second| first < second);
+        is_valid.then_some(page)
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &'a [u8])> {
+        self.entries.iter().filter_map(|(key, place)| Some((self.keys.get(key.clone())?, *place)))
+    }
+
+    /// The entries in a range.
+    pub(super) fn into_range(
+        self,
+        range: &KeyRange,
+    ) -> impl DoubleEndedIterator<Item = (Blob, &'a [u8])> + use<'a> {
+        let Self { keys, mut entries, .. } = self;
+        entries.retain(|(key, _)| {
+            keys.get(key.clone()).is_some_and(|key| key >= range.start() && range.ends_after(key))
+        });
+        let entries = entries.into_iter();
+        entries.filter_map(move |(key, place)| Some((Pair::new(keys.get(key)?, &[]).ok()?.key(), place)))
+    }
+}
+
+/// The page with these entries, unless there are none.
+pub(super) fn encode(entries: &[(&[u8], &[u8])]) -> Result<Option<Pair>, Fault> {
+    let Some((last, _)) = entries.last() else { return Ok(None) };
+    let (mut encoded, mut previous) = (Encoded::new(), *last);
+    for (key, place) in entries {
+        let (shared, rest) = key.split_at(shared_bytes(key, previous));
+        Entry { shared: shared.len(), rest, place }.write(&mut encoded);
+        previous = key;
+    }
+    Pair::new(last, &encoded).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn changed_page_matches_its_model(
+            writes in prop::collection::vec((prop::collection::vec(0u8..2, 0..5), any::<Option<u8>>()), 0..100),
+        ) {
+            let mut model = BTreeMap::from([(vec![0, 1], vec![7])]);
+            let mut page = encode(&[(&[0, 1], &[7])]).unwrap().unwrap();
+            for (key, place) in writes {
+                let cursor = Cursor::seek(&page, &key);
+                prop_assert_eq!(cursor.place(), model.get(&key).map(Vec::as_slice));
+                if let Some(place) = place {
+                    page = cursor.set(&[place]).unwrap();
+                    model.insert(key, vec![place]);
+                } else if let Some(smaller) = cursor.remove().unwrap() {
+                    page = smaller;
+                    prop_assert!(model.remove(&key).is_some());
+                } else {
+                    prop_assert!(!model.contains_key(&key) || key == page.key_slice());
+                }
+                let expected = model.iter().map(|(key, place)| (key.as_slice(), place.as_slice()));
+                prop_assert!(Page::checked(&page, None).unwrap().entries().eq(expected));
+                prop_assert_eq!(size(&page), (model.len(), model.keys().map(Vec::len).sum()));
+            }
+        }
+    }
+
+    /// A search would find entries that the check has not seen.
+    #[test]
+    fn page_with_bytes_after_its_last_entry_is_invalid() {
+        let page = encode(&[(b"a", b"1"), (b"b", b"2")]).unwrap().unwrap();
+        assert!(Page::checked(&page, None).is_some());
+        for more in [&[0][..], &[9, 0, 0]] {
+            let longer = Pair::new(page.key_slice(), &[page.value_slice(), more].concat()).unwrap();
+            assert!(Page::checked(&longer, None).is_none(), "{more:?}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The pairs of one node of a tree, in the order of their keys.
+//!
+//! Each pair is its own allocation, so a comparison with its key is usually a cache miss. A search compares heads instead: the four
+//! bytes of each key after the prefix that all keys share.
+//!
+//! Source: Graefe and Larson, "B-tree Indexes and CPU Caches".
+
+use std::cmp::Ordering;
+
+use smallvec::SmallVec;
+
+use super::pair::{Pair, shared_bytes};
+
+/// A node with more pairs is split. The first write to a node after a clone copies this many pointers.
+pub(super) const PAIRS_MAX: usize = if cfg!(test) { 8 } else { 48 };
+
+/// The pairs.
+#[derive(Clone, Default)]
+pub(super) struct Sorted {
+    /// All keys start with these bytes.
+    prefix: SmallVec<[u8; 32]>,
+    heads: SmallVec<[u32; 64]>,
+    pairs: Vec<Pair>,
+}
+
+impl Sorted {
+    pub(super) fn new(pairs: Vec<Pair>) -> Self {
+        let [first, last] = [pairs.first(), pairs.last()].map(|pair| pair.map_or(&[][..], Pair::key_slice));
+        let prefix = SmallVec::from_slice(first.split_at(shared_bytes(first, last)).0);
+        let heads = pairs.iter().map(|pair| head(pair.key_slice(), prefix.len())).collect();
+        Self { prefix, heads, pairs }
+    }
+
+    pub(super) fn pairs(&self) -> &[Pair] {
+        &self.pairs
+    }
+
+    pub(super) fn into_pairs(self) -> Vec<Pair> {
+        self.pairs
+    }
+
+    /// The position of a key, or where it would be.
+    pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
+        match key.get(..self.prefix.len()).unwrap_or(key).cmp(&self.prefix) {
+            Ordering::Less => return Err(0),
+            Ordering::Greater => return Err(self.pairs.len()),
+            Ordering::Equal => {}
+        }
+        let head = head(key, self.prefix.len());
+        let start = self.heads.partition_point(|other| *other < head);
+        let equal = self.heads.iter().skip(start).take_while(|other| **other == head).count();
+        let candidates = self.pairs.get(start..start + equal).unwrap_or_default();
+        let found = candidates.binary_search_by(|pair| pair.key_slice().cmp(key));
+        found.map(|at| start + at).map_err(|at| start + at)
+    }
+
+    /// Replaces the pair at a position by one with the same key.
+    pub(super) fn replace(&mut self, at: usize, pair: Pair) -> Option<Pair> {
+        self.pairs.get_mut(at).map(|old| std::mem::replace(old, pair))
+    }
+
+    /// Adds a pair at the position that a search has returned.
+    pub(super) fn insert(&mut self, at: usize, pair: Pair) {
+        if pair.key_slice().starts_with(&self.prefix) {
+            self.heads.insert(at, head(pair.key_slice(), self.prefix.len()));
+            self.pairs.insert(at, pair);
+        } else {
+            self.pairs.insert(at, pair);
+            *self = Self::new(std::mem::take(&mut self.pairs));
+        }
+    }
+
+    pub(super) fn remove(&mut self, at: usize) -> Pair {
+        self.heads.remove(at);
+        self.pairs.remove(at)
+    }
+}
+
+/// The four bytes of a key after a prefix, filled with zeros. A smaller head means a smaller key.
+fn head(key: &[u8], prefix_bytes: usize) -> u32 {
+    let rest = key.get(prefix_bytes..).unwrap_or_default();
+    let padded = || std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0));
+    u32::from_be_bytes(rest.first_chunk().copied().unwrap_or_else(padded))
+}
