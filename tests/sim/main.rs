@@ -22,7 +22,7 @@ use synod_testkit::sim::{Fault, run_with};
 
 /// The allocator of the `synod` binary. The simulation allocates many small objects.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Number of seeds in a normal test run. CI runs 2,000.
 const SEEDS: u64 = 500;
