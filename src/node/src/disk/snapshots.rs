@@ -25,6 +25,9 @@ const CHUNK_BYTES: u32 = 512 << 10;
 /// Time until a snapshot is offered again after an error that does not end by itself, such as a receiver of an older version.
 const REJECTION_DELAY: Duration = Duration::from_secs(5);
 
+/// How long a receiver can take to say which files it lacks. It checks those that it has.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// Saves a snapshot on its own thread and reports the result to the replica.
 pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: SnapshotJob) {
     let metadata = job.metadata.clone();
@@ -120,7 +123,10 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
     let mut missing = Vec::new();
     if !reader.file_ids().is_empty() {
         let files = ChunkId::encode_all(reader.file_ids().iter().copied()).into();
-        let answer = client.offer_files(OfferFilesRequest { message: Some(message.clone()), files }).await;
+        let offer = client.offer_files(OfferFilesRequest { message: Some(message.clone()), files });
+        let silent =
+            |_| Error::new(ErrorCode::Unavailable, "the receiver has not answered the offer of files");
+        let answer = tokio::time::timeout(OFFER_TIMEOUT, offer).await.map_err(silent)?;
         missing = file_ids(&answer.map_err(failed)?.get_ref().missing)?;
     }
     let (chunks, outbound) = mpsc::channel(2);
