@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
 use synod_tests::running::{Link, protocol};
 use synod_types::PartitionId;
@@ -105,6 +106,50 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
         std::fs::remove_file(filler).unwrap();
         cluster.view.wait_until_healthy().await;
         run.check(cluster).await;
+    });
+}
+
+#[test]
+fn full_volumes_reject_messages_and_recover_after_a_purge() {
+    let options = Options {
+        volume_bytes: Some(256 << 20),
+        is_first_level: false,
+        arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "16777216"],
+    };
+    run_on_hosts(options, async |cluster| {
+        let (client, group) = cluster.view.client().await;
+        let (orders, payload) = (group.stream("orders"), |number: u64| number.to_le_bytes().repeat(32 << 10));
+        let mut stored = 0;
+        let full = loop {
+            match orders.publish("orders", payload(stored)).await {
+                Ok(_) => stored += 1,
+                Err(error) => break error,
+            }
+        };
+        assert!(full.code() == ErrorCode::ResourceExhausted && full.message().contains("volume"), "{full}");
+        assert!(stored > 200, "only {stored} messages of 256 KiB fit");
+        cluster.view.wait_until_healthy().await;
+
+        let consumer = orders.consumer("all").await.unwrap();
+        let mut read = 0;
+        while read < stored {
+            for delivery in consumer.fetch().max(4).await.unwrap() {
+                assert!(delivery.message.payload == payload(read), "message {read}");
+                assert!(delivery.acknowledge().await.unwrap());
+                read += 1;
+            }
+        }
+        assert_eq!(orders.purge().await.unwrap(), stored);
+
+        let (started, mut again) = (Instant::now(), 0);
+        while again < stored / 2 {
+            match orders.publish("orders", payload(again)).await {
+                Ok(_) => again += 1,
+                Err(error) => assert!(started.elapsed() < 2 * TIMEOUT, "the purge frees no space: {error}"),
+            }
+        }
+        cluster.view.wait_until_healthy().await;
+        client.close().await;
     });
 }
 

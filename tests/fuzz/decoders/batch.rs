@@ -81,7 +81,7 @@ fn batches(work: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let mut proposals = vec![Proposal { body: Some(open), ..Proposal::default() }];
     proposals.extend(create.iter().cloned().enumerate().map(command));
     let first =
-        Batch { time_ms: 1_000, leader_change: true, proposals, timers_max: 1_000, wall_offset_ms: None };
+        Batch { time_ms: 1_000, leader_change: true, proposals, timers_max: 1_000, ..Batch::default() };
     let skipped = create.len();
     let rest = work.into_iter().enumerate().map(|(number, bytes)| command((number + skipped, bytes)));
     let second = Batch { time_ms: 2_000, proposals: rest.collect(), timers_max: 1_000, ..Batch::default() };

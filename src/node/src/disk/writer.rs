@@ -1,6 +1,10 @@
 //! The thread that owns a write-ahead log. It takes all queued writes and makes them durable with one sync.
+//!
+//! It also measures the free space of the volume, because a disk that hangs must not block the replica.
 
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -17,6 +21,9 @@ use crate::telemetry::metrics::ReplicaMetrics;
 /// After this time without writes, the thread seals the log and prepares a spare segment.
 const IDLE: Duration = Duration::from_millis(20);
 
+/// Interval for measuring the free space while there is nothing to write.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A sync that takes longer than this is logged.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
@@ -24,10 +31,29 @@ const SLOW_SYNC: Duration = Duration::from_secs(1);
 const SPARE_STEP_BUSY_BYTES: u64 = 128 << 10;
 const SPARE_STEP_IDLE_BYTES: u64 = 1 << 20;
 
+/// The volume of a log.
+pub(crate) struct Volume {
+    pub(crate) dir: PathBuf,
+    /// The space for the next segments.
+    pub(crate) reserved_bytes: u64,
+}
+
+impl Volume {
+    /// The free space beyond the reserved one, or the largest number if it is unknown.
+    fn free_bytes(&self) -> u64 {
+        // Some file systems report no size.
+        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0);
+        disk.map_or(u64::MAX, |disk| {
+            disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.reserved_bytes)
+        })
+    }
+}
+
 /// The thread and its queue.
 pub(crate) struct Writer {
     queue: Option<Sender<Write>>,
     thread: Option<JoinHandle<()>>,
+    free_bytes: Arc<AtomicU64>,
 }
 
 impl Writer {
@@ -35,13 +61,27 @@ impl Writer {
     pub(crate) fn start(
         name: &str,
         wal: Wal,
+        volume: Volume,
         driver: Arc<Inbox<Mail>>,
         metrics: Arc<ReplicaMetrics>,
     ) -> std::io::Result<Self> {
         let (sender, queue) = mpsc::channel();
-        let worker = Worker { log: LogWriter::new(wal), queue, driver, metrics };
+        let free_bytes = Arc::new(AtomicU64::new(volume.free_bytes()));
+        let worker = Worker {
+            log: LogWriter::new(wal),
+            queue,
+            driver,
+            metrics,
+            volume,
+            free_bytes: free_bytes.clone(),
+        };
         let thread = thread::Builder::new().name(format!("wal {name}")).spawn(move || worker.run())?;
-        Ok(Self { queue: Some(sender), thread: Some(thread) })
+        Ok(Self { queue: Some(sender), thread: Some(thread), free_bytes })
+    }
+
+    /// The free space of the volume beyond its reserve, as last measured.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.free_bytes.load(Ordering::Relaxed)
     }
 
     /// Queues a write. Drops the write if the writer is closed.
@@ -73,6 +113,8 @@ struct Worker {
     queue: Receiver<Write>,
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
+    volume: Volume,
+    free_bytes: Arc<AtomicU64>,
 }
 
 impl Worker {
@@ -87,9 +129,8 @@ impl Worker {
         let mut writes = Vec::new();
         let mut idle_work = true;
         loop {
-            let next =
-                if idle_work { self.queue.recv_timeout(IDLE) } else { self.queue.recv().map_err(Into::into) };
-            match next {
+            self.free_bytes.store(self.volume.free_bytes(), Ordering::Relaxed);
+            match self.queue.recv_timeout(if idle_work { IDLE } else { MEASURE_INTERVAL }) {
                 Ok(first) => {
                     writes.push(first);
                     writes.extend(self.queue.try_iter());
@@ -97,6 +138,7 @@ impl Worker {
                     self.log.tidy(SPARE_STEP_BUSY_BYTES)?;
                     idle_work = true;
                 }
+                Err(RecvTimeoutError::Timeout) if !idle_work => {}
                 Err(RecvTimeoutError::Timeout) => {
                     self.log.seal()?;
                     idle_work = self.log.tidy(SPARE_STEP_IDLE_BYTES)?;

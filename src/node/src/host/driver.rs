@@ -240,6 +240,7 @@ impl Worker {
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
         self.replica.set_wall_clock(begin, SystemClock.wall_ms());
+        self.replica.set_free_bytes(self.writer.free_bytes());
         self.context.metrics.step_started(mail.len());
         self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));

@@ -39,7 +39,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::clock::{SystemClock, SystemRandom};
 use crate::config::Config;
 use crate::disk::replica_dir::ReplicaDir;
-use crate::disk::writer::Writer;
+use crate::disk::writer::{Volume, Writer};
 use crate::drain::Drain;
 use crate::host::backup::Backups;
 use crate::host::driver::{Driver, DriverContext, Mail};
@@ -218,7 +218,9 @@ impl Host {
         let no_thread = |error: std::io::Error| {
             Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
         };
-        let writer = Writer::start(&handle.name(), opened.wal, inbox.clone(), metrics).map_err(no_thread)?;
+        let volume = Volume { dir: self.config.data_dir.clone(), reserved_bytes: self.next_segments_bytes() };
+        let writer =
+            Writer::start(&handle.name(), opened.wal, volume, inbox.clone(), metrics).map_err(no_thread)?;
         let backup_metrics = || self.metrics.backups.of(handle.group(), handle.partition());
         let backup = self.config.backup.clone().map(|settings| (settings, backup_metrics()));
         let backups = Backups::start(backup, &mut replica, inbox.clone())?;

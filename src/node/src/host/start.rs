@@ -96,9 +96,14 @@ impl Host {
         self.open(handle);
     }
 
+    /// The space that a log needs to continue.
+    pub(super) fn next_segments_bytes(&self) -> u64 {
+        SEGMENTS_FREE * self.config.wal_segment_bytes
+    }
+
     /// Whether the disk has enough free space and inodes for a replica to run, and this many more bytes. True if that is unknown.
     pub(crate) fn has_space_beyond(&self, bytes: u64) -> bool {
-        let bytes = bytes + SEGMENTS_FREE * self.config.wal_segment_bytes;
+        let bytes = bytes + self.next_segments_bytes();
         statvfs(&self.config.data_dir).map_or(true, |disk| {
             // Some file systems report no number of inodes.
             let has_inodes = disk.f_files == 0 || disk.f_favail >= INODES_FREE;

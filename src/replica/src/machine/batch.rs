@@ -41,6 +41,11 @@ struct RequestId {
     is_chosen: bool,
 }
 
+/// Whether a command adds data that only the disk holds.
+const fn fills_volume(operation: &Operation) -> bool {
+    matches!(operation, Operation::StreamPublish(_) | Operation::QueuePush(_) | Operation::ObjectsAppend(_))
+}
+
 impl Machine {
     pub(super) fn apply_batch(&mut self, decoded: DecodedBatch, effects: &mut Effects) -> Result<(), Fault> {
         let DecodedBatch { batch, commands } = decoded;
@@ -51,6 +56,7 @@ impl Machine {
             applied.leader_since = time;
         }
         self.entry_start = self.context.meter.total();
+        self.is_volume_full = batch.volume_full;
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         for (proposal, command) in batch.proposals.into_iter().zip(commands) {
@@ -279,6 +285,11 @@ impl Machine {
             if let Err(error) = access::check_command(&*self.store, group, restriction, &command)? {
                 return Ok(Err(error));
             }
+        }
+        if self.is_volume_full && command.operation.as_ref().is_some_and(fills_volume) {
+            let message = "the volume of the partition's leader is full: consume or purge messages, delete objects, or raise \
+                           spec.storage.size";
+            return Ok(Err(Error::new(ErrorCode::ResourceExhausted, message)));
         }
         let RequestId { session, sequence, acknowledged, user, .. } = *request_id;
         let environment = primitives::Environment {

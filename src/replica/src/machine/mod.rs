@@ -135,6 +135,8 @@ pub struct Machine {
     needs_migration: bool,
     /// The total of the meter when the last entry began.
     entry_start: u64,
+    /// Whether the last entry says that the volume of its leader is full.
+    is_volume_full: bool,
     entry_work_max: u64,
 }
 
@@ -185,6 +187,7 @@ impl Machine {
             features,
             needs_migration,
             entry_start: 0,
+            is_volume_full: false,
             entry_work_max: 0,
         })
     }

@@ -226,6 +226,12 @@ impl Replica {
         self.wall_clocks.set_own(Reading { wall_ms, at: now });
     }
 
+    /// Reports the free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it,
+    /// the entries of this leader reject new messages and objects. So the partition can still be emptied.
+    pub const fn set_free_bytes(&mut self, bytes: u64) {
+        self.snapshots.set_free_bytes(bytes);
+    }
+
     /// Lets a client name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so
     /// admit only a client that is not authenticated and can access everything.
     pub fn admit_legacy_client(&mut self, client: ClientId) {
@@ -512,7 +518,8 @@ impl Replica {
             if !entry.is_due() && !self.proposals.has_queued() {
                 return;
             }
-            let (batch, waiters) = self.proposals.next_batch(entry, &self.options);
+            let is_full = self.snapshots.is_volume_full(&self.options, &self.machine);
+            let (batch, waiters) = self.proposals.next_batch(entry, is_full, &self.options);
             let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_protocol::{Protocol, SnapshotMetadata};
-use synod_types::{Error, ErrorCode, LogIndex, Monotonic};
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, Monotonic};
 
 use crate::Effect;
 use crate::event::{DamagedFile, Options, SnapshotJob};
@@ -35,6 +35,8 @@ pub(crate) struct Snapshots {
     newest: SnapshotMetadata,
     /// The largest size of the objects and messages since each of the last two snapshots, which can keep that space on the disk.
     kept_bytes: [u64; 2],
+    /// The free space of the volume, if it is known.
+    free_bytes: Option<u64>,
     in_progress: bool,
     requested: bool,
     /// The log is damaged, so the previous snapshot is useless.
@@ -50,6 +52,17 @@ pub(crate) struct Snapshots {
 impl Snapshots {
     pub(crate) fn new(newest: SnapshotMetadata, newest_bytes: u64) -> Self {
         Self { newest, newest_bytes, ..Self::default() }
+    }
+
+    pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
+        self.free_bytes = Some(bytes);
+    }
+
+    /// Whether the free space is needed for the log of two snapshots, and for one more snapshot. Never at the first feature level.
+    pub(crate) fn is_volume_full(&self, options: &Options, machine: &Machine) -> bool {
+        let reserve = || options.snapshot_log_bytes.saturating_mul(2).saturating_add(machine.store().bytes());
+        machine.configuration().feature_level > FeatureLevel::FIRST
+            && self.free_bytes.is_some_and(|free| free < reserve())
     }
 
     /// Requests a snapshot for another member, regardless of the log size.
@@ -148,7 +161,12 @@ impl Snapshots {
         let (on_disk, [older, newer]) = (bytes_on_disk(machine), self.kept_bytes);
         let newer = newer.max(on_disk);
         self.kept_bytes = [older, newer];
-        let frees_space = self.bytes_since > 0 && older.max(newer) > 2 * on_disk + options.snapshot_log_bytes;
+        let removed_bytes_max = if self.is_volume_full(options, machine) {
+            options.snapshot_log_bytes / 8
+        } else {
+            on_disk + options.snapshot_log_bytes
+        };
+        let frees_space = self.bytes_since > 0 && older.max(newer) - on_disk > removed_bytes_max;
         let due = self.requested || self.bytes_since >= threshold || frees_space;
         if !due || self.in_progress || now < self.not_before {
             return;

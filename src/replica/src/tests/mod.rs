@@ -14,6 +14,7 @@ mod sessions;
 mod snapshots;
 mod state_check;
 mod transactions;
+mod volume;
 mod wall_time;
 mod watches;
 mod work;

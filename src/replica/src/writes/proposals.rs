@@ -82,13 +82,19 @@ impl Proposals {
     }
 
     /// Takes a batch from the queue: as many writes as fit, but at least one.
-    pub(crate) fn next_batch(&mut self, entry: NextEntry, options: &Options) -> (Bytes, Vec<Waiter>) {
+    pub(crate) fn next_batch(
+        &mut self,
+        entry: NextEntry,
+        volume_full: bool,
+        options: &Options,
+    ) -> (Bytes, Vec<Waiter>) {
         let mut batch = Batch {
             time_ms: entry.time.get(),
             leader_change: entry.announces,
             proposals: Vec::new(),
             timers_max: options.timers_per_entry_max,
             wall_offset_ms: entry.wall_offset_ms,
+            volume_full,
         };
         let (bytes_max, mut bytes, mut waiters) = (options.batch_bytes_max, batch.encoded_len(), Vec::new());
         while let Some((proposal, waiter, proposal_bytes)) = self

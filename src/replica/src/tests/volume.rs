@@ -1,0 +1,72 @@
+//! A volume that is nearly full.
+
+use synod_proto::queue::v1 as queue;
+use synod_proto::stream::v1 as stream;
+
+use super::*;
+
+const SNAPSHOT_LOG_BYTES: u64 = 1 << 20;
+
+fn partition() -> (Partition, PrimitiveId) {
+    let options = Options { snapshot_log_bytes: SNAPSHOT_LOG_BYTES, ..Options::default() };
+    let mut partition = Partition::with(Limits::default(), options);
+    let orders = partition.create(PrimitiveKind::Stream, "orders");
+    (partition, orders)
+}
+
+fn publish(bytes: usize) -> Operation {
+    let message =
+        stream::NewMessage { subject: "a".into(), payload: vec![1; bytes].into(), ..Default::default() };
+    Operation::StreamPublish(stream::PublishRequest { messages: vec![message], ..Default::default() })
+}
+
+fn purge() -> Operation {
+    Operation::StreamPurge(stream::PurgeRequest::default())
+}
+
+#[test]
+fn full_volume_rejects_only_messages_and_objects() {
+    let (mut partition, orders) = partition();
+    let (jobs, map) =
+        (partition.create(PrimitiveKind::Queue, "jobs"), partition.create(PrimitiveKind::Map, "m"));
+    let push = Operation::QueuePush(queue::PushRequest { values: vec!["job".into()], ..Default::default() });
+    let reserve = 2 * SNAPSHOT_LOG_BYTES;
+    for (free_bytes, expected) in [(reserve, Err(ErrorCode::ResourceExhausted)), (2 * reserve, Ok(()))] {
+        partition.replica.set_free_bytes(free_bytes);
+        assert_eq!(partition.propose(0, 0, 0, orders, publish(100)).map(drop), expected);
+        assert_eq!(partition.propose(0, 0, 0, jobs, push.clone()).map(drop), expected);
+        assert_eq!(limits::append_chunk(&mut partition, map), expected);
+        partition.put(map, "k", "v");
+        partition.propose(0, 0, 0, orders, purge()).unwrap();
+    }
+}
+
+#[test]
+fn retry_of_a_stored_message_succeeds_on_a_full_volume() {
+    let (mut partition, orders) = partition();
+    let session = partition.open(10_000);
+    let stored = partition.propose(session, 1, 0, orders, publish(100)).unwrap();
+    partition.replica.set_free_bytes(0);
+    assert_eq!(partition.propose(session, 1, 0, orders, publish(100)), Ok(stored));
+    assert_eq!(partition.propose(session, 2, 0, orders, publish(100)), Err(ErrorCode::ResourceExhausted));
+}
+
+#[test]
+fn small_purge_starts_a_snapshot_only_on_a_full_volume() {
+    for (free_bytes, snapshots) in [(u64::MAX, 0), (0, 1)] {
+        let (mut partition, orders) = partition();
+        partition.propose(0, 0, 0, orders, publish(200 << 10)).unwrap();
+        partition.replica.set_free_bytes(free_bytes);
+        partition.propose(0, 0, 0, orders, purge()).unwrap();
+        assert_eq!(partition.snapshots.len(), snapshots);
+    }
+}
+
+/// Release `2179b389` stops at an entry with a field that it does not know.
+#[test]
+fn first_feature_level_does_not_log_a_full_volume() {
+    let mut partition = feature_level::partition(Features::default());
+    let orders = partition.create(PrimitiveKind::Stream, "orders");
+    partition.replica.set_free_bytes(0);
+    partition.propose(0, 0, 0, orders, publish(100)).unwrap();
+}
