@@ -2,8 +2,6 @@
 //!
 //! Each pair is its own allocation, so a comparison with its key is usually a cache miss. A search compares heads instead: the four
 //! bytes of each key after the prefix that all keys share.
-//!
-//! Source: Graefe and Larson, "B-tree Indexes and CPU Caches".
 
 use std::cmp::Ordering;
 
