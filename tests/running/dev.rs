@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::binary;
+use super::{binary, ports};
 
 /// Maximum time for any condition. Many tests share a host.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -77,8 +77,11 @@ pub struct Ports {
 impl Dev {
     /// Starts `synod dev` with this data directory. It reuses its previous ports, or chooses free ones.
     pub fn start(dir: &Path, arguments: &[&str]) -> Self {
-        let ports: &[_] = if dir.join("state.yaml").exists() { &[] } else { &["--ports", "auto"] };
-        Self::start_with_arguments(dir, &[ports, arguments].concat())
+        if dir.join("state.yaml").exists() {
+            return Self::start_with_arguments(dir, arguments);
+        }
+        let base = format!("--port-base={}", ports::reserve_for(dir));
+        Self::start_with_arguments(dir, &[&[base.as_str()], arguments].concat())
     }
 
     /// Starts `synod dev` with this data directory and exactly these arguments.

@@ -6,6 +6,7 @@ mod dev;
 mod feature_level;
 mod host;
 mod network;
+mod ports;
 mod protocol;
 
 pub use binary::{binary, example};

@@ -1,8 +1,10 @@
 //! Choice of ports, and checks whether they are free.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -15,6 +17,9 @@ const STEP: u16 = 10;
 /// Range in which free ports are searched. It is below the usual range for outgoing connections, which could otherwise
 /// take a port while its node restarts.
 const AUTO: std::ops::Range<u16> = 10_000..32_000;
+
+/// Number of consecutive ports that a process reserves at once.
+const BLOCK: u16 = 100;
 
 /// Time to wait for a port in use. The nodes of a killed supervisor need a moment to exit.
 const BIND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -162,17 +167,32 @@ fn offset(base: u16, number: u16, more: u16) -> anyhow::Result<u16> {
     }
 }
 
-/// Returns a free port. The search starts at a position that depends on the process ID, so that concurrent processes
-/// rarely find the same port.
+/// Returns a free port, and reserves it. The search starts at a position that depends on the process ID, so that it rarely
+/// finds the ports of a stopped group.
 fn free_port(listen: IpAddr, taken: &BTreeSet<u16>) -> anyhow::Result<u16> {
     let count = u32::from(AUTO.end - AUTO.start);
-    let first = std::process::id().wrapping_mul(100) % count;
+    let first = std::process::id().wrapping_mul(BLOCK.into()) % count;
     let all = (0..count).map(|number| AUTO.start + u16::try_from((first + number) % count).unwrap_or(0));
-    let mut free = all.filter(|port| !taken.contains(port)).filter(|port| try_bind(listen, *port).is_ok());
-    match free.next() {
+    match all
+        .filter(|port| !taken.contains(port))
+        .find(|port| reserve(*port) && try_bind(listen, *port).is_ok())
+    {
         Some(port) => Ok(port),
         None => bail!("no port between {} and {} is free on {listen}", AUTO.start, AUTO.end),
     }
+}
+
+/// Reserves the block of a port until this process ends. Returns false if another process has reserved it.
+///
+/// Until a node has started, and while it restarts, its ports look free. A UDP socket on the first port of the block tells
+/// another `synod dev` that they are not.
+fn reserve(port: u16) -> bool {
+    static RESERVED: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
+    let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
+    let Entry::Vacant(block) = reserved.entry(port - port % BLOCK) else { return true };
+    let bound = UdpSocket::bind((Ipv4Addr::LOCALHOST, *block.key())).map(|socket| block.insert(socket));
+    // A sandbox can forbid UDP.
+    !bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
 fn try_bind(listen: IpAddr, port: u16) -> io::Result<()> {
@@ -214,8 +234,6 @@ pub(crate) fn bind_error(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -265,6 +283,18 @@ mod tests {
         let end = Scheme::From(65_530).node(LOCALHOST, &BTreeSet::from([65_530])).unwrap_err().to_string();
         assert!(end.contains("lower --port-base"), "{end}");
         assert!(Scheme::From(0).controller(LOCALHOST, &BTreeSet::new()).is_err());
+    }
+
+    #[test]
+    fn block_of_free_ports_belongs_to_one_process() {
+        let bind = |port| UdpSocket::bind((LOCALHOST, port));
+        let (first, other) =
+            AUTO.step_by(BLOCK.into()).find_map(|port| Some((port, bind(port).ok()?))).unwrap();
+        let rest = AUTO.filter(|port| !(first..first + BLOCK).contains(port)).collect();
+        assert!(free_port(LOCALHOST, &rest).unwrap_err().to_string().contains("no port between"));
+        drop(other);
+        assert!((first..first + BLOCK).contains(&free_port(LOCALHOST, &rest).unwrap()));
+        assert_eq!(bind(first).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 
     #[tokio::test]
