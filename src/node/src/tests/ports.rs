@@ -123,16 +123,20 @@ async fn invalid_input_on_any_port_does_not_disturb_clients() {
 #[tokio::test]
 async fn half_open_connections_do_not_block_clients() {
     const EACH: usize = 1_000;
+    const AT_ONCE: usize = 40;
     let cluster = Cluster::of_partitions(3, 1).await;
     let writer = Writer::begin(&cluster, 0).await;
     let before = resident_bytes().unwrap();
+    let connect = async |address, number: usize| {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all([&b""[..], &PREFACE[..12], PREFACE, b"GET /"][number % 4]).await.unwrap();
+        stream
+    };
     let mut open = Vec::new();
     for address in addresses(&cluster.nodes[&0]) {
-        for number in 0..EACH {
-            let mut stream = TcpStream::connect(address).await.unwrap();
-            let said = [&b""[..], &PREFACE[..12], PREFACE, b"GET /"][number % 4];
-            stream.write_all(said).await.unwrap();
-            open.push(stream);
+        // Many at once: on a busy host, the node would otherwise close the first as idle before the last is open.
+        for _ in 0..EACH / AT_ONCE {
+            open.extend(futures::future::join_all((0..AT_ONCE).map(|number| connect(address, number))).await);
         }
     }
     // While all of them are open, every port still accepts connections.
