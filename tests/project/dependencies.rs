@@ -12,11 +12,12 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 27] = [
+const ALLOWED: [(&str, &[&str]); 28] = [
     ("types", &[]),
     ("signals", &[]),
     ("api", &["types"]),
-    ("proto", &["types"]),
+    ("service-macro", &[]),
+    ("proto", &["types", "service-macro"]),
     ("grants", &["types", "proto"]),
     ("transactions", &["types", "proto"]),
     ("etcd-file", &["proto"]),

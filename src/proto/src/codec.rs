@@ -1,14 +1,14 @@
-//! The codec of all gRPC servers for clients. It checks each request before a service sees it:
+//! The codecs of gRPC calls. All servers for clients check each request before a service sees it:
 //!
 //! - The number of its fields is limited ([`decode_request`]).
 //! - A request for a primitive has no field that this version does not know ([`known_fields`]).
 
 use std::marker::PhantomData;
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf as _, BufMut as _, Bytes};
 use prost::{Message, Name};
 use tonic::Status;
-use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic_prost::ProstEncoder;
 
 use crate::{decode_request, known_fields};
@@ -19,7 +19,52 @@ const BUFFER_BYTES: usize = 1 << 10;
 /// The responses of a stream that are ready are sent together, up to this size.
 const BATCH_BYTES: usize = 32 << 10;
 
-/// The codec of one method, and its decoder.
+/// The codec of messages that the caller encodes and decodes.
+pub(crate) struct BytesCodec;
+
+impl Codec for BytesCodec {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for BytesCodec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+impl Decoder for BytesCodec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+/// The codec of a method with a stream of requests, and its decoder.
 pub(crate) struct ServerCodec<Response, Request>(PhantomData<fn(Response) -> Request>);
 
 impl<Response, Request> Default for ServerCodec<Response, Request> {

@@ -16,6 +16,8 @@ pub mod atomix_v4;
 #[cfg(feature = "grpc")]
 mod by_name;
 #[cfg(feature = "grpc")]
+mod client;
+#[cfg(feature = "grpc")]
 mod codec;
 mod convert;
 mod envelopes;
@@ -27,6 +29,8 @@ mod options;
 #[cfg(feature = "samples")]
 pub mod samples;
 #[cfg(feature = "grpc")]
+mod server;
+#[cfg(feature = "grpc")]
 mod status_details;
 
 #[cfg(feature = "grpc")]
@@ -35,6 +39,9 @@ pub use by_name::{ByName, EncodedCall};
 pub use codec::decode as decode_call;
 pub use convert::ERROR_METADATA;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub use synod_service_macro::service;
 
 /// The encoded file descriptors of all services except those of etcd, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -19,7 +19,7 @@ impl Gateway {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Counter for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Counters::create(self, request).await

@@ -128,7 +128,7 @@ impl Gateway {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl List for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Lists::create(self, request).await

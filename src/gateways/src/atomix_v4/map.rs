@@ -106,7 +106,7 @@ impl Gateway {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Map for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Maps::create(self, request).await

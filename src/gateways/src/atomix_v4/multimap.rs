@@ -139,7 +139,7 @@ impl Gateway {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl MultiMap for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         MultiMaps::create(self, request).await

@@ -49,7 +49,7 @@ impl Gateway {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Set for Gateway {
     async fn create(&self, request: Request<CreateRequest>) -> Answer<CreateResponse> {
         Sets::create(self, request).await

@@ -42,7 +42,7 @@ impl Gateway {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Cluster for Gateway {
     async fn member_list(
         &self,

@@ -160,7 +160,7 @@ pub(super) fn reserved<R>(response: R, unread: Option<Unread>) -> Response<R> {
     response
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Kv for Gateway {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let session = self.session(&request)?;

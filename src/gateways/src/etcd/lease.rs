@@ -94,7 +94,7 @@ impl Session {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Lease for Gateway {
     async fn lease_grant(
         &self,

@@ -44,7 +44,7 @@ impl Session {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Maintenance for Gateway {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         // Works without a leader, so that the problem can be found.

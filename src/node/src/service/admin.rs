@@ -48,7 +48,7 @@ pub(crate) struct AdminService {
     pub(crate) authenticator: Authenticator,
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Admin for AdminService {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let administrator = PeerIdentity::of(&request);

@@ -25,7 +25,7 @@ pub(crate) struct PeerService {
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Peer for PeerService {
     type StreamStream = futures::stream::BoxStream<'static, Result<FrameResponse, Status>>;
 

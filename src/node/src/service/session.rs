@@ -89,7 +89,7 @@ impl SessionService {
     }
 }
 
-#[tonic::async_trait]
+#[synod_proto::service]
 impl Session for SessionService {
     type StreamStream = ReplyStream;
 

@@ -149,7 +149,7 @@ macro_rules! service {
         read { $($read:ident: $ReadRequest:ident -> $ReadResponse:ident = $query:ident,)* }
         $($other:tt)*
     ) => {
-        #[tonic::async_trait]
+        #[synod_proto::service]
         impl $Service for $crate::service::unary::UnaryService {
             type WatchStream = $crate::service::unary::answers::Answers<WatchResponse>;
             $(type ListStream = $crate::service::unary::answers::Answers<$ListResponse>;)?

@@ -1,5 +1,7 @@
 //! Compiles the `.proto` files with protox, which does not need `protoc`.
 
+mod services;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write as _;
@@ -7,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use prost::Message as _;
-use prost_build::{Config, Service, ServiceGenerator};
+use prost_build::Config;
 use tonic_prost_build::FileDescriptorSet;
 
 /// The packages of etcd's messages that others contain.
@@ -18,12 +20,6 @@ const COMMANDS: &str = "synod/primitive/v1/command.proto";
 
 /// The type of the field that all requests for primitives have.
 const REFERENCE: &str = ".synod.primitive.v1.PrimitiveReference";
-
-/// The service between nodes. Its messages carry whole log entries, so the limits of requests do not apply.
-const PEER_PACKAGE: &str = "synod.peer.v1";
-
-/// The services whose methods cannot be called in a batch.
-const UNBATCHED: [&str; 4] = ["Admin", "Controller", "Peer", "Session"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
@@ -84,45 +80,9 @@ fn generator(has_transport: bool) -> Config {
     let mut config = Config::new();
     config.bytes(["."]).enable_type_names();
     if env::var_os("CARGO_FEATURE_GRPC").is_some() {
-        config.service_generator(Box::new(Services { has_transport }));
+        config.service_generator(Box::new(services::Services { has_transport }));
     }
     config
-}
-
-/// Generates clients with the standard codec, and servers with that of `src/codec.rs`.
-struct Services {
-    has_transport: bool,
-}
-
-impl ServiceGenerator for Services {
-    fn generate(&mut self, service: Service, code: &mut String) {
-        let both = tonic_prost_build::configure().build_transport(self.has_transport);
-        let mut server = both.clone().build_client(false);
-        if service.package != PEER_PACKAGE {
-            server = server.codec_path("crate::codec::ServerCodec");
-        }
-        both.build_server(false).service_generator().generate(service.clone(), code);
-        if service.package.starts_with("synod.") && !UNBATCHED.contains(&service.proto_name.as_str()) {
-            code.push_str(&by_name(&service));
-        }
-        server.service_generator().generate(service, code);
-    }
-}
-
-/// Implements `ByName` of `src/by_name.rs` for the server of a service.
-fn by_name(service: &Service) -> String {
-    let unary = service.methods.iter().filter(|method| !method.client_streaming && !method.server_streaming);
-    let arms = unary.map(|method| {
-        format!("{:?} => crate::by_name::call(request, |it| service.{}(it)),", method.proto_name, method.name)
-    });
-    let (name, module) = (&service.name, snake_case(&service.name));
-    format!(
-        "impl<S: {module}_server::{name}> crate::ByName<S> for {module}_server::{name}Server<S> {{
-            fn call_by_name<'a>(service: &'a S, method: &str, request: tonic::Request<::prost::bytes::Bytes>)
-                -> Option<crate::EncodedCall<'a>> {{ Some(match method {{ {} _ => return None }}) }}
-        }}",
-        arms.collect::<String>()
-    )
 }
 
 /// The `.proto` files in a directory and below it, in a fixed order.
@@ -198,11 +158,4 @@ fn pascal_case(name: &str) -> String {
         (letter != '_').then(|| if first { letter.to_ascii_uppercase() } else { letter })
     });
     letters.collect()
-}
-
-/// The Rust name of a module: `MultiMap` becomes `multi_map`.
-fn snake_case(name: &str) -> String {
-    let words =
-        name.chars().flat_map(|letter| letter.is_uppercase().then_some('_').into_iter().chain([letter]));
-    words.skip(1).collect::<String>().to_lowercase()
 }
