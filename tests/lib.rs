@@ -1,5 +1,6 @@
-//! Integration tests. Each test target is a directory here; this library contains the shared code for tests with real
+//! Integration tests. Each suite is a directory here; this library contains the shared code for tests with real
 //! processes.
 
 pub mod interface;
 pub mod running;
+pub mod workload;

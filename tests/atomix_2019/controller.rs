@@ -4,7 +4,7 @@ use prost::Message as _;
 use synod_proto::atomix_2019::controller::*;
 use tonic::Code;
 
-use crate::client::{Synod, groups};
+use super::client::{Synod, groups};
 
 fn id(name: &str) -> Option<PartitionGroupId> {
     Some(PartitionGroupId { name: name.to_owned(), namespace: "default".to_owned() })

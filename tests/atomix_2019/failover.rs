@@ -23,9 +23,9 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::client::{Primitive, Session, Synod, call};
-use crate::failures::until_ok;
-use crate::primitives::{Map, next, open_lock, open_map};
+use super::client::{Primitive, Session, Synod, call};
+use super::failures::until_ok;
+use super::primitives::{Map, next, open_lock, open_map};
 
 /// A program that holds the lock between its rounds. As the real clients, it never repeats a call.
 struct Program {

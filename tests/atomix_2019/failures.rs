@@ -18,8 +18,8 @@ use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
 
-use crate::client::{Primitive, Session, Synod, call};
-use crate::primitives::{open_lock, open_map};
+use super::client::{Primitive, Session, Synod, call};
+use super::primitives::{open_lock, open_map};
 
 /// Transfers the leadership of partition 0 to a node.
 async fn transfer(synod: &Synod, node: &str) {

@@ -7,9 +7,9 @@ use synod_proto::atomix_2019::set::set_service_client::SetServiceClient;
 use synod_proto::atomix_2019::set::{self, AddRequest, ContainsRequest, EventRequest};
 use tonic::transport::Channel;
 
-use crate::client::{Primitive, Session, Synod, call, partition_of};
-use crate::failures::until_ok;
-use crate::primitives::{next, open_map};
+use super::client::{Primitive, Session, Synod, call, partition_of};
+use super::failures::until_ok;
+use super::primitives::{next, open_map};
 
 async fn open_set(channel: Channel, name: &str) -> Primitive<SetServiceClient<Channel>> {
     use set::CreateRequest;

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use crate::client::{Primitive, Session, Synod, WRAPPED_30_S, call, partition_of};
+use super::client::{Primitive, Session, Synod, WRAPPED_30_S, call, partition_of};
 
 pub(crate) async fn next<T>(events: &mut Streaming<T>) -> T {
     let next = timeout(Duration::from_secs(60), events.next()).await;

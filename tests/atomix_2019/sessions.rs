@@ -9,7 +9,7 @@ use synod_proto::atomix_2019::lock::lock_service_client::LockServiceClient;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::client::{Primitive, Session, Synod, call};
+use super::client::{Primitive, Session, Synod, call};
 
 async fn open_counter(channel: Channel) -> Primitive<CounterServiceClient<Channel>> {
     let (session, client) = (Session::new("", "my-counter"), CounterServiceClient::new(channel));

@@ -7,7 +7,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::client::Synod;
+use super::client::Synod;
 
 /// Passes the bytes of messages on.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use synod_tests::running::{eventually, protocol};
 use tokio::time::timeout;
 
-use crate::synod::{Output, Synod, TIMEOUT};
+use super::synod::{Output, Synod, TIMEOUT};
 
 const KEY: &str = "a-key-for-tests-that-has-more-than-32-bytes";
 

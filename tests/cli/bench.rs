@@ -1,6 +1,6 @@
 //! `synod bench`.
 
-use crate::synod::Synod;
+use super::synod::Synod;
 
 /// An operation that fails halfway looks fast.
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! `import` and `export`.
 
-use crate::synod::{Output, Synod, words};
+use super::synod::{Output, Synod, words};
 
 #[tokio::test]
 async fn every_collection_gives_back_the_same_bytes_through_both_formats() {

@@ -4,7 +4,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use crate::synod::{Synod, TIMEOUT, words};
+use super::synod::{Synod, TIMEOUT, words};
 
 /// The commands of the first example under a heading, each with its output.
 fn example(heading: &str) -> Vec<(&'static str, &'static str)> {

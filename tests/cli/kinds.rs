@@ -3,7 +3,7 @@
 use serde_json::Value;
 use synod_types::PrimitiveKind;
 
-use crate::synod::Synod;
+use super::synod::Synod;
 
 /// A write, a read, and a word that the read must print. A new type does not compile without them.
 const fn example(kind: PrimitiveKind) -> (&'static str, &'static str, &'static str) {

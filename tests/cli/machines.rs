@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::synod::{Output, TIMEOUT, words};
+use super::synod::{Output, TIMEOUT, words};
 
 /// The ports of a node, as distances from its port for clients.
 const PORTS: [i16; 4] = [0, 2, 3, 3_412];

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::synod::Synod;
+use super::synod::Synod;
 
 fn group(name: &str, spec: &str) -> String {
     format!(

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::synod::{Synod, words};
+use super::synod::{Synod, words};
 
 fn examples() -> impl Iterator<Item = Vec<&'static str>> {
     let lines = include_str!("../../src/cli/src/syntax/examples.txt").lines().filter(|line| !line.is_empty());

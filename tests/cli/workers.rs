@@ -8,7 +8,7 @@ use synod_client::Client;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use crate::synod::{Synod, TIMEOUT, end_with, words};
+use super::synod::{Synod, TIMEOUT, end_with, words};
 
 /// Runs a worker with a script, and returns the sorted lines of its output.
 async fn work(synod: &Synod, worker: &str, script: &str) -> Vec<String> {

@@ -12,7 +12,7 @@ use serde_json::Value;
 use synod_types::FeatureLevel;
 use tokio::time::{Instant, sleep};
 
-use crate::archive::{data_dir, shell, start, stdout, unpack, with_standard_ports};
+use super::archive::{data_dir, shell, start, stdout, unpack, with_standard_ports};
 
 macro_rules! archives {
     ($($test:ident: $name:literal,)*) => {
@@ -22,7 +22,7 @@ macro_rules! archives {
         fn every_archive_has_a_test() {
             for file in std::fs::read_dir(data_dir()).unwrap() {
                 let file = file.unwrap().file_name().into_string().unwrap();
-                let tested = [$($name,)* crate::migration::RANDOM];
+                let tested = [$($name,)* super::migration::RANDOM];
                 assert!(file.strip_suffix(".tar.xz").is_none_or(|name| tested.contains(&name)), "{file}");
             }
         }

@@ -19,7 +19,7 @@ use synod_storage::state::{KeyRange, MemoryStore, StateHash, StateRead, Table};
 use synod_storage::wal;
 use synod_types::{LogIndex, Term};
 
-use crate::archive::{files, unpack};
+use super::archive::{files, unpack};
 
 pub(crate) const RANDOM: &str = "cd5f0c6-random";
 

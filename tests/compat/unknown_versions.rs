@@ -16,8 +16,8 @@ use synod_storage::snapshot::{SnapshotId, SnapshotMeta};
 use synod_storage::wal;
 use synod_types::{MemberId, PartitionId};
 
-use crate::archive::{files, start, unpack, with_standard_ports};
-use crate::data::{eventually, repeats_reads};
+use super::archive::{files, start, unpack, with_standard_ports};
+use super::data::{eventually, repeats_reads};
 
 const ARCHIVE: &str = "2179b389-raft";
 

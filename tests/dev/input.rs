@@ -2,7 +2,7 @@
 
 use synod_tests::running::Dev;
 
-use crate::manifests::{group, write};
+use super::manifests::{group, write};
 
 #[tokio::test]
 async fn directory_is_applied_and_everything_ignored_is_reported() {

@@ -13,8 +13,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::output::matches;
-use crate::pages::{self, Page, assert_none, root};
+use super::output::matches;
+use super::pages::{self, Page, assert_none, root};
 
 /// The README's first command, without its files.
 const START: &str = "cargo run --profile quick --no-default-features -- dev ";

@@ -3,7 +3,7 @@
 use serde::Deserialize as _;
 use serde_yaml::Value;
 
-use crate::pages::{self, assert_none};
+use super::pages::{self, assert_none};
 
 /// Completes a block that has only the `spec` of a group.
 const GROUP: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: sample}\n";

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 
-use crate::server::with_both;
+use super::server::with_both;
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;

@@ -2,13 +2,14 @@
 
 use std::fmt::Write as _;
 
-use crate::requests::{Random, Request, shown};
-use crate::server::{Clients, Etcd, Synod};
+use super::requests::{Random, Request, shown};
+use super::server::{Clients, Etcd, Synod};
 
 /// Number of requests.
 const REQUESTS: usize = 4_000;
 
-/// The checksums of the responses of etcd 3.7, one per line. `ETCD=path SYNOD_RECORD=1 cargo test --test etcd` writes them.
+/// The checksums of the responses of etcd 3.7, one per line. `ETCD=path SYNOD_RECORD=1 cargo test --workspace --test system
+/// etcd::differential` writes them.
 const RECORDED: &str = include_str!("recorded.txt");
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use crate::server::{Clients, Synod, TIMEOUT};
+use super::server::{Clients, Synod, TIMEOUT};
 
 const MAIN: LeaderRequest = LeaderRequest { name: bytes::Bytes::from_static(b"main") };
 

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Streaming};
 
-use crate::server::{Clients, Synod, with_both};
+use super::server::{Clients, Synod, with_both};
 
 /// An open stream of watches.
 struct Watching {

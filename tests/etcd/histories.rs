@@ -30,8 +30,8 @@ use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::requests::Random;
-use crate::server::{Clients, Synod};
+use super::requests::Random;
+use super::server::{Clients, Synod};
 
 const REGISTERS: u64 = 4;
 

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 
-use crate::server::{Synod, TIMEOUT};
+use super::server::{Synod, TIMEOUT};
 
 #[tokio::test]
 async fn json_gateway_ignores_unknown_fields_and_always_returns_json() {

@@ -9,7 +9,7 @@ use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use tokio::time::timeout;
 
-use crate::server::{Clients, Synod};
+use super::server::{Clients, Synod};
 
 /// Writes a key on any node until the write is acknowledged. Returns its revision.
 async fn put(clients: &mut [Clients], key: &str) -> i64 {

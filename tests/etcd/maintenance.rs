@@ -5,7 +5,7 @@ use synod_proto::etcd::etcdserverpb::*;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::server::{Clients, Synod, TIMEOUT};
+use super::server::{Clients, Synod, TIMEOUT};
 
 /// The hash of a revision on a node, after the node has applied the revision `applied`.
 async fn hash(port: u16, applied: i64, revision: i64) -> (u32, i64) {

@@ -4,7 +4,7 @@ use synod_proto::etcd::etcdserverpb::MemberListRequest;
 use synod_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use tokio::time::timeout;
 
-use crate::server::{Clients, Synod, TIMEOUT};
+use super::server::{Clients, Synod, TIMEOUT};
 
 #[tokio::test]
 async fn replaced_member_is_a_voter_on_every_node() {

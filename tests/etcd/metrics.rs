@@ -7,9 +7,9 @@ use rustix::process::{Signal, kill_process};
 use synod_proto::etcd::etcdserverpb::{PutRequest, WatchRequest};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::http::get;
-use crate::server::{Synod, TIMEOUT};
-use crate::statuses::send;
+use super::http::get;
+use super::server::{Synod, TIMEOUT};
+use super::statuses::send;
 
 /// Those of `contrib/mixin` in etcd 3.7 that are above 0 on a healthy node.
 const PUBLISHED: [&str; 16] = [

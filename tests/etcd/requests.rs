@@ -5,7 +5,7 @@ use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use synod_proto::etcd::etcdserverpb::*;
 use tonic::{Response, Status};
 
-use crate::server::Clients;
+use super::server::Clients;
 
 /// A random number generator (splitmix64).
 pub(crate) struct Random(pub(crate) u64);
@@ -187,7 +187,7 @@ impl Request {
             Self::Compact(request) => answer(kv.compact(request).await, |it| &mut it.header),
             Self::Grant(request) => answer(lease.lease_grant(request).await, |it| &mut it.header),
             Self::Revoke(request) => answer(lease.lease_revoke(request).await, |it| &mut it.header),
-            Self::Watch(request) => (None, crate::watches::replay(clients, request).await),
+            Self::Watch(request) => (None, super::watches::replay(clients, request).await),
             Self::TimeToLive(request) => {
                 let response = lease.lease_time_to_live(request).await;
                 // Time passes between the requests to two servers, and etcd does not sort the keys.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use tonic::{Code, Request, Status};
 
-use crate::server::{Clients, Etcd, Synod, TIMEOUT};
+use super::server::{Clients, Etcd, Synod, TIMEOUT};
 
 /// A file that `src/etcd-file/fixtures/generate` has written.
 fn fixture(name: &str) -> Vec<u8> {

@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::server::{Synod, with_both};
+use super::server::{Synod, with_both};
 
 const KEY: &str = r#"{"key":"aw=="}"#;
 const TEXT: &str = "404 page not found";

@@ -9,7 +9,7 @@ use synod_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, WatchCreateReque
 use synod_tests::running::Dev;
 use tokio::time::timeout;
 
-use crate::server::{Clients, TIMEOUT};
+use super::server::{Clients, TIMEOUT};
 
 const MANIFEST: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: store}\n\
                         spec: {partitions: 1, replicas: 3, etcd: {}}\n";

@@ -5,7 +5,7 @@ use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::{MemberListRequest, PutRequest};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use crate::server::Synod;
+use super::server::Synod;
 
 #[tokio::test]
 async fn every_node_of_synod_dev_requires_tls_if_it_has_certificates() {

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
-use crate::server::Clients;
+use super::server::Clients;
 
 /// Watches up to the current revision. Returns the events and the reason for a cancellation, as one encoded response.
 pub(crate) async fn replay(clients: &mut Clients, create: WatchCreateRequest) -> Vec<u8> {

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::server::{Synod, with_both};
-use crate::statuses::send;
+use super::server::{Synod, with_both};
+use super::statuses::send;
 
 const TEXT: u8 = 1;
 const CLOSE: u8 = 8;

@@ -2,7 +2,7 @@
 
 use synod_testkit::sim::Scenario;
 
-use crate::{PROGRESS, ms, run_script, with_snapshots};
+use super::{PROGRESS, ms, run_script, with_snapshots};
 
 /// Clients do not receive the leader's replies. They repeat the requests on other nodes, which must know that the
 /// requests were already executed.

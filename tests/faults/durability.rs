@@ -2,7 +2,7 @@
 
 use synod_testkit::sim::Scenario;
 
-use crate::{PROGRESS, ms, run_script, with_snapshots};
+use super::{PROGRESS, ms, run_script, with_snapshots};
 
 /// One, two or all nodes lose power after an increasing number of disk changes. Data that was not synced is lost.
 #[test]

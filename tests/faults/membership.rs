@@ -2,7 +2,7 @@
 
 use synod_testkit::sim::Scenario;
 
-use crate::{PROGRESS, ms, run_script, with_snapshots};
+use super::{PROGRESS, ms, run_script, with_snapshots};
 
 /// A member is replaced, and the new one receives its state as a snapshot. The leader is isolated at different moments
 /// of this. The simulator checks that any two quorums intersect.

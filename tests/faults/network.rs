@@ -3,7 +3,7 @@
 use synod_testkit::sim::{Scenario, ScriptedRun};
 use synod_tests::running::protocol;
 
-use crate::{PROGRESS, ms, run_script};
+use super::{PROGRESS, ms, run_script};
 
 fn highest_term(run: &ScriptedRun) -> u64 {
     (0..run.nodes()).filter_map(|node| run.status(node)).map(|status| status.term).max().unwrap_or(0)

@@ -11,7 +11,7 @@ use synod_client::admin::{Phase, Role};
 use synod_client::stream::{Acknowledgment, NewMessage, Stream};
 use synod_client::{ErrorCode, Group};
 
-use crate::cluster::{Cluster, peak_memory_kb};
+use super::cluster::{Cluster, peak_memory_kb};
 
 const MESSAGE_BYTES: u64 = 4_096;
 const BATCH: u64 = 128;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal, kill_process};
 use synod_tests::running::{Dev, eventually, is_running, protocol};
 
-use crate::view::{GROUP, NodeAddress, PARTITIONS, View};
+use synod_tests::workload::view::{GROUP, NodeAddress, PARTITIONS, View};
 
 /// A running group and its data directory.
 pub(crate) struct Cluster {

@@ -2,12 +2,12 @@
 
 use synod_client::admin::Role;
 
-use crate::agreement::Agreement;
-use crate::cluster::Cluster;
-use crate::history_checker::check_history;
-use crate::load::Load;
-use crate::view::{PARTITIONS, Seen};
-use crate::watchers::Watchers;
+use super::cluster::Cluster;
+use synod_tests::workload::agreement::Agreement;
+use synod_tests::workload::history_checker::check_history;
+use synod_tests::workload::load::Load;
+use synod_tests::workload::view::{PARTITIONS, Seen};
+use synod_tests::workload::watchers::Watchers;
 
 /// Small enough for the log to be truncated during the test.
 const OPTIONS: &str = "snapshotLogBytes: 1048576, logTailBytes: 0";

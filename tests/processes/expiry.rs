@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use synod_client::admin::ReplicaName;
 use synod_types::PartitionId;
 
-use crate::cluster::Cluster;
-use crate::view::{GROUP, POLL_INTERVAL, TIMEOUT};
+use super::cluster::Cluster;
+use synod_tests::workload::view::{GROUP, POLL_INTERVAL, TIMEOUT};
 
 const TTL: Duration = Duration::from_secs(8);
 

@@ -1,12 +1,12 @@
 //! Kills processes with SIGKILL: each leader in turn, a majority, and all of them.
 
-use crate::agreement::Agreement;
-use crate::cluster::Cluster;
-use crate::history_checker::check_history;
-use crate::holders::Holders;
-use crate::load::Load;
-use crate::view::PARTITIONS;
-use crate::watchers::Watchers;
+use super::cluster::Cluster;
+use synod_tests::workload::agreement::Agreement;
+use synod_tests::workload::history_checker::check_history;
+use synod_tests::workload::holders::Holders;
+use synod_tests::workload::load::Load;
+use synod_tests::workload::view::PARTITIONS;
+use synod_tests::workload::watchers::Watchers;
 
 /// Number of writes that each partition must acknowledge between two faults.
 const PROGRESS: u64 = 20;

@@ -7,7 +7,7 @@ use synod_client::Objects;
 use synod_client::objects::Info;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::cluster::{Cluster, peak_memory_kb};
+use super::cluster::{Cluster, peak_memory_kb};
 
 const CHUNK_BYTES: usize = 256 << 10;
 

@@ -108,7 +108,7 @@ async fn node_with_a_small_state_needs_little_memory_for_every_type() {
         // The code of an unoptimized program is many times as large as that of a release.
         let code = status.lines().find_map(|line| line.strip_prefix("RssFile:")).unwrap();
         let code_kb: u64 = code.split_whitespace().next().unwrap().parse().unwrap();
-        let memory_kb = crate::cluster::peak_memory_kb(pid) - code_kb;
+        let memory_kb = super::cluster::peak_memory_kb(pid) - code_kb;
         println!("{what}: {} MiB", memory_kb >> 10);
         assert!(memory_kb < MEMORY_KB_MAX, "{what}: {memory_kb} kB");
     };

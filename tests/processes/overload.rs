@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
 
-use crate::cluster::{Cluster, peak_memory_kb};
+use super::cluster::{Cluster, peak_memory_kb};
 
 /// Number of concurrent writers in the surge, and its duration.
 const WRITERS: usize = 4_000;

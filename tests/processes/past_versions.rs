@@ -7,7 +7,7 @@ use synod_client::keyspace::Keys;
 use synod_client::{Keyspace, PrimitiveKind};
 use synod_tests::running::eventually;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 /// Together, these are more than the 16 MiB that stay in memory.
 const VERSIONS: u8 = 48;

@@ -10,22 +10,16 @@ use synod_proto::counter::v1::counter_client::CounterClient;
 use synod_proto::primitive::v1::PrimitiveReference;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::agreement::Agreement;
-use crate::cluster::Cluster;
-use crate::history_checker::check_history;
-use crate::holders::Holders;
-use crate::load::{Load, WRITERS, counters};
-use crate::record::Record;
-use crate::view::{GROUP, PARTITIONS, View};
-use crate::watchers::Watchers;
+use super::cluster::Cluster;
+use synod_tests::workload::agreement::Agreement;
+use synod_tests::workload::history_checker::check_history;
+use synod_tests::workload::holders::Holders;
+use synod_tests::workload::load::{Load, WRITERS, counters, duration};
+use synod_tests::workload::record::Record;
+use synod_tests::workload::view::{GROUP, PARTITIONS, View};
+use synod_tests::workload::watchers::Watchers;
 
 const PROGRESS: u64 = 20;
-
-/// Minimum duration of the faults, from `SYNOD_PROCESSES_SECONDS`. Each leader is paused at least once in any case.
-pub(crate) fn duration() -> Duration {
-    let seconds = std::env::var("SYNOD_PROCESSES_SECONDS").map_or(0, |seconds| seconds.parse().unwrap());
-    Duration::from_secs(seconds)
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn f06_resumed_leader_serves_no_stale_reads() {

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use synod_client::{Error, ErrorCode, Map, Result};
 use synod_tests::running::eventually;
 
-use crate::cluster::Cluster;
-use crate::view::{PARTITIONS, TIMEOUT};
+use super::cluster::Cluster;
+use synod_tests::workload::view::{PARTITIONS, TIMEOUT};
 
 const ACCOUNTS: usize = 3 * PARTITIONS;
 const CLIENTS: usize = 4;

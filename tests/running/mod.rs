@@ -5,7 +5,6 @@ mod console;
 mod dev;
 mod feature_level;
 mod host;
-mod network;
 mod ports;
 mod protocol;
 
@@ -14,5 +13,4 @@ pub use console::get_from_console;
 pub use dev::{Dev, Group, Node, Output, Ports, State, eventually, is_running};
 pub use feature_level::raise_feature_level;
 pub use host::Host;
-pub use network::{Link, Network, address};
 pub use protocol::{Register, protocol, protocol_kind};

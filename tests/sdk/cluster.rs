@@ -20,9 +20,9 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::controller::{self, Grants};
-use crate::proxy::{self, Mode};
-use crate::soon;
+use super::controller::{self, Grants};
+use super::proxy::{self, Mode};
+use super::soon;
 
 pub(crate) const PARTITIONS: u32 = 2;
 const REPLICAS: u32 = 3;

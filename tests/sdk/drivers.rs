@@ -11,9 +11,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::cluster::Cluster;
-use crate::controller::TOKEN;
-use crate::{rust_driver, soon};
+use super::cluster::Cluster;
+use super::controller::TOKEN;
+use super::{rust_driver, soon};
 
 /// The shell commands of the drivers besides that of the Rust client, one in each line, as `name=command`.
 const DRIVERS: &str = "SYNOD_DRIVERS";

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::{drivers, soon};
+use super::cluster::Cluster;
+use super::{drivers, soon};
 
 #[tokio::test]
 async fn clients_agree_on_errors_and_cursors() {

@@ -16,10 +16,10 @@ use synod_types::{Monotonic, PrimitiveId};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, PARTITIONS};
-use crate::drivers::{self, Driver, Lines, Outcome};
-use crate::proxy::Mode;
-use crate::soon;
+use super::cluster::{Cluster, PARTITIONS};
+use super::drivers::{self, Driver, Lines, Outcome};
+use super::proxy::Mode;
+use super::soon;
 
 /// Two names on different partitions.
 const NAMES: [&str; 2] = ["bar", "foo"];
@@ -100,7 +100,7 @@ impl Run {
             )
         };
         let reached =
-            tokio::time::timeout(crate::TIMEOUT, rounds.wait_for(|now| stuck(now).is_empty())).await.is_ok();
+            tokio::time::timeout(super::TIMEOUT, rounds.wait_for(|now| stuck(now).is_empty())).await.is_ok();
         assert!(reached, "no progress after {after}: {:?}", stuck(&self.rounds.borrow()));
     }
 

@@ -3,10 +3,10 @@
 use futures::future::join_all;
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::drivers::{self, Driver};
-use crate::proxy::Mode;
-use crate::soon;
+use super::cluster::Cluster;
+use super::drivers::{self, Driver};
+use super::proxy::Mode;
+use super::soon;
 
 const LEASE_MS: u64 = 8_000;
 

@@ -13,7 +13,7 @@ use synod_client::{Client, Credentials, Error, Group, Ownership, Result, Version
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 
-use crate::cluster::Cluster;
+use super::cluster::Cluster;
 
 struct Driver {
     builder: Box<dyn Fn() -> synod_client::ClientBuilder + Send + Sync>,

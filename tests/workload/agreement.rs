@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_client::admin::{Phase, Replica};
 use tokio::task::JoinHandle;
 
-use crate::view::{PARTITIONS, Seen, View, replica_statuses};
+use super::view::{PARTITIONS, Seen, View, replica_statuses};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -17,13 +17,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 type States = BTreeMap<(u32, u64), (String, Vec<String>)>;
 
 /// Polls the replicas continuously.
-pub(crate) struct Agreement {
+pub struct Agreement {
     stop: Arc<AtomicBool>,
     looks: JoinHandle<States>,
 }
 
 impl Agreement {
-    pub(crate) fn start(view: &View) -> Self {
+    pub fn start(view: &View) -> Self {
         let (admins, stop) = (view.admins(), Arc::new(AtomicBool::new(false)));
         let stopped = stop.clone();
         let looks = tokio::spawn(async move {
@@ -38,7 +38,7 @@ impl Agreement {
     }
 
     /// Waits until all replicas have applied the same entries, which happens once writes have stopped.
-    pub(crate) async fn check(self, view: &View) {
+    pub async fn check(self, view: &View) {
         self.stop.store(true, Ordering::SeqCst);
         let mut states = self.looks.await.unwrap();
         let compared = states.values().filter(|(_, nodes)| nodes.len() > 1).count();

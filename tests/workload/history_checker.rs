@@ -8,21 +8,21 @@ use synod_testkit::linearizability::{Budget, check};
 use synod_testkit::oracle;
 use synod_types::{PartitionId, PrimitiveId};
 
-use crate::record::Op;
+use super::record::Op;
 
 /// The acknowledged writes, for comparison with the events that watchers received.
 #[derive(Debug, Default)]
-pub(crate) struct Acknowledged {
+pub struct Acknowledged {
     /// For each counter, the number of acknowledged increments and of increments with unknown outcomes.
-    pub(crate) increments: BTreeMap<PrimitiveId, (i64, i64)>,
+    pub increments: BTreeMap<PrimitiveId, (i64, i64)>,
     /// The keys of acknowledged map writes, by partition and version.
-    pub(crate) versions: BTreeMap<(PartitionId, u64), String>,
+    pub versions: BTreeMap<(PartitionId, u64), String>,
     /// Number of map writes with unknown outcomes.
-    pub(crate) unknown_puts: u64,
+    pub unknown_puts: u64,
 }
 
 /// Checks the recorded history of all writers. Every counter must have been read at the end.
-pub(crate) fn check_history(history: &[Op]) -> Acknowledged {
+pub fn check_history(history: &[Op]) -> Acknowledged {
     let report = check(
         &PrimitivesModel::new(ClockBound::default()).with_first_level(true),
         history,

@@ -11,31 +11,37 @@ use synod_testkit::sim::SeededRandom;
 use synod_types::{PrimitiveId, PrimitiveKind};
 use tokio::task::JoinHandle;
 
-use crate::record::Record;
-use crate::view::View;
+use super::record::Record;
+use super::view::View;
 
-pub(crate) const WRITERS: u64 = 64;
+pub const WRITERS: u64 = 64;
 const CLIENTS: u64 = 16;
 const COUNTERS: u64 = 5;
 const KEYS: u64 = 24;
 
 /// The map that all writers use.
-pub(crate) const MAP: &str = "shared";
+pub const MAP: &str = "shared";
 
 /// Pause between two operations of a writer. It keeps the number of operations low in long runs.
 const PACE: Duration = Duration::from_millis(20);
 
-pub(crate) fn counters() -> impl Iterator<Item = String> {
+/// Minimum duration of the faults, from `SYNOD_PROCESSES_SECONDS`. Each fault occurs at least once in any case.
+pub fn duration() -> Duration {
+    let seconds = std::env::var("SYNOD_PROCESSES_SECONDS").map_or(0, |seconds| seconds.parse().unwrap());
+    Duration::from_secs(seconds)
+}
+
+pub fn counters() -> impl Iterator<Item = String> {
     (0..COUNTERS).map(|number| format!("counter-{number}"))
 }
 
-pub(crate) fn keys() -> impl Iterator<Item = String> {
+pub fn keys() -> impl Iterator<Item = String> {
     (0..KEYS).map(|number| format!("key-{number}"))
 }
 
 /// The running writers.
-pub(crate) struct Load {
-    pub(crate) record: Arc<Record>,
+pub struct Load {
+    pub record: Arc<Record>,
     stop: Arc<AtomicBool>,
     clients: Vec<(Client, Group)>,
     writers: Vec<JoinHandle<()>>,
@@ -43,15 +49,15 @@ pub(crate) struct Load {
 
 /// The final state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Last {
-    pub(crate) increments: BTreeMap<PrimitiveId, i64>,
+pub struct Last {
+    pub increments: BTreeMap<PrimitiveId, i64>,
     /// The version of each key, 0 if it does not exist.
-    pub(crate) versions: BTreeMap<String, u64>,
+    pub versions: BTreeMap<String, u64>,
 }
 
 impl Load {
     /// Starts the writers. Their values have at least this size.
-    pub(crate) async fn start(view: &View, value_bytes: usize) -> Self {
+    pub async fn start(view: &View, value_bytes: usize) -> Self {
         let clients = join_all((0..CLIENTS).map(|_| view.client())).await;
         let (record, stop) = (Arc::new(Record::new()), Arc::new(AtomicBool::new(false)));
         let writers = (0..WRITERS).map(|number| {
@@ -70,7 +76,7 @@ impl Load {
     }
 
     /// Stops the writers after their current operation, reads everything back, and closes the clients.
-    pub(crate) async fn finish(self) -> Last {
+    pub async fn finish(self) -> Last {
         let Self { record, stop, clients, writers } = self;
         stop.store(true, Ordering::SeqCst);
         join_all(writers).await.into_iter().for_each(Result::unwrap);

@@ -14,12 +14,12 @@ use synod_testkit::linearizability::{Completion, Operation};
 use synod_types::{Monotonic, PrimitiveId, PrimitiveKind};
 use tokio::sync::Notify;
 
-use crate::view::{PARTITIONS, TIMEOUT};
+use super::view::{PARTITIONS, TIMEOUT};
 
-pub(crate) type Op = Operation<Input, Output>;
+pub type Op = Operation<Input, Output>;
 
 /// The history of a run, recorded with one clock.
-pub(crate) struct Record {
+pub struct Record {
     started: Instant,
     history: Mutex<Vec<Op>>,
     /// Number of acknowledged map writes for each partition.
@@ -28,16 +28,16 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         let history = Mutex::new(Vec::new());
         Self { started: Instant::now(), history, acknowledged: Default::default(), changed: Notify::new() }
     }
 
-    pub(crate) fn now(&self) -> Monotonic {
+    pub fn now(&self) -> Monotonic {
         Monotonic::from_nanos(u64::try_from(self.started.elapsed().as_nanos()).unwrap())
     }
 
-    pub(crate) fn history(&self) -> Vec<Op> {
+    pub fn history(&self) -> Vec<Op> {
         self.history.lock().unwrap().clone()
     }
 
@@ -65,14 +65,14 @@ impl Record {
         result.ok()
     }
 
-    pub(crate) async fn increment(&self, client: u64, on: &synod_client::Counter) -> Option<i64> {
+    pub async fn increment(&self, client: u64, on: &synod_client::Counter) -> Option<i64> {
         let invoked_at = self.now();
         let result = on.increment(1).await;
         let input = counter_input(on.name(), counter::Action::Increment(1));
         self.add(client, input, invoked_at, result, |value| Output::Counter(value.map(number)))
     }
 
-    pub(crate) async fn count(&self, client: u64, on: &synod_client::Counter) -> Option<i64> {
+    pub async fn count(&self, client: u64, on: &synod_client::Counter) -> Option<i64> {
         let invoked_at = self.now();
         let result = on.get().await;
         let input = counter_input(on.name(), counter::Action::Get);
@@ -80,12 +80,12 @@ impl Record {
     }
 
     /// Records a counter read that did not use the client library.
-    pub(crate) fn counted(&self, client: u64, name: &str, invoked_at: Monotonic, value: i64) {
+    pub fn counted(&self, client: u64, name: &str, invoked_at: Monotonic, value: i64) {
         let input = counter_input(name, counter::Action::Get);
         self.add(client, input, invoked_at, Ok(value), |value| Output::Counter(value.map(number)));
     }
 
-    pub(crate) async fn put(&self, client: u64, on: &Map, key: &str, value: Bytes) -> Option<Written> {
+    pub async fn put(&self, client: u64, on: &Map, key: &str, value: Bytes) -> Option<Written> {
         let invoked_at = self.now();
         let result = on.put(key, value.clone()).await;
         let input = map_input(on, key, EntryAction::Put { value, ttl: None, expected: 0 });
@@ -102,7 +102,7 @@ impl Record {
         written
     }
 
-    pub(crate) async fn get(&self, client: u64, on: &Map, key: &str) -> Option<Option<Versioned>> {
+    pub async fn get(&self, client: u64, on: &Map, key: &str) -> Option<Option<Versioned>> {
         let invoked_at = self.now();
         let result = on.get(key).await;
         let input = map_input(on, key, EntryAction::Get);
@@ -113,7 +113,7 @@ impl Record {
     }
 
     /// Waits until every partition has acknowledged this many more writes.
-    pub(crate) async fn progress(&self, more: u64) {
+    pub async fn progress(&self, more: u64) {
         let now = || self.acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
         let goal = now().map(|count| count + more);
         let reached = tokio::time::timeout(TIMEOUT, async {

@@ -8,11 +8,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures::future::try_join_all;
 use synod_client::Result;
 use synod_client::admin::{BootstrapRequest, Member, ReplicaName};
-use synod_tests::running::{Host, Network, Register, address, protocol, raise_feature_level};
+use synod_tests::running::{Host, Register, protocol, raise_feature_level};
 use synod_types::{FeatureLevel, PartitionId, slot_count};
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
 
+use crate::links::{Network, address};
 use crate::view::{GROUP, NodeAddress, PARTITIONS, POLL_INTERVAL, TIMEOUT, View};
 
 pub(crate) const NODES: usize = 3;

@@ -8,32 +8,31 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_testkit::sim::SeededRandom;
+use synod_tests::running::Host;
 use tokio::runtime::Runtime;
 use tokio_tun::Tun;
-
-use super::host::Host;
 
 const PACKET_BYTES_MAX: usize = 2_048;
 
 /// The condition of the link from one host to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Link {
+pub(crate) struct Link {
     /// Whether all packets are lost.
-    pub is_cut: bool,
+    pub(crate) is_cut: bool,
     /// Rate of lost packets, in parts per million.
-    pub loss_ppm: u32,
+    pub(crate) loss_ppm: u32,
     /// Minimum and maximum delay. With varying delays, packets overtake each other.
-    pub delay_ms: (u64, u64),
+    pub(crate) delay_ms: (u64, u64),
 }
 
 impl Link {
     /// A link that loses everything.
-    pub const CUT: Self = Self { is_cut: true, loss_ppm: 0, delay_ms: (0, 0) };
+    pub(crate) const CUT: Self = Self { is_cut: true, loss_ppm: 0, delay_ms: (0, 0) };
 }
 
 /// The network between hosts.
 #[derive(Debug)]
-pub struct Network {
+pub(crate) struct Network {
     links: Arc<Mutex<Vec<Vec<Link>>>>,
     runtime: Option<Runtime>,
 }
@@ -43,7 +42,7 @@ impl Network {
     ///
     /// # Panics
     /// If network devices are not available; the message names the missing requirement.
-    pub fn between(hosts: &[Host]) -> Self {
+    pub(crate) fn between(hosts: &[Host]) -> Self {
         let links = Arc::new(Mutex::new(vec![vec![Link::default(); hosts.len()]; hosts.len()]));
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.unwrap();
@@ -64,18 +63,18 @@ impl Network {
     }
 
     /// Sets the condition of the link from one host to another.
-    pub fn set(&self, from: usize, to: usize, link: Link) {
+    pub(crate) fn set(&self, from: usize, to: usize, link: Link) {
         self.links.lock().unwrap()[from][to] = link;
     }
 
     /// Sets the condition of both links between two hosts.
-    pub fn set_both(&self, one: usize, other: usize, link: Link) {
+    pub(crate) fn set_both(&self, one: usize, other: usize, link: Link) {
         self.set(one, other, link);
         self.set(other, one, link);
     }
 
     /// Sets the condition of all links.
-    pub fn set_all(&self, link: Link) {
+    pub(crate) fn set_all(&self, link: Link) {
         self.links.lock().unwrap().iter_mut().for_each(|links| links.fill(link));
     }
 }
@@ -89,7 +88,7 @@ impl Drop for Network {
 }
 
 /// The address of a host.
-pub fn address(host: usize) -> Ipv4Addr {
+pub(crate) fn address(host: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 73, 0, u8::try_from(host + 1).unwrap())
 }
 

@@ -3,14 +3,13 @@
 use std::time::{Duration, Instant};
 
 use synod_testkit::sim::SeededRandom;
-use synod_tests::running::{Link, Network};
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
 use crate::holders::Holders;
 use crate::host_cluster::{CLIENTS, NODES, Options, run_on_hosts};
-use crate::load::Load;
-use crate::pause::duration;
+use crate::links::{Link, Network};
+use crate::load::{Load, duration};
 use crate::view::PARTITIONS;
 use crate::watchers::Watchers;
 

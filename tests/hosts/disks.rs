@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
-use synod_tests::running::{Link, protocol};
+use synod_tests::running::protocol;
 use synod_types::PartitionId;
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
 use crate::host_cluster::{HostCluster, NODES, Options, run_on_hosts};
+use crate::links::Link;
 use crate::load::{Load, MAP};
 use crate::view::{GROUP, PARTITIONS, Seen, TIMEOUT};
 use crate::watchers::Watchers;

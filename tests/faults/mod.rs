@@ -1,10 +1,10 @@
 //! One test for each class of faults known from similar systems, F1 to F17 and F20. The tests here use scripted runs of
-//! the simulator; those that need real processes are in `tests/processes`:
+//! the simulator; those that need real processes are in `tests/processes` and `tests/hosts`:
 //!
 //! | class | fault | where |
 //! |---|---|---|
 //! | F1 | acknowledged before durable | here |
-//! | F2 | a disk error or a full disk | `processes/disks.rs` |
+//! | F2 | a disk error or a full disk | `hosts/disks.rs` |
 //! | F3 | corrupt data on a minority | here |
 //! | F4 | state and applied index do not match | here |
 //! | F5 | a crash while a snapshot is taken | here |
@@ -16,9 +16,9 @@
 //! | F11 | a TTL restarts with every new leader | `processes/expiry.rs` |
 //! | F12 | two holders of a lock | here |
 //! | F13 | configuration changes out of order with data | here |
-//! | F14 | files from a newer version | `processes/versions.rs` |
-//! | F15 | a slow node that has not failed | `processes/disks.rs` |
-//! | F16 | one-way links, partial partitions, flapping links | here and `processes/network.rs` |
+//! | F14 | files from a newer version | `hosts/versions.rs` |
+//! | F15 | a slow node that has not failed | `hosts/disks.rs` |
+//! | F16 | one-way links, partial partitions, flapping links | here and `hosts/network.rs` |
 //! | F17 | overload | `processes/overload.rs` |
 //! | F20 | a faulty checker | here |
 //!

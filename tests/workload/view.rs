@@ -8,40 +8,40 @@ use synod_client::resolver::FixedResolver;
 use synod_client::{Client, Group};
 use tokio::time::sleep;
 
-pub(crate) const PARTITIONS: usize = 3;
-pub(crate) const GROUP: &str = "sample";
+pub const PARTITIONS: usize = 3;
+pub const GROUP: &str = "sample";
 
 /// Maximum time for any condition. Many tests share a host.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Polling interval.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The addresses of a group with three partitions and three replicas each.
 #[derive(Clone, Debug)]
-pub(crate) struct View {
+pub struct View {
     /// The host:port of the controller; `None` if clients get the addresses of the nodes directly.
-    pub(crate) controller: Option<String>,
-    pub(crate) nodes: Vec<NodeAddress>,
+    pub controller: Option<String>,
+    pub nodes: Vec<NodeAddress>,
 }
 
 /// The name of a node, and its host:port for clients and for administrators.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeAddress {
-    pub(crate) name: String,
-    pub(crate) client: String,
-    pub(crate) admin: String,
+pub struct NodeAddress {
+    pub name: String,
+    pub client: String,
+    pub admin: String,
 }
 
 /// The status of a replica as reported by a node.
-pub(crate) struct Seen {
-    pub(crate) node: String,
-    pub(crate) replica: Replica,
+pub struct Seen {
+    pub node: String,
+    pub replica: Replica,
 }
 
 impl View {
     /// A client of the group. Its timeout is that of the test, so that few outcomes remain unknown.
-    pub(crate) async fn client(&self) -> (Client, Group) {
+    pub async fn client(&self) -> (Client, Group) {
         let builder = Client::builder().request_timeout(TIMEOUT);
         let builder = match &self.controller {
             Some(controller) => builder.controller(format!("http://{controller}")),
@@ -56,22 +56,22 @@ impl View {
     }
 
     /// The names of the nodes.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = String> {
+    pub fn nodes(&self) -> impl Iterator<Item = String> {
         self.nodes.iter().map(|node| node.name.clone())
     }
 
     /// The admin service of each node.
-    pub(crate) fn admins(&self) -> Vec<(String, Admin)> {
+    pub fn admins(&self) -> Vec<(String, Admin)> {
         self.nodes.iter().map(|node| (node.name.clone(), Admin::new(&node.admin).unwrap())).collect()
     }
 
     /// The current status of all replicas on nodes that respond.
-    pub(crate) async fn replica_statuses(&self) -> Vec<Seen> {
+    pub async fn replica_statuses(&self) -> Vec<Seen> {
         replica_statuses(&self.admins()).await
     }
 
     /// Waits until the status of the replicas satisfies a condition.
-    pub(crate) async fn wait_for<T>(&self, what: &str, mut find: impl FnMut(&[Seen]) -> Option<T>) -> T {
+    pub async fn wait_for<T>(&self, what: &str, mut find: impl FnMut(&[Seen]) -> Option<T>) -> T {
         let started = Instant::now();
         loop {
             let seen = self.replica_statuses().await;
@@ -85,7 +85,7 @@ impl View {
     }
 
     /// The node that leads a partition.
-    pub(crate) async fn leader(&self, partition: u32) -> String {
+    pub async fn leader(&self, partition: u32) -> String {
         self.wait_for(&format!("a leader of partition {partition}"), |seen| {
             let leads =
                 |seen: &&Seen| seen.replica.partition == partition && seen.replica.role() == Role::Leader;
@@ -95,7 +95,7 @@ impl View {
     }
 
     /// Waits until every replica is running, is a member, and has a leader.
-    pub(crate) async fn wait_until_healthy(&self) {
+    pub async fn wait_until_healthy(&self) {
         self.wait_for("every replica runs", |seen| {
             let running = seen.iter().filter(|seen| {
                 let Replica { leader, members, configuration, .. } = &seen.replica;
@@ -113,7 +113,7 @@ impl View {
 }
 
 /// The status of all replicas on nodes that respond.
-pub(crate) async fn replica_statuses(admins: &[(String, Admin)]) -> Vec<Seen> {
+pub async fn replica_statuses(admins: &[(String, Admin)]) -> Vec<Seen> {
     let ask = admins.iter().map(async |(node, admin)| {
         let status = tokio::time::timeout(Duration::from_secs(1), admin.status()).await;
         let replicas = status.ok().and_then(Result::ok).map(|status| status.replicas).unwrap_or_default();

@@ -10,9 +10,9 @@ use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::history_checker::Acknowledged;
-use crate::load::{Last, MAP, counters};
-use crate::view::{TIMEOUT, View};
+use synod_tests::workload::history_checker::Acknowledged;
+use synod_tests::workload::load::{Last, MAP, counters};
+use synod_tests::workload::view::{TIMEOUT, View};
 
 /// Number of independent watchers of the map.
 const MAP_WATCHERS: usize = 3;
@@ -21,7 +21,7 @@ const MAP_WATCHERS: usize = 3;
 type Change = (u64, String, u64, u64);
 
 /// The running watchers.
-pub(crate) struct Watchers {
+pub struct Watchers {
     client: Client,
     goal: tokio::sync::watch::Sender<Option<Last>>,
     counters: Vec<(PrimitiveId, JoinHandle<i64>)>,
@@ -30,7 +30,7 @@ pub(crate) struct Watchers {
 
 impl Watchers {
     /// Starts the watches. They receive everything that is written afterwards.
-    pub(crate) async fn start(view: &View) -> Self {
+    pub async fn start(view: &View) -> Self {
         let (client, group) = view.client().await;
         let goal = tokio::sync::watch::Sender::new(None);
         let mut watched = Vec::new();
@@ -48,7 +48,7 @@ impl Watchers {
     }
 
     /// Waits until the watchers have received the final state, and checks all events.
-    pub(crate) async fn check(self, last: &Last, acknowledged: &Acknowledged) {
+    pub async fn check(self, last: &Last, acknowledged: &Acknowledged) {
         self.goal.send_replace(Some(last.clone()));
         for (counter, watcher) in self.counters {
             let seen = end(watcher).await;

@@ -11,8 +11,8 @@ use synod_testkit::oracle::lock::{self, Holding};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::record::Record;
-use crate::view::View;
+use super::record::Record;
+use super::view::View;
 
 const LOCKS: usize = 3;
 const HOLDERS_EACH: usize = 3;
@@ -30,7 +30,7 @@ struct LockHistory {
 }
 
 /// The running lock holders.
-pub(crate) struct Holders {
+pub struct Holders {
     stop: Arc<AtomicBool>,
     histories: Vec<Arc<LockHistory>>,
     holders: Vec<JoinHandle<()>>,
@@ -38,7 +38,7 @@ pub(crate) struct Holders {
 }
 
 impl Holders {
-    pub(crate) async fn start(view: &View, record: &Arc<Record>) -> Self {
+    pub async fn start(view: &View, record: &Arc<Record>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let histories: Vec<Arc<LockHistory>> = (0..LOCKS).map(|_| Arc::default()).collect();
         let (mut holders, mut clients) = (Vec::new(), Vec::new());
@@ -58,7 +58,7 @@ impl Holders {
     }
 
     /// Stops all holders and checks the recorded histories. Returns the number of grants.
-    pub(crate) async fn check(self) -> usize {
+    pub async fn check(self) -> usize {
         self.stop.store(true, Ordering::SeqCst);
         join_all(self.holders).await.into_iter().for_each(Result::unwrap);
         join_all(self.clients.iter().map(Client::close)).await;
