@@ -2,12 +2,23 @@
 //! still applies.
 
 use std::fs;
-use std::process::Command;
 
 use super::root;
 
 /// A smaller number would not cover the known classes of bugs.
 const MUTANTS_MIN: usize = 30;
+
+/// Whether a hunk has the lengths that its header states, and the source has its original lines.
+fn applies(hunk: &str, source: &str) -> bool {
+    let without = |sign: char| hunk.lines().skip(1).filter(move |line| !line.starts_with(sign));
+    let lengths = hunk
+        .split(' ')
+        .take(2)
+        .map(|range| range.split_once(',').map_or(1, |(_, length)| length.parse().unwrap()));
+    let original: Vec<_> = without('+').map(|line| line.get(1..).unwrap_or_default()).collect();
+    lengths.eq([original.len(), without('-').count()])
+        && source.contains(&format!("\n{}\n", original.join("\n")))
+}
 
 #[test]
 fn every_mutant_has_a_reason_and_applies() {
@@ -24,18 +35,13 @@ fn every_mutant_has_a_reason_and_applies() {
         if !why.ends_with('.') || !by.starts_with("Caught by: ") {
             problems.push(format!("{}: start with the reason, then \"Caught by: …\"", patch.display()));
         }
-        let checked = Command::new("git")
-            .args(["apply", "--check", "-p0"])
-            .arg(&patch)
-            .current_dir(root())
-            .output()
-            .expect("this test needs git");
-        if !checked.status.success() {
-            problems.push(format!(
-                "{}: {}",
-                patch.display(),
-                String::from_utf8_lossy(&checked.stderr).trim()
-            ));
+        assert!(text.contains("\n--- ") && text.contains("\n@@ -"), "{} changes nothing", patch.display());
+        for changes in text.split("\n--- ").skip(1) {
+            let file = changes.split_whitespace().next().unwrap();
+            let source = format!("\n{}", fs::read_to_string(root().join(file)).unwrap_or_default());
+            if !changes.split("\n@@ -").skip(1).all(|hunk| applies(hunk, &source)) {
+                problems.push(format!("{}: does not apply to {file}", patch.display()));
+            }
         }
     }
     assert!(problems.is_empty(), "update these patches:\n{}", problems.join("\n"));

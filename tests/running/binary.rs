@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 /// The `synod` binary, built from the current sources with the profile of the calling test.
 ///
-/// `cargo test --workspace` builds it before any test runs. With a narrower command, this function builds it.
+/// `cargo test --workspace` builds it before any test runs. With a narrower command, this function builds it if it is stale.
 /// `SYNOD_BINARY` names another one, such as an optimized one for a measurement.
 ///
 /// # Panics
@@ -18,11 +18,9 @@ pub fn binary() -> &'static Path {
         if let Some(path) = std::env::var_os("SYNOD_BINARY") {
             return path.into();
         }
-        let profile = profile();
         // The test `usage` needs the binary. This command selects the same features of all dependencies as
         // `cargo test --workspace`, so nothing is compiled twice.
-        build(&profile, &["test", "--workspace", "--test", "usage", "--no-run"]);
-        profile.join("synod")
+        built("synod", "synod", "synod/src/main.rs", &["test", "--workspace", "--test", "usage", "--no-run"])
     })
 }
 
@@ -31,13 +29,21 @@ pub fn binary() -> &'static Path {
 /// # Panics
 /// If the build fails.
 pub fn example(name: &str) -> PathBuf {
-    built(&format!("examples/{name}"), &["build", "--workspace", "--example", name])
+    let (binary, source) = (format!("examples/{name}"), format!("client/examples/{name}.rs"));
+    built(&binary, "synod_client", &source, &["build", "--workspace", "--example", name])
 }
 
-fn built(name: &str, command: &[&str]) -> PathBuf {
-    let profile = profile();
+/// A binary that consists of a library and one source file. The tests depend on the library, so Cargo has compiled it after the
+/// last change of any of its inputs. The binary is current if it was linked later.
+fn built(name: &str, library: &str, source: &str, command: &[&str]) -> PathBuf {
+    let (profile, prefix) = (profile(), format!("lib{library}-"));
     let binary = profile.join(name);
-    if !is_fresh(&binary) {
+    let files = std::fs::read_dir(profile.join("deps")).into_iter().flatten().flatten();
+    let is_library = |name: &str| name.starts_with(&prefix) && name.ends_with(".rlib");
+    let libraries = files.filter(|file| file.file_name().to_str().is_some_and(is_library));
+    let compiled = libraries.filter_map(|file| modified(&file.path())).max();
+    let edited = modified(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src").join(source));
+    if compiled.is_none() || modified(&binary) < compiled.max(edited) {
         build(&profile, command);
     }
     assert!(binary.exists(), "\"{}\" is missing: run cargo {}", binary.display(), command.join(" "));
@@ -70,17 +76,6 @@ fn build(profile: &Path, arguments: &[&str]) {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?} cannot be run: {error}"));
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?} failed: {}\n{errors}", output.status);
-}
-
-/// Whether the binary is newer than all its sources, which cargo lists in the `.d` file next to it.
-fn is_fresh(binary: &Path) -> bool {
-    let Some(built) = modified(binary) else { return false };
-    let Ok(sources) = std::fs::read_to_string(binary.with_extension("d")) else { return false };
-    let Some((_, sources)) = sources.split_once(": ") else { return false };
-    // Spaces in a path are escaped.
-    let sources = sources.trim().replace("\\ ", "\0");
-    let mut sources = sources.split(' ').map(|source| PathBuf::from(source.replace('\0', " ")));
-    sources.all(|source| modified(&source).is_some_and(|modified| modified <= built))
 }
 
 fn modified(path: &Path) -> Option<SystemTime> {
