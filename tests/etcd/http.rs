@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use rustix::process::{Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tonic::transport::Endpoint;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::server::{Synod, TIMEOUT};
 
@@ -31,14 +33,11 @@ async fn json_gateway_ignores_unknown_fields_and_always_returns_json() {
 }
 
 #[tokio::test]
-async fn port_has_the_grpc_health_service() {
+async fn grpc_health_service_reports_serving() {
     let synod = Synod::start(1).await;
-    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", synod.ports()[0])).unwrap();
-    let mut client = tonic::client::Grpc::new(endpoint.connect().await.unwrap());
-    client.ready().await.unwrap();
-    let path = "/grpc.health.v1.Health/Check".parse().unwrap();
-    let codec = tonic_prost::ProstCodec::<(), ()>::default();
-    client.unary(tonic::Request::new(()), path, codec).await.unwrap();
+    let mut health = HealthClient::new(synod.clients().await.channel);
+    let response = health.check(HealthCheckRequest::default()).await.unwrap().into_inner();
+    assert_eq!(response.status(), ServingStatus::Serving);
 }
 
 /// The status and the body of the response.

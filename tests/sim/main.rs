@@ -24,7 +24,7 @@ use synod_testkit::sim::{Fault, run_with};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Number of seeds in a normal test run. CI runs 2,000.
+/// Number of seeds in a normal test run with Raft.
 const SEEDS: u64 = 500;
 
 /// Number of seeds in a normal test run with a primary and backups.
