@@ -345,23 +345,21 @@ async fn stream_ends_when_its_grant_expires_and_continues_with_a_new_one() {
     let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
     let node = start(dir.path(), &ca).await;
     let channel = channel(&ca, node.client_address(), false).await;
-    let almost_expired = || {
-        let expires_s = now_s() + 2 - CLOCK_SKEW.as_secs();
+    let almost_expired = |later_s: u64| {
+        let expires_s = now_s() + 5 + later_s - CLOCK_SKEW.as_secs();
         sign(&ca, &Grant { expires_s, ..grant(Some(AccessLevel::Read)) })
     };
-    let (_frames, end) = open(&channel, &almost_expired()).await;
-    let error = end.await;
-    assert_eq!(ErrorCode::from_number(error.code), ErrorCode::Unauthenticated, "{error:?}");
-    assert!(error.message.contains("has expired"), "{error:?}");
-
-    let (frames, end) = open(&channel, &almost_expired()).await;
+    let (frames, renewed_end) = open(&channel, &almost_expired(0)).await;
     let renewed = sign(&ca, &grant(Some(AccessLevel::Read))).into();
     frames.send(ClientFrame { grant: renewed, ..ClientFrame::default() }).await.unwrap();
-    tokio::select! {
-        error = end => panic!("the renewed stream ended: {error:?}"),
-        // The first grant has expired by then.
-        () = sleep(Duration::from_secs(3)) => {}
-    }
+    let (_frames, later_end) = open(&channel, &almost_expired(1)).await;
+    let error = tokio::select! {
+        biased;
+        error = renewed_end => panic!("the renewed stream ended: {error:?}"),
+        error = later_end => error,
+    };
+    assert_eq!(ErrorCode::from_number(error.code), ErrorCode::Unauthenticated, "{error:?}");
+    assert!(error.message.contains("has expired"), "{error:?}");
 
     let (frames, end) = open(&channel, &sign(&ca, &grant(Some(AccessLevel::Read)))).await;
     let bob = Grant { user: "bob".into(), ..grant(Some(AccessLevel::Read)) };

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use serde_json::Value;
 use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
 use synod_client::{Client, PartitionId, Trust};
-use synod_tests::running::{binary, eventually};
+use synod_tests::running::{binary, command, eventually};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -57,12 +57,12 @@ impl Machines {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(binary());
-        command.env_clear().env("SYNOD_TIMEOUT", "60s").args(words(line)).current_dir(self.dir.path());
+        let mut command = command(binary());
+        command.args(words(line)).current_dir(self.dir.path());
         if !line.contains("--addresses") {
             command.env("SYNOD_CONFIG", "group.yaml");
         }
-        command.stdin(Stdio::null()).kill_on_drop(true);
+        command.stdin(Stdio::null());
         command
     }
 

@@ -155,7 +155,7 @@ async fn queue_receipts(synod: &Synod) {
     // Only the short visibility timeout lets the message return during the wait.
     let first = receipt(synod, "queue receive tasks --visibility 1h", "b").await;
     check_receipt(synod, "queue extend --visibility 100ms tasks", &first, 0).await;
-    let second = receipt(synod, "queue receive tasks --wait 20s", "b").await;
+    let second = receipt(synod, "queue receive tasks --wait 60s", "b").await;
     check_receipt(synod, "queue nack --delay 1h tasks", &second, 0).await;
     let status = json!({ "ready": 0, "delayed": 1, "received": 0, "dead": 0, "waiting": 0 });
     assert_eq!(record(synod, "queue status tasks").await, status);

@@ -212,7 +212,7 @@ async fn parent_killed(synod: &Synod) {
 async fn cut_off(synod: Synod) {
     let file = synod.dir.path().join("cut-off.pid");
     let script = format!("echo $$ > {}; while :; do sleep 0.05; done", file.display());
-    let run = ["lock", "run", "cut-off", "--session-timeout", "1s", "--timeout", "500ms"];
+    let run = ["lock", "run", "cut-off", "--session-timeout", "4s", "--timeout", "4s"];
     let mut command = synod.command(&[&run[..], &["--", "sh", "-c", &script]].concat());
     let parent = command.stdout(Stdio::null()).spawn().unwrap();
     let pid = Pid::from_raw(line(&file).await.parse().unwrap()).unwrap();

@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use synod_tests::running::{Dev, binary};
+use synod_tests::running::{Dev, binary, command};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
@@ -53,25 +53,20 @@ impl Synod {
         self.dev.kill_node("sample", node).await;
     }
 
-    /// Returns a command with these arguments. SYNOD_CONTROLLER is the only SYNOD variable in its environment.
+    /// Returns a command with these arguments.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        self.command_of(Command::new(binary()), arguments)
+        self.command_of(command(binary()), arguments)
     }
 
     /// Returns a command that runs under `nohup`.
     pub fn command_without_hangup(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new("nohup");
+        let mut command = command("nohup");
         command.arg(binary());
         self.command_of(command, arguments)
     }
 
     fn command_of(&self, mut command: Command, arguments: &[&str]) -> Command {
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("SYNOD_") {
-                command.env_remove(name);
-            }
-        }
-        command.env("SYNOD_CONTROLLER", &self.controller).args(arguments).kill_on_drop(true);
+        command.env("SYNOD_CONTROLLER", &self.controller).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
@@ -128,7 +123,7 @@ impl Synod {
 
     /// Returns a command that runs a script in the temporary directory, with `synod` in its path.
     pub fn shell(&self, script: &str) -> Command {
-        let mut shell = self.command_of(Command::new("sh"), &["-c", script]);
+        let mut shell = self.command_of(command("sh"), &["-c", script]);
         let path = format!("{}:{}", binary().parent().unwrap().display(), std::env::var("PATH").unwrap());
         shell.env("PATH", path).current_dir(self.dir.path());
         shell

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use synod_tests::running::{Dev, binary, example};
+use synod_tests::running::{self, Dev, binary, example};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
@@ -96,12 +96,9 @@ impl Terminal {
 
 /// A shell with `synod` in its path, and without the settings of the developer.
 fn shell(dir: &Path, command: &str) -> Command {
-    let mut shell = Command::new("sh");
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("SYNOD_")) {
-        shell.env_remove(name);
-    }
+    let mut shell = running::command("sh");
     let path = format!("{}:{}", binary().parent().unwrap().display(), std::env::var("PATH").unwrap());
-    shell.args(["-c", command]).env("PATH", path).current_dir(dir).stdin(Stdio::null()).kill_on_drop(true);
+    shell.args(["-c", command]).env("PATH", path).current_dir(dir).stdin(Stdio::null());
     shell
 }
 

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
@@ -13,7 +13,7 @@ use crate::agreement::Agreement;
 use crate::history_checker::check_history;
 use crate::host_cluster::{HostCluster, NODES, Options, run_on_hosts};
 use crate::links::Link;
-use crate::load::{Load, MAP};
+use crate::load::{Load, WRITERS};
 use crate::view::{GROUP, PARTITIONS, Seen, TIMEOUT};
 use crate::watchers::Watchers;
 
@@ -98,11 +98,14 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
         arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "4194304"],
     };
     run_on_hosts(options, async |cluster| {
-        let run = Run::start(cluster, 16 << 10).await;
+        let run = Run::start(cluster, 1).await;
         let node = cluster.leader(0).await;
         let filler = fill(cluster, node);
         // The preallocated log segments are used up first.
-        wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full").await;
+        tokio::select! {
+            () = wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full") => {}
+            () = grow_logs(cluster) => {}
+        }
         run.load.record.progress(PROGRESS).await;
         std::fs::remove_file(filler).unwrap();
         cluster.view.wait_until_healthy().await;
@@ -307,6 +310,17 @@ fn fill(cluster: &HostCluster, node: usize) -> PathBuf {
     path
 }
 
+/// Overwrites a large value on each partition until it is canceled.
+async fn grow_logs(cluster: &HostCluster) {
+    let (_client, group) = cluster.view.client().await;
+    let map = group.map("ballast");
+    for partition in (0..PARTITIONS as u32).cycle() {
+        let key =
+            (0..).map(|number| format!("{number}")).find(|key| map.partition_of(key).get() == partition);
+        map.put(key.unwrap(), vec![1; 512 << 10]).await.unwrap();
+    }
+}
+
 /// Waits until a node leads no partition, while writes continue.
 async fn wait_until_not_leader(cluster: &HostCluster, node: usize) {
     let started = Instant::now();
@@ -319,29 +333,15 @@ async fn wait_until_not_leader(cluster: &HostCluster, node: usize) {
 
 #[test]
 fn f15_node_with_slow_disk_gives_up_leadership_and_does_not_slow_writes() {
-    const SYNC: Duration = Duration::from_millis(1_500);
-    const WRITES: usize = 15;
     run_on_hosts(Options::default(), async |cluster| {
         let run = Run::start(cluster, 1).await;
         let slow = cluster.leader(0).await;
-        cluster.hosts[slow].inject_disk_fault("sync-ms", &SYNC.as_millis().to_string());
+        cluster.hosts[slow].inject_disk_fault("sync-ms", "1500");
         wait_until_not_leader(cluster, slow).await;
-        let (client, group) = cluster.view.client().await;
-        let map = group.map(MAP);
-        for partition in 0..PARTITIONS as u32 {
-            let mut keys = (0..).map(|number| format!("probe-{number}"));
-            let key = keys.find(|key| map.partition_of(key).get() == partition).unwrap();
-            let mut times = Vec::new();
-            for number in 0..WRITES {
-                let started = Instant::now();
-                run.load.record.put(u64::MAX, &map, &key, format!("{number}").into()).await.unwrap();
-                times.push(started.elapsed());
-            }
-            times.sort_unstable();
-            println!("partition {partition}, led by node {}: {times:?}", cluster.leader(partition).await);
-            assert!(times[WRITES / 2] < SYNC / 2, "writes wait for the slow disk: {times:?}");
-        }
-        client.close().await;
+        run.load.record.progress(PROGRESS).await;
+        // A write that waits for this disk is now never acknowledged.
+        cluster.hosts[slow].inject_disk_fault("sync-hang", "");
+        run.load.record.progress(WRITERS + PROGRESS).await;
         cluster.hosts[slow].clear_disk_faults();
         cluster.view.wait_until_healthy().await;
         run.check(cluster).await;

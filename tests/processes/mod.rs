@@ -2,6 +2,8 @@
 //!
 //! `SYNOD_TEST_PROTOCOL=log` or `paxos` runs the tests with that protocol instead of Raft. All groups here have three
 //! replicas, so Paxos uses majorities. `tests/dev/quorums.rs` and the simulator test other accept quorums.
+//!
+//! `SYNOD_CONNECTION_THREADS=2` gives the nodes threads for connections, which they have by default with more than two cores.
 
 mod backlog;
 mod cluster;

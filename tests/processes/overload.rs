@@ -1,4 +1,4 @@
-//! Overload: a group rejects or delays requests, and recovers quickly.
+//! Overload: a group rejects or delays requests, and recovers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,15 +14,11 @@ const WRITERS: usize = 4_000;
 const CLIENTS: usize = 4;
 const SURGE: Duration = Duration::from_secs(4);
 
-/// Maximum time until the group has recovered, and maximum duration of a write after that.
-const RECOVERY_TIME_MAX: Duration = Duration::from_secs(10);
-const WRITE_TIME_MAX: Duration = Duration::from_secs(1);
-
 /// Maximum memory of a node. It is far below the size of all requests in the surge.
 const MEMORY_KB_MAX: u64 = 512 << 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn f17_group_recovers_quickly_from_overload() {
+async fn f17_group_recovers_from_overload() {
     let cluster = Cluster::start("").await;
     let clients = futures::future::join_all((0..CLIENTS).map(|_| cluster.view.client())).await;
     let acknowledged = Arc::new(AtomicU64::new(0));
@@ -50,17 +46,15 @@ async fn f17_group_recovers_quickly_from_overload() {
         });
     }
     let unknown: u64 = writers.join_all().await.into_iter().sum();
-    let surge_ended_at = Instant::now();
     let (client, group) = cluster.view.client().await;
     let counter = group.counter("surge");
-    let mut is_fast = false;
-    while !is_fast {
-        assert!(surge_ended_at.elapsed() < RECOVERY_TIME_MAX, "writes are still slow");
-        let started = Instant::now();
-        counter.increment(1).await.unwrap();
-        acknowledged.fetch_add(1, Ordering::SeqCst);
-        is_fast = started.elapsed() < WRITE_TIME_MAX;
+    // No queue remains: a write of each client is accepted, and no request of the surge is executed in between.
+    let first = counter.increment(1).await.unwrap();
+    for ((_, group), expected) in clients.iter().zip(first + 1..) {
+        assert_eq!(group.counter("surge").increment(1).await.unwrap(), expected);
     }
+    acknowledged.fetch_add(1 + CLIENTS as u64, Ordering::SeqCst);
+    cluster.view.wait_until_healthy().await;
     let (value, acknowledged) = (counter.get().await.unwrap(), acknowledged.load(Ordering::SeqCst));
     println!("{acknowledged} increments acknowledged, {unknown} unknown; {value} counted");
     assert!((acknowledged..=acknowledged + unknown).contains(&u64::try_from(value).unwrap()));

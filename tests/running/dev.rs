@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{binary, ports};
+use super::{binary, command, ports};
 
 /// Maximum time for any condition. Many tests share a host.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -86,35 +86,31 @@ impl Dev {
 
     /// Starts `synod dev` with this data directory and exactly these arguments.
     pub fn start_with_arguments(dir: &Path, arguments: &[&str]) -> Self {
-        Self::spawn(Command::new(binary()), dir, arguments)
+        Self::spawn(command(binary()), dir, arguments)
     }
 
     /// As [`Dev::start_with_arguments`], with another build of `synod`.
     pub fn start_program(program: &Path, dir: &Path, arguments: &[&str]) -> Self {
-        Self::spawn(Command::new(program), dir, arguments)
+        Self::spawn(command(program), dir, arguments)
     }
 
     /// As [`Dev::start_with_arguments`], under `nohup`.
     pub fn start_without_hangup(dir: &Path, arguments: &[&str]) -> Self {
-        let mut command = Command::new("nohup");
+        let mut command = command("nohup");
         command.arg(binary());
         Self::spawn(command, dir, arguments)
     }
 
     /// As [`Dev::start_with_arguments`], with a variable for all processes, as `NAME=VALUE`.
     pub fn start_with_variable(variable: &str, dir: &Path, arguments: &[&str]) -> Self {
-        let mut command = Command::new("env");
+        let mut command = command("env");
         command.arg(variable).arg(binary());
         Self::spawn(command, dir, arguments)
     }
 
     fn spawn(mut command: Command, dir: &Path, arguments: &[&str]) -> Self {
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("SYNOD_"))
-        {
-            command.env_remove(name);
-        }
         command.arg("dev").arg("--data-dir").arg(dir).args(arguments);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let (out, err) = (collect(child.stdout.take().unwrap()), collect(child.stderr.take().unwrap()));
         Self { dir: dir.to_owned(), child, out, err }
@@ -236,7 +232,7 @@ impl Dev {
 
     /// Makes a node the leader of partition 0 of the only group, as soon as the node has caught up.
     pub async fn make_leader(&self, node: &str) {
-        let mut command = Command::new(binary());
+        let mut command = command(binary());
         command.args(["member", "transfer-leadership", "--partition", "0", "--to", node]);
         command.env("SYNOD_CONTROLLER", self.controller_address());
         let begin = Instant::now();

@@ -4,6 +4,7 @@
 //   write-error  writes fail with EIO
 //   sync-error   syncs fail with EIO
 //   sync-ms      syncs are delayed by the number of milliseconds in the file
+//   sync-hang    syncs wait until the file is removed
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -47,6 +48,9 @@ static void delay_sync(void) {
 static int synced(int file, const char *name) {
     int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
     delay_sync();
+    while (is_active("sync-hang")) {
+        usleep(10000);
+    }
     if (is_active("sync-error")) {
         errno = EIO;
         return -1;
