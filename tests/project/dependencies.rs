@@ -12,7 +12,7 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 27] = [
+const ALLOWED: [(&str, &[&str]); 28] = [
     ("types", &[]),
     ("signals", &[]),
     ("api", &["types"]),
@@ -72,6 +72,7 @@ const ALLOWED: [(&str, &[&str]); 27] = [
             "commands", "machines", "signals",
         ],
     ),
+    ("harness", &["types", "proto", "node"]),
     ("cli", &[]),
     ("xtask", &["types", "api", "proto", "node", "gateways", "operator"]),
     (
@@ -90,12 +91,13 @@ const ALLOWED: [(&str, &[&str]); 27] = [
             "client",
             "controller",
             "testkit",
+            "harness",
         ],
     ),
 ];
 
 /// Additional dependencies allowed for tests.
-const ALLOWED_IN_TESTS: [&str; 4] = ["testkit", "node", "grants", "transactions"];
+const ALLOWED_IN_TESTS: [&str; 5] = ["harness", "testkit", "node", "grants", "transactions"];
 
 fn packages() -> Vec<Package> {
     let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();
