@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use synod_node::ClientAccess;
 
-use super::{Outcome, ca, call, connect, start_node_with};
+use super::{Outcome, call, start_node};
 
 /// The open RPCs for clients of 2019: the first service on a port of the operator, the others on ports of nodes.
 const OPEN_2019: &[(&str, &str)] = &[
@@ -121,10 +121,9 @@ fn every_protocol_and_every_rpc_of_atomix_has_a_rule() {
 
 #[tokio::test]
 async fn client_port_does_not_serve_atomix() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
     // With restricted access, the port also denies calls of RPCs that it does not have.
-    let node = start_node_with(dir.path(), &ca, ClientAccess::Open).await;
-    let channel = connect(&ca, node.client_address(), None).await;
+    let group = start_node(ClientAccess::Open).await;
+    let channel = group.ca().connect(group.ports[&0].client, None).await.ok();
     for path in paths(OPEN_2019).into_iter().chain(paths(OPEN_V4)) {
         assert_eq!(call(channel.as_ref(), &path, None).await, Outcome::Missing, "{path}");
     }

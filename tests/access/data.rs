@@ -1,27 +1,24 @@
 //! Access to the data of a group: every RPC of the client port, with every kind of grant.
 
-use std::net::SocketAddr;
-use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
-use synod_node::Node;
+use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair};
+use synod_node::ClientAccess;
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
+use synod_proto::admin::v1::ExportBackupRequest;
 use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{
-    BootstrapRequest, ExportBackupRequest, PrepareRequest, RaiseFeatureLevelRequest,
-};
 use synod_proto::map::v1::PutRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello};
-use synod_proto::types::v1::{Error, Member};
-use synod_types::{AccessLevel, ErrorCode, FeatureLevel, slot_count};
+use synod_proto::types::v1::Error;
+use synod_types::{AccessLevel, ErrorCode};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -29,10 +26,7 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::rules::{Rule, rules};
-use super::{Ca, Outcome, ca, certificate, connect, outcome, start_node};
-
-const GROUP: &str = "default/sample";
-const TIMEOUT: Duration = Duration::from_secs(20);
+use super::{Outcome, outcome, start_node};
 
 /// The beginning of all requests for primitives.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -42,40 +36,11 @@ struct AnyRequest {
 }
 
 /// A node whose only partition has a leader.
-async fn start(dir: &Path, ca: &Ca) -> Node {
-    let node = start_node(dir, ca).await;
-    let mut admin = AdminClient::new(channel(ca, node.admin_address(), true).await);
-    let prepare = PrepareRequest { group: GROUP.into(), partition: 0 };
-    let member = Member {
-        id: admin.prepare(prepare).await.unwrap().into_inner().member_id,
-        node: "node-0".into(),
-        peer_address: node.peer_address().to_string(),
-        client_address: node.client_address().to_string(),
-        role: 0,
-    };
-    let request = BootstrapRequest {
-        group: GROUP.into(),
-        members: vec![member],
-        partitions: 1,
-        slots: slot_count(1).unwrap(),
-        bootstrapped_ms: 1,
-        ..BootstrapRequest::default()
-    };
-    admin.bootstrap(request).await.unwrap();
-    let raise =
-        RaiseFeatureLevelRequest { group: GROUP.into(), partition: 0, level: FeatureLevel::LATEST.get() };
-    let raised = async {
-        // Fails until the node leads.
-        while admin.raise_feature_level(raise.clone()).await.is_err() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(TIMEOUT, raised).await.expect("the feature level is raised");
-    node
-}
-
-async fn channel(ca: &Ca, address: SocketAddr, is_administrator: bool) -> Channel {
-    connect(ca, address, is_administrator.then_some("synod://default/sample")).await.unwrap()
+async fn start() -> (Group, Certificates) {
+    let group = start_node(ClientAccess::Restricted).await.bootstrapped(1).await;
+    group.raise_feature_level().await;
+    let ca = group.ca().clone();
+    (group, ca)
 }
 
 fn now_s() -> u64 {
@@ -95,13 +60,13 @@ fn grant(level: Option<AccessLevel>) -> Grant {
 }
 
 /// Signs a grant with the certificate of the operator for its group.
-fn sign(ca: &Ca, grant: &Grant) -> Vec<u8> {
+fn sign(ca: &Certificates, grant: &Grant) -> Vec<u8> {
     sign_as(ca, &signer_uri(&grant.group), grant)
 }
 
 /// Signs a grant with a certificate that has this URI.
-fn sign_as(ca: &Ca, uri: &str, grant: &Grant) -> Vec<u8> {
-    let (certificate, key) = certificate(ca, uri);
+fn sign_as(ca: &Certificates, uri: &str, grant: &Grant) -> Vec<u8> {
+    let Pair { certificate, key } = ca.issue(&[uri]);
     Signer::from_pem(&certificate, &key).unwrap().sign(grant).unwrap()
 }
 
@@ -119,7 +84,7 @@ async fn call(channel: &Channel, path: &str, rule: Rule, signed: Option<&[u8]>) 
     if let Some(method) =
         path.strip_prefix("/synod.group.v1.Group/").filter(|_| matches!(rule, Rule::Data(_)))
     {
-        return timeout(TIMEOUT, call_group(channel, method, signed))
+        return timeout(DEADLINE, call_group(channel, method, signed))
             .await
             .unwrap_or_else(|_| panic!("timeout: {path}"));
     }
@@ -129,7 +94,7 @@ async fn call(channel: &Channel, path: &str, rule: Rule, signed: Option<&[u8]>) 
     client.ready().await.unwrap();
     let codec = ProstCodec::<AnyRequest, ()>::default();
     let request = with_grant(tokio_stream::iter([message]), signed);
-    let called = timeout(TIMEOUT, client.streaming(request, path.parse().unwrap(), codec)).await;
+    let called = timeout(DEADLINE, client.streaming(request, path.parse().unwrap(), codec)).await;
     called.unwrap_or_else(|_| panic!("timeout: {path}")).map(drop)
 }
 
@@ -202,9 +167,8 @@ async fn call_group(channel: &Channel, method: &str, signed: Option<&[u8]>) -> R
 
 #[tokio::test]
 async fn every_rpc_for_data_requires_a_grant_with_its_permission() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start(dir.path(), &ca).await;
-    let channel = channel(&ca, node.client_address(), false).await;
+    let (group, ca) = start().await;
+    let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
     let everything = Some(AccessLevel::Administer);
     let expired = now_s() - CLOCK_SKEW.as_secs();
     let other = ApplicationGrant { application: "other".into(), level: AccessLevel::Administer.number() };
@@ -223,7 +187,7 @@ async fn every_rpc_for_data_requires_a_grant_with_its_permission() {
     let invalid = [
         ("of another group", sign(&ca, &Grant { group: "default/other".into(), ..grant(everything) })),
         ("expired", sign(&ca, &Grant { expires_s: expired, ..grant(everything) })),
-        ("signed by another CA", sign(&super::ca(), &grant(everything))),
+        ("signed by another CA", sign(&Certificates::default(), &grant(everything))),
         ("signed by an administrator", sign_as(&ca, "synod://default/sample/admin", &grant(everything))),
     ];
     let is_for_clients = |rule| matches!(rule, Rule::Users | Rule::Data(_));
@@ -249,8 +213,7 @@ async fn every_rpc_for_data_requires_a_grant_with_its_permission() {
 
 #[tokio::test]
 async fn export_requires_an_administrator_who_can_read_all_data() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start(dir.path(), &ca).await;
+    let (group, ca) = start().await;
     let one = ApplicationGrant { application: "default".into(), level: AccessLevel::Administer.number() };
     let reader = grant(Some(AccessLevel::Read));
     let administrator = Some("synod://default/sample/admin");
@@ -263,7 +226,7 @@ async fn export_requires_an_administrator_who_can_read_all_data() {
     ] {
         let request =
             with_grant(ExportBackupRequest { group: GROUP.into(), partition: 0 }, signed.as_deref());
-        let called = match connect(&ca, node.admin_address(), certificate).await {
+        let called = match group.ca().connect(group.ports[&0].admin, certificate).await.ok() {
             Some(channel) => AdminClient::new(channel).export_backup(request).await.map(drop),
             None => Err(tonic::Status::unauthenticated("the handshake has failed")),
         };
@@ -273,9 +236,8 @@ async fn export_requires_an_administrator_who_can_read_all_data() {
 
 #[tokio::test]
 async fn denial_names_the_command_that_grants_the_permission() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start(dir.path(), &ca).await;
-    let channel = channel(&ca, node.client_address(), false).await;
+    let (group, ca) = start().await;
+    let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
     let path = "/synod.map.v1.Map/Clear";
     let rule = Rule::Data(AccessLevel::Write);
     call(&channel, path, rule, Some(&sign(&ca, &grant(Some(AccessLevel::Write))))).await.unwrap();
@@ -291,9 +253,8 @@ async fn denial_names_the_command_that_grants_the_permission() {
 /// A node has 256 MiB for incomplete requests, and one user can use 64 MiB.
 #[tokio::test]
 async fn incomplete_requests_of_a_user_are_limited_to_its_share() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start(dir.path(), &ca).await;
-    let channel = channel(&ca, node.client_address(), false).await;
+    let (group, ca) = start().await;
+    let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
     let sign_for = |user: &str| sign(&ca, &Grant { user: user.into(), ..grant(Some(AccessLevel::Write)) });
     let primitive = Some(PrimitiveReference { name: "large".into(), ..PrimitiveReference::default() });
     let put =
@@ -309,7 +270,7 @@ async fn incomplete_requests_of_a_user_are_limited_to_its_share() {
         }
     };
     let mut incomplete: FuturesUnordered<_> = (0..68).map(start_put).collect();
-    let first = timeout(TIMEOUT, incomplete.next()).await.expect("no request is rejected");
+    let first = timeout(DEADLINE, incomplete.next()).await.expect("no request is rejected");
     let rejected = first.unwrap().unwrap_err();
     assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
     assert!(rejected.message().contains("too many large requests"), "{rejected}");
@@ -330,7 +291,7 @@ async fn open(
     let mut replies = SessionClient::new(channel.clone()).stream(request).await.unwrap().into_inner();
     let end = async move {
         loop {
-            match timeout(TIMEOUT, replies.message()).await.expect("the stream does not end") {
+            match timeout(DEADLINE, replies.message()).await.expect("the stream does not end") {
                 Ok(Some(_)) => {}
                 Ok(None) => panic!("the stream ended without a reason"),
                 Err(status) => return Error::from_status(&status),
@@ -342,9 +303,8 @@ async fn open(
 
 #[tokio::test]
 async fn stream_ends_when_its_grant_expires_and_continues_with_a_new_one() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start(dir.path(), &ca).await;
-    let channel = channel(&ca, node.client_address(), false).await;
+    let (group, ca) = start().await;
+    let channel = ca.connect(group.ports[&0].client, None).await.unwrap();
     let almost_expired = |later_s: u64| {
         let expires_s = now_s() + 5 + later_s - CLOCK_SKEW.as_secs();
         sign(&ca, &Grant { expires_s, ..grant(Some(AccessLevel::Read)) })

@@ -7,19 +7,13 @@ mod rules;
 
 use std::collections::BTreeSet;
 use std::error::Error as _;
-use std::net::SocketAddr;
-use std::path::Path;
-use std::time::Duration;
 
 use prost::Message as _;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
-use synod_node::{ClientAccess, Config, Node};
+use synod_harness::{Group, endpoint, http, soon};
+use synod_node::ClientAccess;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::PrepareRequest;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
@@ -115,9 +109,8 @@ async fn files_of_node(channel: &Channel) -> Vec<File> {
 
 #[tokio::test]
 async fn every_rpc_has_a_rule() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start_node(dir.path(), &ca).await;
-    let channel = connect(&ca, node.client_address(), None).await.unwrap();
+    let group = start_node(ClientAccess::Restricted).await;
+    let channel = group.ca().connect(group.ports[&0].client, None).await.unwrap();
     let mut files = Files::decode(DESCRIPTORS).unwrap().files;
     files.extend(files_of_node(&channel).await);
     let mut existing = BTreeSet::new();
@@ -140,16 +133,9 @@ async fn every_http_route_has_a_rule_and_serves_its_callers() {
         "add new routes to tests/access/rules.rs"
     );
 
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start_node(dir.path(), &ca).await;
-    let status = async |path: &str| {
-        let mut stream = TcpStream::connect(node.metrics_address().unwrap()).await.unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await.unwrap();
-        response.split(' ').nth(1).unwrap().parse::<u16>().unwrap()
-    };
+    let group = start_node(ClientAccess::Restricted).await;
+    let status =
+        async |path| http::get(group.nodes[&0].metrics_address().unwrap(), path).await.unwrap().status;
     for (path, rule) in HTTP_ROUTES {
         // The port has no TLS, so it cannot identify callers.
         assert_eq!(rule, Rule::Everyone, "{path}");
@@ -207,7 +193,7 @@ async fn call(channel: Option<&Channel>, path: &str, token: Option<&str>) -> Out
     }
     let codec = ProstCodec::<PrepareRequest, ()>::default();
     let called = client.streaming(request, path.parse().unwrap(), codec);
-    match timeout(Duration::from_secs(20), called).await.unwrap_or_else(|_| panic!("timeout: {path}")) {
+    match soon(path, called).await {
         Ok(_) => Outcome::Accepted,
         Err(status) => outcome(&status),
     }
@@ -223,53 +209,10 @@ fn outcome(status: &Status) -> Outcome {
     }
 }
 
-type Ca = CertifiedIssuer<'static, KeyPair>;
-
-fn ca() -> Ca {
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
-}
-
-/// A certificate for 127.0.0.1 with this URI, and its private key, in PEM.
-fn certificate(ca: &Ca, uri: &str) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-    params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
-    (params.signed_by(&key, ca).unwrap().pem(), key.serialize_pem())
-}
-
-async fn start_node(dir: &Path, ca: &Ca) -> Node {
-    start_node_with(dir, ca, ClientAccess::Restricted).await
-}
-
-async fn start_node_with(dir: &Path, ca: &Ca, client_access: ClientAccess) -> Node {
-    let (certificate, key) = certificate(ca, "synod://default/sample/0");
-    for (name, text) in [("ca.crt", ca.pem()), ("tls.crt", certificate), ("tls.key", key)] {
-        std::fs::write(dir.join(name), text).unwrap();
-    }
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let config = Config {
-        client_listen: any,
-        peer_listen: any,
-        admin_listen: any,
-        metrics_listen: Some(any),
-        tls_dir: Some(dir.to_owned()),
-        client_access,
-        ..Config::new("node-0", dir.join("data"))
-    };
-    Node::start(config).await.unwrap()
-}
-
-/// A connection over TLS, with a client certificate if `uri` is set. `None` if the handshake fails.
-async fn connect(ca: &Ca, address: SocketAddr, uri: Option<&str>) -> Option<Channel> {
-    let mut config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca.pem()));
-    if let Some(uri) = uri {
-        let (certificate, key) = certificate(ca, uri);
-        config = config.identity(Identity::from_pem(certificate, key));
-    }
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap().tls_config(config).unwrap();
-    endpoint.connect().await.ok()
+/// A node with TLS and without replicas.
+async fn start_node(access: ClientAccess) -> Group {
+    let group = Group::default().with_tls("synod://default/sample/0");
+    group.with_config(move |config| config.client_access = access).started(1).await
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -291,8 +234,7 @@ const fn port_of(rule: Rule) -> Option<Port> {
 
 #[tokio::test]
 async fn each_port_of_a_node_serves_only_its_callers() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start_node(dir.path(), &ca).await;
+    let group = start_node(ClientAccess::Restricted).await;
     let operator = Some("synod://default/sample");
     // This is the URI in the certificates that administrators get from the controller.
     let administrator = Some("synod://default/sample/admin");
@@ -304,12 +246,12 @@ async fn each_port_of_a_node_serves_only_its_callers() {
     for caller in callers {
         let has_partition = caller == operator || caller == replica;
         let ports = [
-            (node.client_address(), Port::Clients, has_partition),
-            (node.peer_address(), Port::Replicas, has_partition),
-            (node.admin_address(), Port::Administrators, caller == operator || caller == administrator),
+            (group.ports[&0].client, Port::Clients, has_partition),
+            (group.ports[&0].peer, Port::Replicas, has_partition),
+            (group.ports[&0].admin, Port::Administrators, caller == operator || caller == administrator),
         ];
         for (address, served, can_connect) in ports {
-            let channel = connect(&ca, address, caller).await;
+            let channel = group.ca().connect(address, caller).await.ok();
             for (path, rule) in rules() {
                 let expected = match (can_connect, port_of(rule) == Some(served)) {
                     // TLS lets every client connect to this port. Other services then deny the call.
@@ -331,9 +273,8 @@ async fn each_port_of_a_node_serves_only_its_callers() {
 
 #[tokio::test]
 async fn node_with_open_access_serves_clients_without_a_grant() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), ca());
-    let node = start_node_with(dir.path(), &ca, ClientAccess::Open).await;
-    let channel = connect(&ca, node.client_address(), None).await;
+    let group = start_node(ClientAccess::Open).await;
+    let channel = group.ca().connect(group.ports[&0].client, None).await.ok();
     for (path, rule) in rules() {
         let is_served = port_of(rule) == Some(Port::Clients);
         let expected = if is_served { Outcome::Accepted } else { Outcome::Missing };
@@ -344,7 +285,7 @@ async fn node_with_open_access_serves_clients_without_a_grant() {
 #[tokio::test]
 async fn controller_serves_only_users_with_permission() {
     let address = controller::start().await;
-    let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
+    let channel = endpoint(address).connect().await.unwrap();
     for (path, rule) in rules() {
         for token in [None, Some("unknown"), Some("powerless"), Some("permitted")] {
             let expected = match rule {

@@ -1,11 +1,12 @@
 //! A client with the rules of the Atomix clients of 2019, and a group for it.
 
+use synod_harness::endpoint;
 use synod_proto::atomix_2019::controller::controller_service_client::ControllerServiceClient;
 use synod_proto::atomix_2019::controller::{GetPartitionGroupsRequest, PartitionGroup, PartitionGroupId};
 use synod_proto::atomix_2019::headers::{Name, RequestHeader, ResponseHeader, Timeout};
 use synod_tests::running::Dev;
 use tempfile::TempDir;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// A group that serves Atomix clients.
 pub(crate) struct Synod {
@@ -16,13 +17,8 @@ pub(crate) struct Synod {
 impl Synod {
     pub(crate) async fn start(partitions: u32, replicas: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let manifest = dir.path().join("group.yaml");
-        let text = format!(
-            "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: store}}\nspec: {{partitions: \
-             {partitions}, replicas: {replicas}, atomix2019: {{}}}}\n"
-        );
-        std::fs::write(&manifest, text).unwrap();
-        let dev = Dev::ready(&dir.path().join("data"), &[manifest.to_str().unwrap()]).await;
+        let spec = format!("partitions: {partitions}, replicas: {replicas}, atomix2019: {{}}");
+        let dev = Dev::with_group(dir.path(), "store", &spec, &[]).await;
         Self { dev, _dir: dir }
     }
 
@@ -52,7 +48,7 @@ pub(crate) async fn groups(
 }
 
 fn connect(address: &str) -> Channel {
-    Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy()
+    endpoint(address).connect_lazy()
 }
 
 /// The partition of a key, or of the name of a primitive that lives on one partition.

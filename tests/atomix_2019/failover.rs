@@ -1,9 +1,8 @@
 //! All primitive types while a leader is killed, a replica is replaced, and the node of the connection restarts.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use rustix::process::{Signal, kill_process};
+use synod_harness::{DEADLINE, http};
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
 use synod_proto::atomix_2019::counter::{self, IncrementRequest};
 use synod_proto::atomix_2019::election::leader_election_service_client::LeaderElectionServiceClient;
@@ -17,8 +16,6 @@ use synod_proto::atomix_2019::set::set_service_client::SetServiceClient;
 use synod_proto::atomix_2019::set::{self, AddRequest};
 use synod_proto::atomix_2019::value::value_service_client::ValueServiceClient;
 use synod_proto::atomix_2019::value::{self, SetRequest};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
@@ -137,10 +134,7 @@ impl Program {
 
 /// Whether the node with this port for metrics has a connection of an Atomix client.
 async fn has_client(port: u16) -> bool {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).await.unwrap();
+    let page = http::get(format!("127.0.0.1:{port}"), "/metrics").await.unwrap().body;
     page.contains("connections{port=\"atomix-2019\"} 1\n")
 }
 
@@ -177,7 +171,7 @@ async fn every_stream_ends_with_an_error_when_its_node_stops_gracefully() {
     kill_process(synod.dev.node_pid("store", "node-0").unwrap(), Signal::TERM).unwrap();
     macro_rules! assert_fails {
         ($($kind:ident),+) => {$(
-            let end = timeout(Duration::from_secs(60), events.$kind.message()).await.unwrap();
+            let end = timeout(DEADLINE, events.$kind.message()).await.unwrap();
             // After a regular end, a client waits forever for the next event.
             let error = end.expect_err(stringify!($kind));
             assert_eq!(error.code(), Code::Unavailable, "{error}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::{join, try_join_all};
-use rustix::process::{Signal, kill_process};
+use synod_harness::{DEADLINE, eventually};
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
 use synod_proto::atomix_2019::counter::{CreateRequest, GetRequest, IncrementRequest};
 use synod_proto::atomix_2019::headers::Timeout;
@@ -13,36 +13,17 @@ use synod_proto::atomix_2019::map::{EventRequest, PutRequest};
 use synod_proto::lock::v1::GetRequest as GetLockRequest;
 use synod_proto::lock::v1::lock_client::LockClient;
 use synod_proto::primitive::v1::PrimitiveReference;
-use synod_tests::running::binary;
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 use tonic::{Response, Status};
 
 use super::client::{Primitive, Session, Synod, call};
 use super::primitives::{open_lock, open_map};
 
-/// Transfers the leadership of partition 0 to a node.
-async fn transfer(synod: &Synod, node: &str) {
-    let arguments = ["member", "transfer-leadership", "--partition", "0", "--to", node];
-    let mut command = Command::new(binary());
-    command.args(arguments).env("SYNOD_CONTROLLER", synod.dev.controller_address());
-    let output = command.output().await.unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
 /// Repeats a call until it succeeds.
 pub(crate) async fn until_ok<T, F: Future<Output = Result<Response<T>, Status>>>(
     mut call: impl FnMut() -> F,
 ) -> T {
-    let repeated = async {
-        loop {
-            if let Ok(response) = call().await {
-                return response.into_inner();
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), repeated).await.expect("the call always fails")
+    eventually("the call succeeds", async || call().await).await.into_inner()
 }
 
 /// Waits until a request is in the queue of the lock "my-lock".
@@ -50,13 +31,9 @@ async fn until_queued(synod: &Synod) {
     let port = synod.dev.state().groups[0].nodes[0].ports.client;
     let mut locks = LockClient::connect(format!("http://127.0.0.1:{port}")).await.unwrap();
     let primitive = Some(PrimitiveReference { name: "my-lock".to_owned(), ..Default::default() });
-    let queued = async {
-        let get = GetLockRequest { primitive, fence: 0 };
-        while locks.get(get.clone()).await.unwrap().into_inner().queue.is_empty() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), queued).await.expect("no request is in the queue");
+    let get = GetLockRequest { primitive, fence: 0 };
+    let is_queued = async || !locks.get(get.clone()).await.unwrap().into_inner().queue.is_empty();
+    eventually("a request is in the queue", is_queued).await;
 }
 
 /// Kills each node in turn, so also the one that has the connections of a client.
@@ -88,11 +65,11 @@ async fn new_leaders_lose_no_event_and_repeat_no_increment() {
         versions
     });
     for node in ["node-0", "node-1", "node-2", "node-0", "node-1", "node-2"] {
-        transfer(&synod, node).await;
+        synod.dev.make_leader(node).await;
     }
-    let versions = timeout(Duration::from_secs(90), writing).await.unwrap().unwrap();
+    let versions = timeout(DEADLINE, writing).await.unwrap().unwrap();
     for version in versions {
-        let event = timeout(Duration::from_secs(60), events.next()).await.unwrap().unwrap().unwrap();
+        let event = timeout(DEADLINE, events.next()).await.unwrap().unwrap().unwrap();
         assert_eq!(event.new_version, version);
     }
 }
@@ -110,16 +87,11 @@ async fn session_continues_on_another_node_without_repeating_an_increment() {
         }
         let header = counter.session.next_header();
         // A program that sends the same bytes again after a lost connection.
-        let repeated = async {
-            loop {
-                let request = IncrementRequest { header: header.clone(), delta: 1 };
-                let attempt = timeout(Duration::from_secs(5), counter.client.increment(request)).await;
-                if let Ok(Ok(response)) = attempt {
-                    return response.into_inner().next_value;
-                }
-            }
-        };
-        assert_eq!(timeout(Duration::from_secs(60), repeated).await.unwrap(), number);
+        let repeated = eventually("the increment succeeds", async || {
+            let request = IncrementRequest { header: header.clone(), delta: 1 };
+            timeout(Duration::from_secs(5), counter.client.increment(request)).await.ok()?.ok()
+        });
+        assert_eq!(repeated.await.into_inner().next_value, number);
     }
     assert_eq!(call!(counter, same get GetRequest {}).value, 300);
 }
@@ -150,7 +122,7 @@ async fn lock_passes_to_the_next_client_after_the_node_of_a_waiting_one_was_kill
     let waiting = tokio::spawn(async move { client.lock(LockRequest { header, timeout: None }).await });
     until_queued(&synod).await;
     kill_all_nodes(&synod).await;
-    timeout(Duration::from_secs(60), waiting).await.unwrap().unwrap().unwrap_err();
+    timeout(DEADLINE, waiting).await.unwrap().unwrap().unwrap_err();
 
     // The session of the client that no longer waits continues.
     let header = two.session.header();
@@ -217,12 +189,7 @@ async fn event_streams_start_after_a_loss_of_the_majority() {
     for _ in 0..8 {
         maps.push(open_map(synod.partitions().await.remove(0), "", "my-map").await);
     }
-    let signal = |signal| {
-        for node in ["node-1", "node-2"] {
-            kill_process(synod.dev.node_pid("store", node).unwrap(), signal).unwrap();
-        }
-    };
-    signal(Signal::STOP);
+    let paused = ["node-1", "node-2"].map(|node| synod.dev.pause_node("store", node));
     let events = maps.iter_mut().map(|map| {
         let header = map.session.next_header();
         map.client.events(EventRequest { header })
@@ -230,8 +197,8 @@ async fn event_streams_start_after_a_loss_of_the_majority() {
     let pause = async {
         // Longer than the timeout of a single attempt.
         sleep(Duration::from_secs(12)).await;
-        signal(Signal::CONT);
+        drop(paused);
     };
-    let (started, ()) = timeout(Duration::from_secs(90), join(try_join_all(events), pause)).await.unwrap();
+    let (started, ()) = timeout(DEADLINE, join(try_join_all(events), pause)).await.unwrap();
     started.unwrap();
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_harness::DEADLINE;
 use synod_proto::atomix_2019::counter::counter_service_client::CounterServiceClient;
 use synod_proto::atomix_2019::headers::Timeout;
 use synod_proto::atomix_2019::lock::lock_service_client::LockServiceClient;
@@ -19,7 +20,7 @@ use tonic::transport::Channel;
 use super::client::{Primitive, Session, Synod, WRAPPED_30_S, call, partition_of};
 
 pub(crate) async fn next<T>(events: &mut Streaming<T>) -> T {
-    let next = timeout(Duration::from_secs(60), events.next()).await;
+    let next = timeout(DEADLINE, events.next()).await;
     next.expect("no event").expect("the stream has ended").unwrap()
 }
 
@@ -249,7 +250,7 @@ async fn lock_excludes_and_passes_to_the_next_client() {
     // A waiting command does not delay the next one of its session.
     two.session.sequence += 1;
     assert!(call!(two, next unlock UnlockRequest { version: first }).unlocked);
-    let second = timeout(Duration::from_secs(60), waiting).await.unwrap().unwrap();
+    let second = timeout(DEADLINE, waiting).await.unwrap().unwrap();
     assert!(second > first);
     assert!(!call!(one, same is_locked IsLockedRequest { version: first }).is_locked);
     assert!(call!(one, same is_locked IsLockedRequest { version: second }).is_locked);
@@ -257,7 +258,7 @@ async fn lock_excludes_and_passes_to_the_next_client() {
     let mut next = one.clone();
     let waiting = tokio::spawn(async move { call!(next, next lock LockRequest { timeout: None }).version });
     call!(two, same close CloseRequest { delete: false });
-    assert!(timeout(Duration::from_secs(60), waiting).await.unwrap().unwrap() > second);
+    assert!(timeout(DEADLINE, waiting).await.unwrap().unwrap() > second);
 }
 
 #[tokio::test]

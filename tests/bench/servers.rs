@@ -1,17 +1,16 @@
 //! Runs the members of one system as processes with separate directories.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
-use synod_client::admin::{Admin, BootstrapRequest, Member, MemberRole, ReplicaName};
-use synod_tests::running::{Register, raise_feature_level};
-use synod_types::{Limits, PartitionId, slot_count};
+use synod_harness::{Bootstrap, Certificates, Contact, Process, endpoint, eventually_blocking, http, ports};
+use synod_tests::running::Register;
+use synod_types::Limits;
 
 use crate::Arguments;
 use crate::cases::{Client, Set, Turn};
@@ -19,9 +18,6 @@ use crate::cases::{Client, Set, Turn};
 /// The group in Synod.
 pub(crate) const NAMESPACE: &str = "default";
 pub(crate) const GROUP: &str = "bench";
-
-/// Maximum time for members to become ready.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The measured system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -235,7 +231,7 @@ pub(crate) struct Servers {
     /// The directory with the certificate of the members, if the client uses TLS.
     pub(crate) tls_dir: Option<PathBuf>,
     members: Vec<MemberConfig>,
-    children: Vec<Child>,
+    children: Vec<Process>,
     pub(crate) register: Option<Register>,
     dir: PathBuf,
 }
@@ -253,113 +249,73 @@ impl Servers {
         if dir.exists() {
             fs::remove_dir_all(&dir)?;
         }
-        let members = members(&dir, if system == System::Log { 2 } else { 3 })?;
+        fs::create_dir_all(&dir)?;
+        let members = members(&dir, if system == System::Log { 2 } else { 3 });
         let mut servers = Self {
             system,
             partitions,
             client,
-            tls_dir: (client == Client::EtcdTls).then(|| certificate(&dir)).transpose()?,
+            tls_dir: (client == Client::EtcdTls).then(|| dir.join("tls")),
             members: Vec::new(),
             children: Vec::new(),
             register: None,
             dir,
         };
+        if let Some(dir) = &servers.tls_dir {
+            Certificates::default().write(dir, &[]);
+        }
         for member in &members {
             fs::create_dir_all(&member.dir)?;
-            let log = fs::File::create(member.dir.with_extension("log"))?;
-            let child = Command::new(binaries.server(system))
-                .args(member.arguments(system, &members, servers.tls_dir.as_deref()))
-                .args(binaries.further_arguments(system))
-                .stdin(Stdio::null())
-                .stdout(Stdio::null())
-                .stderr(log)
-                .spawn()?;
-            servers.children.push(child);
+            let mut command = Command::new(binaries.server(system));
+            command.args(member.arguments(system, &members, servers.tls_dir.as_deref()));
+            command.args(binaries.further_arguments(system));
+            servers.children.push(Process::spawn(&mut command, member.dir.with_extension("log")));
         }
         servers.members = members;
-        servers.wait_until(|member| TcpStream::connect(("127.0.0.1", member.client)).is_ok())?;
-        if system.is_synod() {
-            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-                for partition in 0..partitions {
-                    servers.bootstrap(partition, partitions).await?;
-                }
-                anyhow::Ok(())
-            })?;
-        }
+        servers.wait_until(|member| TcpStream::connect(("127.0.0.1", member.client)).is_ok());
         if system == System::Log {
             let admins =
                 (0..).map(|number| format!("node-{number}")).zip(servers.admin_endpoints()).collect();
             servers.register =
                 Some(Register::start(format!("{NAMESPACE}/{GROUP}"), partitions as usize, admins));
         }
+        if system.is_synod() {
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(servers.bootstrap());
+        }
         let has = |metric, leaders| servers.sum(metric).is_some_and(|sum| sum >= f64::from(leaders));
         servers.wait_until(|member| match system {
             System::Synod | System::Baseline | System::Log => has("synod_replica_leader{", partitions),
             System::Etcd => has("etcd_server_has_leader ", 1),
             System::Nats | System::NatsNoSync => {
-                get(member.metrics, "/healthz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
+                get(member.metrics, "/healthz").is_ok_and(|response| response.status == 200)
             }
-        })?;
-        if system.is_synod() {
-            servers.raise_feature_level(partitions)?;
-        }
+        });
         Ok(servers)
     }
 
-    fn raise_feature_level(&self, partitions: u32) -> anyhow::Result<()> {
-        let group = format!("{NAMESPACE}/{GROUP}");
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let admins = self.members.iter().map(|member| Admin::new(&format!("127.0.0.1:{}", member.admin)));
-            let admins: Vec<_> = admins.collect::<Result<_, _>>()?;
-            for partition in (0..partitions).map(PartitionId) {
-                raise_feature_level(&admins, ReplicaName { group: &group, partition }).await;
-            }
-            Ok(())
-        })
+    fn wait_until(&self, condition: impl Fn(&MemberConfig) -> bool) {
+        eventually_blocking("the members are ready", || self.members.iter().all(&condition));
     }
 
-    fn wait_until(&self, condition: impl Fn(&MemberConfig) -> bool) -> anyhow::Result<()> {
-        let begin = Instant::now();
-        while !self.members.iter().all(&condition) {
-            if begin.elapsed() > TIMEOUT {
-                bail!("the members are not ready; see the logs in {}", self.dir.display());
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Ok(())
-    }
-
-    /// Bootstraps one partition on all nodes.
-    async fn bootstrap(&self, partition: u32, partitions: u32) -> anyhow::Result<()> {
-        let group = format!("{NAMESPACE}/{GROUP}");
-        let replica = ReplicaName { group: &group, partition: PartitionId(partition) };
-        let (mut admins, mut members) = (Vec::new(), Vec::new());
-        for member in &self.members {
-            let admin = Admin::new(&format!("127.0.0.1:{}", member.admin))?;
-            members.push(Member {
-                id: admin.prepare(replica).await?.member.get(),
-                node: format!("node-{}", member.number),
-                peer_address: format!("127.0.0.1:{}", member.peer),
-                client_address: format!("127.0.0.1:{}", member.client),
-                role: MemberRole::Voter.into(),
-            });
-            admins.push(admin);
-        }
-        let request = BootstrapRequest {
-            group: group.clone(),
-            partition,
-            members,
-            partitions,
-            slots: slot_count(partitions)?,
+    /// Bootstraps all partitions on all nodes, at the latest feature level.
+    async fn bootstrap(&self) {
+        let settings = Bootstrap {
+            group: format!("{NAMESPACE}/{GROUP}"),
+            partitions: self.partitions,
             // Allow the sessions of the load generator in addition to the idle ones, and as much history as etcd.
             limits: Some((&Limits { sessions: 1_000_000, state_bytes: 8 << 30, ..Limits::default() }).into()),
             bootstrapped_ms: 1,
-            accept_quorum: 0,
         };
-        for admin in admins {
-            admin.bootstrap(request.clone()).await?;
+        let contact = |it: &MemberConfig| {
+            let [client, peer, admin] =
+                [it.client, it.peer, it.admin].map(|port| format!("127.0.0.1:{port}"));
+            Contact::new(format!("node-{}", it.number), client, peer, &endpoint(admin))
+        };
+        let nodes: Vec<_> = self.members.iter().map(contact).collect();
+        for partition in 0..self.partitions {
+            settings.run(&nodes, partition).await;
+            settings.raise_feature_level(&nodes, partition).await;
         }
-        Ok(())
     }
 
     pub(crate) fn endpoints(&self) -> Vec<String> {
@@ -374,7 +330,7 @@ impl Servers {
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.children.iter().map(Child::id).collect()
+        self.children.iter().map(Process::id).collect()
     }
 
     /// Number of log syncs by all members so far, according to their metrics.
@@ -390,7 +346,7 @@ impl Servers {
     /// The address of the Synod member that is leader.
     pub(crate) fn leader(&self) -> anyhow::Result<String> {
         let leads = |member: &&MemberConfig| {
-            let metrics = get(member.metrics, "/metrics").unwrap_or_default();
+            let metrics = get(member.metrics, "/metrics").map(|it| it.body).unwrap_or_default();
             metrics.lines().any(|line| line.starts_with("synod_replica_leader{") && line.ends_with(" 1"))
         };
         let leader = self.members.iter().find(leads).context("there is no leader")?;
@@ -401,7 +357,7 @@ impl Servers {
     fn sum(&self, name: &str) -> Option<f64> {
         let mut sum = 0.0;
         for member in &self.members {
-            let metrics = get(member.metrics, "/metrics").ok()?;
+            let metrics = get(member.metrics, "/metrics").ok()?.body;
             let lines = metrics.lines().filter(|line| line.starts_with(name));
             sum += lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
         }
@@ -410,62 +366,22 @@ impl Servers {
 
     /// Stops the members and removes their data.
     pub(crate) fn stop(mut self) -> anyhow::Result<()> {
-        self.kill();
+        self.children.clear();
         fs::remove_dir_all(&self.dir).context("cannot remove the data")
-    }
-
-    fn kill(&mut self) {
-        for child in &mut self.children {
-            // The process might have ended by itself.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
 /// Members with free ports.
-fn members(dir: &Path, count: usize) -> anyhow::Result<Vec<MemberConfig>> {
-    // Hold all ports until all are known, so that they differ.
-    let ports: Vec<_> = (0..5 * count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
-    let ports: Vec<_> =
-        ports.iter().map(|port| Ok(port.local_addr()?.port())).collect::<std::io::Result<_>>()?;
-    let member = |(number, ports): (usize, &[u16])| MemberConfig {
-        number,
-        client: ports[0],
-        peer: ports[1],
-        admin: ports[2],
-        metrics: ports[3],
-        etcd: ports[4],
-        dir: dir.join(format!("node-{number}")),
+fn members(dir: &Path, count: usize) -> Vec<MemberConfig> {
+    let member = |(number, first): (usize, u16)| {
+        let [client, peer, admin, metrics, etcd] = [0, 1, 2, 3, 4].map(|offset| first + offset);
+        MemberConfig { number, client, peer, admin, metrics, etcd, dir: dir.join(format!("node-{number}")) }
     };
-    Ok(ports.chunks_exact(5).enumerate().map(member).collect())
+    // One block for the whole run, because only one system runs at a time.
+    static FIRST: OnceLock<u16> = OnceLock::new();
+    (0..count).zip((*FIRST.get_or_init(|| ports::reserve_for(dir))..).step_by(5)).map(member).collect()
 }
 
-/// Writes a self-signed certificate for all members. Returns its directory.
-fn certificate(dir: &Path) -> anyhow::Result<PathBuf> {
-    let dir = dir.join("tls");
-    fs::create_dir_all(&dir)?;
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
-    let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
-    for (name, content) in [("ca.crt", &certificate), ("tls.crt", &certificate), ("tls.key", &key)] {
-        fs::write(dir.join(name), content)?;
-    }
-    Ok(dir)
-}
-
-fn get(port: u16, path: &str) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-    stream.write_all(
-        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").as_bytes(),
-    )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+fn get(port: u16, path: &str) -> Result<http::Response, String> {
+    http::get_blocking(format!("127.0.0.1:{port}"), path)
 }

@@ -1,5 +1,6 @@
 //! `synod atomix` and `synod import atomix`, with clients of Atomix.
 
+use synod_harness::DEADLINE;
 use synod_proto::atomix_v4::counter::v1::IncrementRequest;
 use synod_proto::atomix_v4::counter::v1::counter_client::CounterClient;
 use synod_proto::atomix_v4::map::v1::event::Event as Change;
@@ -11,7 +12,7 @@ use tokio::process::Child;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
-use super::synod::{Synod, TIMEOUT};
+use super::synod::Synod;
 
 /// A running `synod atomix`. Dropping it kills the process.
 pub struct Gateway {
@@ -32,7 +33,7 @@ impl Gateway {
             }
             panic!("the gateway has ended");
         };
-        let address = timeout(TIMEOUT, address).await.expect("the gateway does not start");
+        let address = timeout(DEADLINE, address).await.expect("the gateway does not start");
         // Reads the other messages, so that the gateway can write them.
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         Self { address, _process: process }
@@ -73,7 +74,7 @@ async fn clients_of_atomix_miss_and_repeat_nothing_when_leaders_change() {
         let mut last = [0; 10];
         for _ in 0..WRITES {
             let event =
-                timeout(TIMEOUT, events.message()).await.expect("an event is missing").unwrap().unwrap();
+                timeout(DEADLINE, events.message()).await.expect("an event is missing").unwrap().unwrap();
             let value = match event.event.unwrap().event.unwrap() {
                 Change::Inserted(inserted) => inserted.value,
                 Change::Updated(updated) => updated.value,

@@ -1,6 +1,7 @@
 //! All primitive types of Atomix v4 while a leader is killed, a replica is replaced, and the gateway restarts.
 
 use bytes::Bytes;
+use synod_harness::DEADLINE;
 use synod_proto::atomix_v4::counter::v1::{self as counter, counter_client::CounterClient};
 use synod_proto::atomix_v4::countermap::v1::{self as countermap, counter_map_client::CounterMapClient};
 use synod_proto::atomix_v4::election::v1::{self as election, leader_election_client::LeaderElectionClient};
@@ -17,7 +18,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::atomix::{Gateway, id};
-use super::synod::{Synod, TIMEOUT};
+use super::synod::Synod;
 
 /// Sends a request to the primitive that is named after its type.
 macro_rules! call {
@@ -25,12 +26,12 @@ macro_rules! call {
         #[allow(clippy::needless_update, reason = "only some requests have more fields")]
         let request = $kind::$Request { id: id(stringify!($kind)), $($field $(: $value)?,)* ..Default::default() };
         let mut client = $Client::new($channel.clone());
-        timeout(TIMEOUT, Box::pin(client.$method(request))).await.unwrap().unwrap().into_inner()
+        timeout(DEADLINE, Box::pin(client.$method(request))).await.unwrap().unwrap().into_inner()
     }};
 }
 
 async fn next<T>(events: &mut Streaming<T>) -> T {
-    timeout(TIMEOUT, events.message()).await.expect("an event is missing").unwrap().unwrap()
+    timeout(DEADLINE, events.message()).await.expect("an event is missing").unwrap().unwrap()
 }
 
 /// Skips the empty first event.

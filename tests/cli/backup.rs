@@ -6,10 +6,11 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use synod_tests::running::{eventually, protocol};
+use synod_harness::{DEADLINE, eventually};
+use synod_tests::running::protocol;
 use tokio::time::timeout;
 
-use super::synod::{Output, Synod, TIMEOUT};
+use super::synod::{Output, Synod};
 
 const KEY: &str = "a-key-for-tests-that-has-more-than-32-bytes";
 
@@ -56,7 +57,7 @@ impl Setup {
     /// Runs a script, in which `FROM` stands for the options of the store.
     async fn run(&self, script: &str) -> Output {
         let output = self.synod.shell(&script.replace("FROM", &self.from)).output();
-        let output = timeout(TIMEOUT, output).await.expect(script).unwrap();
+        let output = timeout(DEADLINE, output).await.expect(script).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Output { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
     }
@@ -121,7 +122,8 @@ async fn deleted_group_is_restored_to_the_time_before_a_mistake() {
     setup.ok("seq 500 | sed 's/.*/user-&,a/' | synod map import users --no-header -g shop").await;
     let expected = setup.ok("synod map export users -g shop | sort").await;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 2).unwrap();
-    eventually("the time has passed", || Timestamp::now().as_millisecond() > time.as_millisecond()).await;
+    eventually("the time has passed", async || Timestamp::now().as_millisecond() > time.as_millisecond())
+        .await;
     setup.ok("synod map clear users -g shop && synod map put users late 1 -g shop").await;
     let fence = async |group: &str| {
         let fence = setup.ok(&format!("synod lock run deploy -g {group} -- printenv SYNOD_FENCE")).await;

@@ -1,10 +1,11 @@
 //! Runs the three jobs of `docs/cli.md`, and kills the leader while each is in progress.
 
 use serde_json::Value;
+use synod_harness::DEADLINE;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use super::synod::{Synod, TIMEOUT, words};
+use super::synod::{Synod, words};
 
 /// The commands of the first example under a heading, each with its output.
 fn example(heading: &str) -> Vec<(&'static str, &'static str)> {
@@ -14,7 +15,7 @@ fn example(heading: &str) -> Vec<(&'static str, &'static str)> {
 }
 
 async fn run(synod: &Synod, (command, shown): (&str, &str)) {
-    let output = timeout(TIMEOUT, synod.shell(command).output()).await.expect(command).unwrap();
+    let output = timeout(DEADLINE, synod.shell(command).output()).await.expect(command).unwrap();
     assert!(output.status.success(), "{command}: {output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), shown, "{command}");
 }
@@ -58,7 +59,7 @@ async fn jobs_of_the_manual_survive_the_loss_of_the_leader() {
     run(&synod, steps[0]).await;
     let mut follower = synod.shell(&format!("exec {}", steps[1].0)).spawn().unwrap();
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
-    let mut next = async || timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().unwrap();
+    let mut next = async || timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap().unwrap();
     assert_eq!(next().await + "\n^C", steps[1].1);
     for number in 0..6 {
         if number == 3 {
@@ -72,6 +73,6 @@ async fn jobs_of_the_manual_survive_the_loss_of_the_leader() {
         assert_eq!(next().await, number.to_string());
     }
     drop(lines);
-    let ended = timeout(TIMEOUT, follower.wait()).await.expect("a closed pipe ends the wait").unwrap();
+    let ended = timeout(DEADLINE, follower.wait()).await.expect("a closed pipe ends the wait").unwrap();
     assert_eq!(ended.code(), Some(141));
 }

@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use serde_json::Value;
 use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
 use synod_client::{Client, PartitionId, Trust};
-use synod_tests::running::{binary, command, eventually};
+use synod_harness::{DEADLINE, eventually};
+use synod_tests::running::{binary, command};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::synod::{Output, TIMEOUT, words};
+use super::synod::{Output, words};
 
 /// The ports of a node, as distances from its port for clients.
 const PORTS: [i16; 4] = [0, 2, 3, 3_412];
@@ -73,7 +74,7 @@ impl Machines {
             let mut command = self.command(&format!("node --name {node} {options} --wal-segment-bytes 8Mi"));
             let log = self.dir.path().join(format!("{node}.log"));
             self.running.insert(node, command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
-            let has_started = || {
+            let has_started = async || {
                 let log = fs::read_to_string(&log).unwrap();
                 assert!(!log.contains("error: "), "{log}");
                 log.contains("node started")
@@ -93,7 +94,7 @@ impl Machines {
     }
 
     async fn run(&self, line: &str) -> Output {
-        let output = timeout(TIMEOUT, self.command(line).output()).await.expect(line).unwrap();
+        let output = timeout(DEADLINE, self.command(line).output()).await.expect(line).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Output { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
     }
@@ -106,17 +107,13 @@ impl Machines {
 
     /// Runs a command that must fail. With a short timeout, a busy host can be another reason for exit code 5, so it tries again.
     async fn fails(&self, line: &str, code: i32, message: &str) {
-        let expected = async {
-            loop {
-                let output = self.run(line).await;
-                assert_eq!(output.code, code, "{line}: {output:?}");
-                if output.err.contains(message) || output.out.contains(message) {
-                    return;
-                }
-                assert_eq!(code, 5, "{line}: {output:?}");
-            }
-        };
-        timeout(TIMEOUT, expected).await.unwrap_or_else(|_| panic!("{line} never reports {message:?}"));
+        eventually(&format!("{line} reports {message:?}"), async || {
+            let output = self.run(line).await;
+            let is_reported = output.err.contains(message) || output.out.contains(message);
+            assert!(output.code == code && (is_reported || code == 5), "{line}: {output:?}");
+            is_reported.then_some(()).ok_or(output)
+        })
+        .await;
     }
 
     /// Waits until the group is ready. Returns the nodes of the members of each partition.
@@ -153,7 +150,7 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
     machines.ok("group init").await;
     machines.fails("group init", 4, "already exists").await;
     let addresses = ["a", "b", "c"].map(|node| machines.address(node, 0));
-    let builder = Client::builder().addresses(addresses.clone()).request_timeout(TIMEOUT);
+    let builder = Client::builder().addresses(addresses.clone()).request_timeout(DEADLINE);
     let client = builder.tls_dir(machines.dir.path().join("clients/shop")).build().await.unwrap();
     let hits = client.default_group().await.unwrap().counter("hits");
     assert_eq!(hits.increment(1).await.unwrap(), 1);
@@ -208,8 +205,8 @@ async fn wiped_majority_forms_no_second_group() {
     for node in ["a", "b", "c"] {
         committed = committed.max(machines.admin(node).status().await.unwrap().replicas[0].commit_log_index);
     }
-    let applied = async { while admin.status().await.unwrap().replicas[0].applied_log_index < committed {} };
-    timeout(TIMEOUT, applied).await.unwrap();
+    let applied = async || admin.status().await.unwrap().replicas[0].applied_log_index >= committed;
+    eventually("the node applies its log", applied).await;
     admin.snapshot(ReplicaName { group: "default/main", partition: PartitionId(0) }).await.unwrap();
 
     machines.kill("a").await;
@@ -266,7 +263,7 @@ async fn interrupted_init_continues_with_the_same_initial_state() {
             }
         }
     };
-    let replicas = timeout(TIMEOUT, agreed).await.unwrap();
+    let replicas = timeout(DEADLINE, agreed).await.unwrap();
     assert!(replicas.iter().all(|it| it.state_hash == replicas[0].state_hash), "{replicas:?}");
     assert_eq!(
         (replicas[1].index >> 10, replicas[1].limits.as_ref().unwrap().waiters),

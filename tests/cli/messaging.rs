@@ -1,10 +1,11 @@
 //! The commands for streams and queues, and moves between lists.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
+use synod_harness::eventually;
 
-use super::synod::{Synod, TIMEOUT};
+use super::synod::Synod;
 
 /// Runs each command, and checks its exit code and standard output.
 async fn check(synod: &Synod, steps: &[(&str, i32, &str)]) {
@@ -173,10 +174,7 @@ async fn receiving(synod: &Synod) {
     assert_eq!(record(synod, "queue status jobs").await["received"], 0, "messages are not acknowledged");
 
     let push = async {
-        let started = Instant::now();
-        while record(synod, "queue status jobs").await["waiting"] != 1 {
-            assert!(started.elapsed() < TIMEOUT, "the receiver does not wait");
-        }
+        synod.wait_until("queue status jobs", |status| status["waiting"] == 1).await;
         synod.ok(&["queue", "push", "jobs", "later"]).await;
     };
     let receive = ["queue", "receive", "jobs", "--wait", "60s"];
@@ -194,11 +192,11 @@ async fn dead_letters(synod: &Synod) {
         synod.ok(&["queue", "push", "mail", "letter"]).await;
         // Another client lets the only delivery time out.
         assert_eq!(queue.receive().visibility(Duration::from_millis(100)).await.unwrap().len(), 1);
-        let started = Instant::now();
-        while record(synod, "queue status mail").await["dead"] != 1 {
+        eventually("the message is a dead letter", async || {
             check(synod, &[("queue receive mail", 3, "")]).await;
-            assert!(started.elapsed() < TIMEOUT, "the message does not become a dead letter");
-        }
+            record(synod, "queue status mail").await["dead"] == 1
+        })
+        .await;
         assert_eq!(column(synod, "queue list mail --dead", "value").await, json!(["letter"]));
         assert_eq!(record(synod, redrive).await, json!({ "moved": 1 }));
         assert_eq!(record(synod, "queue list mail --dead").await, json!([]));

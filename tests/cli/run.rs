@@ -4,10 +4,11 @@ use std::path::Path;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
-use synod_tests::running::{eventually, is_running};
+use synod_harness::{DEADLINE, eventually};
+use synod_tests::running::is_running;
 use tokio::process::Child;
 
-use super::synod::{Synod, TIMEOUT};
+use super::synod::Synod;
 
 #[tokio::test]
 async fn lock_run_holds_a_lease() {
@@ -69,7 +70,7 @@ async fn command_with_several_locks_runs_only_while_all_are_held() {
     }
     assert_eq!(printed, fences.join(" "));
     synod.ok(&["lock", "release", "bern", &fences[1]]).await;
-    let ended = tokio::time::timeout(TIMEOUT, parent.wait()).await.expect("the command is not stopped");
+    let ended = tokio::time::timeout(DEADLINE, parent.wait()).await.expect("the command is not stopped");
     assert_eq!(ended.unwrap().code(), Some(8));
 
     let again = synod.run(&[run.as_slice(), &["--", "sh", "-c", "exit 42"]].concat()).await;
@@ -99,7 +100,7 @@ async fn bug_other_locks_are_held_until_the_command_has_stopped() {
     let blocked = synod.run(&other).await;
     std::fs::write(&end, "").unwrap();
     assert_eq!(blocked.code, 4, "{blocked:?}");
-    let ended = tokio::time::timeout(TIMEOUT, parent.wait()).await.expect("the command is not stopped");
+    let ended = tokio::time::timeout(DEADLINE, parent.wait()).await.expect("the command is not stopped");
     assert_eq!(ended.unwrap().code(), Some(8));
     synod.ok(&other).await;
 }
@@ -107,7 +108,7 @@ async fn bug_other_locks_are_held_until_the_command_has_stopped() {
 /// Waits until a command has written a line to the file, and returns the line.
 async fn line(file: &Path) -> String {
     let read = || std::fs::read_to_string(file).unwrap_or_default();
-    eventually("the command writes a line", || read().ends_with('\n')).await;
+    eventually("the command writes a line", async || read().ends_with('\n')).await;
     read().trim().to_owned()
 }
 
@@ -202,10 +203,11 @@ async fn parent_killed(synod: &Synod) {
         std::fs::read_to_string(format!("/proc/{child}/cmdline"))
             .is_ok_and(|line| line.contains("\0watchdog\0"))
     };
-    let has_watchdog = || std::fs::read_to_string(&children).unwrap().split_whitespace().any(is_watchdog);
+    let has_watchdog =
+        async || std::fs::read_to_string(&children).unwrap().split_whitespace().any(is_watchdog);
     eventually("the watchdog runs", has_watchdog).await;
     parent.kill().await.unwrap();
-    eventually("the watchdog stops the command", || !is_running(pid)).await;
+    eventually("the watchdog stops the command", async || !is_running(pid)).await;
 }
 
 /// A lock whose session cannot be renewed is lost.
@@ -234,12 +236,7 @@ async fn leadership(synod: &Synod) {
     assert_eq!(synod.ok(&["election", "leader", "main"]).await, "first\n");
     let second = [&enter("second")[..], &["sh", "-c", "echo $SYNOD_FENCE"]].concat();
     let second = synod.command(&second).spawn().unwrap();
-    loop {
-        let term = synod.json(&["election", "get", "main"]).await;
-        if term["queue"] == serde_json::json!(["second"]) {
-            break;
-        }
-    }
+    synod.wait_until("election get main", |term| term["queue"] == serde_json::json!(["second"])).await;
     synod.ok(&["election", "anoint", "main", "second"]).await;
     assert_eq!(first.wait_with_output().await.unwrap().status.code(), Some(8));
     let second = second.wait_with_output().await.unwrap();

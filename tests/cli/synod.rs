@@ -1,17 +1,14 @@
 //! A running group, and functions that run the binary against it.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use synod_harness::{DEADLINE, check, eventually};
 use synod_tests::running::{Dev, binary, command};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-
-/// Timeout for every operation. It is long because many tests share a host.
-pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A running `synod dev` with one group.
 pub struct Synod {
@@ -32,14 +29,9 @@ impl Synod {
     /// Starts a group named "sample" and waits until it is ready.
     pub async fn start(partitions: u32, replicas: u32) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("group.yaml");
-        let group = format!(
-            "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: sample}}\n\
-             spec: {{partitions: {partitions}, replicas: {replicas}}}\n"
-        );
-        std::fs::write(&file, group).unwrap();
+        let spec = format!("partitions: {partitions}, replicas: {replicas}");
         let secrets = format!("--secrets-dir={}/secrets", dir.path().display());
-        let dev = Dev::ready(&dir.path().join("data"), &[file.to_str().unwrap(), &secrets]).await;
+        let dev = Dev::with_group(dir.path(), "sample", &spec, &[&secrets]).await;
         Self { dir, controller: dev.controller_address(), dev }
     }
 
@@ -86,7 +78,7 @@ impl Synod {
                 let _ = stdin.write_all(input).await;
                 drop(stdin);
             },
-            timeout(TIMEOUT, child.wait_with_output())
+            timeout(DEADLINE, child.wait_with_output())
         );
         let ((), output) = (written, output.expect("the command hangs").unwrap());
         Output {
@@ -110,15 +102,8 @@ impl Synod {
 
     /// Repeats a command until its JSON output satisfies a condition.
     pub async fn wait_until(&self, line: &str, condition: impl Fn(&serde_json::Value) -> bool) {
-        let polling = async {
-            loop {
-                let output = self.run(&words(&format!("{line} -o json"))).await;
-                if serde_json::from_str(&output.out).is_ok_and(|json| condition(&json)) {
-                    return;
-                }
-            }
-        };
-        timeout(TIMEOUT, polling).await.expect(line);
+        let holds = |output: &Output| serde_json::from_str(&output.out).is_ok_and(|json| condition(&json));
+        eventually(line, async || check(self.run(&words(&format!("{line} -o json"))).await, holds)).await;
     }
 
     /// Returns a command that runs a script in the temporary directory, with `synod` in its path.
@@ -142,5 +127,5 @@ pub fn words(line: &str) -> Vec<&str> {
 /// Sends a signal to a running command, and returns its output.
 pub async fn end_with(child: Child, signal: Signal) -> std::process::Output {
     kill_process(Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap(), signal).unwrap();
-    timeout(TIMEOUT, child.wait_with_output()).await.expect("the command does not end").unwrap()
+    timeout(DEADLINE, child.wait_with_output()).await.expect("the command does not end").unwrap()
 }

@@ -2,11 +2,12 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use synod_harness::DEADLINE;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout};
 use tokio::time::timeout;
 
-use super::synod::{Synod, TIMEOUT};
+use super::synod::Synod;
 
 /// A running `watch` command.
 struct Watch {
@@ -22,7 +23,7 @@ impl Watch {
     }
 
     async fn line(&mut self) -> String {
-        let line = timeout(TIMEOUT, self.lines.next_line()).await.expect("no line in time");
+        let line = timeout(DEADLINE, self.lines.next_line()).await.expect("no line in time");
         line.unwrap().expect("the watch has ended")
     }
 
@@ -36,7 +37,7 @@ impl Watch {
         kill_process(pid, Signal::TERM).unwrap();
         let mut stderr = String::new();
         self.child.stderr.take().unwrap().read_to_string(&mut stderr).await.unwrap();
-        let status = timeout(TIMEOUT, self.child.wait()).await.expect("the watch hangs").unwrap();
+        let status = timeout(DEADLINE, self.child.wait()).await.expect("the watch hangs").unwrap();
         assert_eq!(status.code(), Some(0), "{stderr}");
         stderr
     }

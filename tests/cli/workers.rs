@@ -5,10 +5,11 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use synod_client::Client;
+use synod_harness::DEADLINE;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
 
-use super::synod::{Synod, TIMEOUT, end_with, words};
+use super::synod::{Synod, end_with, words};
 
 /// Runs a worker with a script, and returns the sorted lines of its output.
 async fn work(synod: &Synod, worker: &str, script: &str) -> Vec<String> {
@@ -95,7 +96,7 @@ async fn stopped_command_takes_no_message() {
                 Some(signal) => end_with(child, signal).await.status,
                 None => {
                     drop(child.stdout.take());
-                    timeout(TIMEOUT, child.wait()).await.unwrap().unwrap()
+                    timeout(DEADLINE, child.wait()).await.unwrap().unwrap()
                 }
             };
             assert!(!ended.success());

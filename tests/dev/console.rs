@@ -3,7 +3,8 @@
 use std::net::TcpListener;
 
 use serde_json::Value;
-use synod_tests::running::{Dev, eventually, get_from_console};
+use synod_harness::{eventually, http};
+use synod_tests::running::Dev;
 
 use super::manifests::{group, write};
 
@@ -13,8 +14,8 @@ fn address(dev: &Dev) -> String {
 }
 
 fn sample(dev: &Dev) -> Value {
-    let (status, body) =
-        get_from_console(&address(dev), "/api/group?namespace=default&group=sample", "").unwrap();
+    let http::Response { status, body, .. } =
+        http::get_blocking(address(dev), "/api/group?namespace=default&group=sample").unwrap();
     assert_eq!(status, 200, "{body}");
     serde_json::from_str(&body).unwrap()
 }
@@ -26,8 +27,8 @@ async fn console_takes_a_free_port_if_its_own_is_in_use() {
     let file = write(dir.path(), "group.yaml", &group("sample", 1, 1));
     let dev = Dev::ready(dir.path(), &["--console-port", &port, &file]).await;
     dev.wait_for_stderr(&format!("cannot use --console-port {port}")).await;
-    assert!(get_from_console(&address(&dev), "/", "").unwrap().1.contains("<title>Synod</title>"));
-    eventually("the group is ready", || sample(&dev)["summary"]["health"] == "ready").await;
+    assert!(http::get_blocking(address(&dev), "/").unwrap().body.contains("<title>Synod</title>"));
+    eventually("the group is ready", async || sample(&dev)["summary"]["health"] == "ready").await;
     assert_eq!(sample(&dev)["status"]["backup"], Value::Null);
 }
 
@@ -39,13 +40,15 @@ async fn console_has_the_backup_window_and_the_cause_of_a_failed_upload() {
     let manifest =
         format!("{}  backup: {{destination: {{url: 'file://{destination}'}}}}\n", group("sample", 2, 1));
     let dev = Dev::ready(dir.path(), &[&write(dir.path(), "group.yaml", &manifest)]).await;
-    eventually("the upload fails", || sample(&dev)["summary"]["problems"][0]["reason"] == "UploadFailed")
-        .await;
+    eventually("the upload fails", async || {
+        sample(&dev)["summary"]["problems"][0]["reason"] == "UploadFailed"
+    })
+    .await;
     assert_eq!(sample(&dev)["status"]["backup"]["restorableFrom"], Value::Null);
 
     std::fs::remove_file(&destination).unwrap();
     std::fs::create_dir_all(&destination).unwrap();
-    eventually("the group has a window", || {
+    eventually("the group has a window", async || {
         let group = sample(&dev);
         group["summary"]["health"] == "ready" && group["status"]["backup"]["restorableUntil"].is_string()
     })

@@ -1,16 +1,13 @@
 //! The controller service of `synod dev`: list, watch, create and delete groups and primitives.
 
-use std::time::Duration;
-
 use futures::StreamExt as _;
 use synod_client::ErrorCode;
 use synod_client::controller::{GroupChange, PrimitiveAddress, Role};
+use synod_harness::DEADLINE;
 use synod_tests::running::Dev;
 use tokio::time::timeout;
 
 use super::manifests::{group, write};
-
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Waits for a change that matches.
 async fn change(
@@ -26,7 +23,7 @@ async fn change(
         }
         panic!("the watch ended");
     };
-    timeout(TIMEOUT, search).await.expect("no matching change in time");
+    timeout(DEADLINE, search).await.expect("no matching change in time");
 }
 
 #[tokio::test]

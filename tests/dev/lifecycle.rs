@@ -1,16 +1,11 @@
 //! Start, restart, crashes, scaling and shutdown.
 
-use std::time::Duration;
-
 use rustix::process::Signal;
 use synod_client::Group;
-use synod_tests::running::{Dev, eventually, is_running};
-use tokio::time::timeout;
+use synod_harness::eventually;
+use synod_tests::running::{Dev, is_running};
 
 use super::manifests::{group, write};
-
-/// Timeout for every operation.
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Writes `count` entries, distributed over all partitions.
 async fn fill(group: &Group, count: usize) {
@@ -151,12 +146,13 @@ async fn replicas_follow_the_manifest() {
         let group = client.default_group().await.unwrap();
         let count = group.counter("starts").increment(1).await.unwrap();
         // The group is ready before the last surplus member is removed.
-        let settled = async {
-            while dev.group_is_ready("sample").await.partitions[0].members.len() != replicas as usize {}
-        };
-        timeout(TIMEOUT, settled).await.expect("surplus members were not removed");
-        eventually("surplus nodes are removed", || dev.state().groups[0].nodes.len() == replicas as usize)
-            .await;
+        let settled =
+            async || dev.group_is_ready("sample").await.partitions[0].members.len() == replicas as usize;
+        eventually("surplus members are removed", settled).await;
+        eventually("surplus nodes are removed", async || {
+            dev.state().groups[0].nodes.len() == replicas as usize
+        })
+        .await;
         assert_eq!(group.counter("starts").get().await.unwrap(), count);
         let names =
             std::fs::read_dir(dev.group_dir("sample")).unwrap().map(|entry| entry.unwrap().file_name());
@@ -178,7 +174,7 @@ async fn nodes_exit_when_supervisor_is_killed() {
     let pids = ["node-0", "node-1", "node-2"].map(|node| dev.node_pid("sample", node).unwrap());
     dev.signal(Signal::KILL);
     dev.ended().await;
-    eventually("all nodes end", || !pids.into_iter().any(is_running)).await;
+    eventually("all nodes end", async || !pids.into_iter().any(is_running)).await;
     let dev = Dev::ready(&data, &[&file]).await;
     assert_filled(&dev.client().await.default_group().await.unwrap(), 5).await;
 }

@@ -1,26 +1,20 @@
 //! Limits that change with the manifest of a group.
 
-use std::time::Duration;
-
 use futures::future::try_join_all;
 use synod_client::admin::Admin;
 use synod_client::{ErrorCode, Map};
+use synod_harness::{check, eventually};
 use synod_tests::running::Dev;
-use tokio::time::{Instant, sleep};
 
 use super::manifests::{group, write};
 
-/// Timeout for every operation.
-const TIMEOUT: Duration = Duration::from_secs(90);
-
 /// Waits until the map accepts a value of this size.
 async fn until_accepted(map: &Map, bytes: usize) {
-    let begin = Instant::now();
-    while let Err(error) = map.put("k", vec![0; bytes]).await {
-        assert_eq!(error.code(), ErrorCode::Invalid, "{error}");
-        assert!(begin.elapsed() < TIMEOUT, "the limit does not change");
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually("the limit changes", async || {
+        let put = map.put("k", vec![0; bytes]).await;
+        put.inspect_err(|error| assert_eq!(error.code(), ErrorCode::Invalid, "{error}"))
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -56,14 +50,9 @@ async fn sizes_of_the_log_apply_to_a_running_group() {
     for value in 0..12 {
         map.put("k", vec![value; 100_000]).await.unwrap();
     }
-    let begin = Instant::now();
-    loop {
-        let replica = admin.status().await.unwrap().replicas.remove(0);
-        if replica.snapshot_log_index > before {
-            assert!(replica.first_log_index >= replica.snapshot_log_index, "{replica:?}");
-            break;
-        }
-        assert!(begin.elapsed() < TIMEOUT, "no snapshot: {replica:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+    let replica = eventually("the replica has a snapshot", async || {
+        check(admin.status().await.unwrap().replicas.remove(0), |it| it.snapshot_log_index > before)
+    })
+    .await;
+    assert!(replica.first_log_index >= replica.snapshot_log_index, "{replica:?}");
 }

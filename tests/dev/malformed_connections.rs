@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use rustix::process::Pid;
+use synod_harness::{check, eventually};
 use synod_tests::running::Dev;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::manifests::{group, write};
 
@@ -85,15 +86,7 @@ async fn malformed_connections_do_not_disturb_controller() {
     }
     assert_eq!(dev.controller().groups("").await.unwrap().len(), 1);
     drop(half_open);
-    let begin = Instant::now();
-    while files(pid) > open + 20 {
-        assert!(
-            begin.elapsed() < Duration::from_secs(60),
-            "{} files are open, {open} were before",
-            files(pid)
-        );
-        sleep(Duration::from_millis(50)).await;
-    }
+    eventually("the files are closed", async || check(files(pid), |now| *now <= open + 20)).await;
     let grown = resident_kib(pid).saturating_sub(kib);
     assert!(grown < GROWTH_KIB_MAX, "the memory grew by {grown} KiB");
     assert_eq!(hits.increment(1).await.unwrap(), 2);

@@ -4,7 +4,8 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
-use synod_tests::running::{Dev, eventually, is_running};
+use synod_harness::eventually;
+use synod_tests::running::{Dev, is_running};
 use tokio::time::timeout;
 
 use super::manifests::{group, write};
@@ -36,7 +37,7 @@ async fn two_replicas_survive_the_loss_of_either() {
         dev.kill_node("sample", node).await;
         written.unwrap();
         assert_eq!(remaining, 1, "the change is on disk before a write relies on it");
-        eventually("the replica is a backup again", || members() == 2).await;
+        eventually("the replica is a backup again", async || members() == 2).await;
     }
     client.close().await;
     dev.stop().await;
@@ -75,7 +76,7 @@ async fn log_group_serves_without_its_register_until_a_backup_fails() {
     let members = || dev.state().groups[0].configurations[0].members.len();
     dev.make_leader("node-1").await;
     counter.increment(1).await.unwrap();
-    eventually("the primary has a backup", || members() == 2).await;
+    eventually("the primary has a backup", async || members() == 2).await;
     dev.signal(Signal::STOP);
     let (started, mut expected) = (Instant::now(), 1);
     while started.elapsed() < OUTAGE {
@@ -86,7 +87,7 @@ async fn log_group_serves_without_its_register_until_a_backup_fails() {
 
     let backup = dev.node_pid("sample", "node-0").unwrap();
     kill_process(backup, Signal::KILL).unwrap();
-    eventually("the backup has ended", || !is_running(backup)).await;
+    eventually("the backup has ended", async || !is_running(backup)).await;
     let mut increment = pin!(counter.increment(1));
     let early = timeout(OUTAGE, &mut increment).await;
     assert!(early.is_err(), "the write must wait until the backup is excluded: {early:?}");

@@ -2,37 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
-use synod_client::Client;
 use synod_client::admin::{Admin, Role};
+use synod_harness::eventually;
 use synod_tests::running::Dev;
 use tokio::time::sleep;
 
 use super::manifests::{group, write};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// In this time, each candidate asks for support four times.
 const CAMPAIGNS: Duration = Duration::from_secs(1);
-
-/// A paused node. It continues on drop.
-struct Paused(Pid);
-
-impl Paused {
-    fn new(dev: &Dev, node: &str) -> Self {
-        let pid = dev.node_pid("sample", node).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        Self(pid)
-    }
-}
-
-impl Drop for Paused {
-    fn drop(&mut self) {
-        // The process might have been killed.
-        let _ = kill_process(self.0, Signal::CONT);
-    }
-}
 
 async fn role(dev: &Dev, node: &str) -> Option<Role> {
     let port = dev.state().groups[0].nodes.iter().find(|other| other.name == node).unwrap().ports.admin;
@@ -42,11 +22,7 @@ async fn role(dev: &Dev, node: &str) -> Option<Role> {
 }
 
 async fn wait_for_role(dev: &Dev, node: &str, expected: Role) {
-    let started = Instant::now();
-    while role(dev, node).await != Some(expected) {
-        assert!(started.elapsed() < TIMEOUT, "{node} does not become {expected:?}");
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(&format!("{node} is {expected:?}"), async || role(dev, node).await == Some(expected)).await;
 }
 
 #[tokio::test]
@@ -55,16 +31,15 @@ async fn writes_need_two_of_five_replicas_and_a_new_leader_needs_four() {
     let manifest = group("sample", 1, 5) + "  protocol: {type: Paxos, acceptQuorum: 2}\n";
     let file = write(dir.path(), "group.yaml", &manifest);
     let dev = Dev::ready(&dir.path().join("data"), &[&file]).await;
-    let controller = format!("http://{}", dev.controller_address());
-    let client = Client::builder().request_timeout(TIMEOUT).controller(controller).build().await.unwrap();
+    let client = dev.client().await;
     let counter = client.group("sample").await.unwrap().counter("writes");
     dev.make_leader("node-0").await;
     counter.increment(1).await.unwrap();
     let majority = ["node-2", "node-3", "node-4"];
-    let paused = majority.map(|node| Paused::new(&dev, node));
+    let paused = majority.map(|node| dev.pause_node("sample", node));
     counter.increment(1).await.unwrap();
 
-    let [leader, follower] = ["node-0", "node-1"].map(|node| Paused::new(&dev, node));
+    let [leader, follower] = ["node-0", "node-1"].map(|node| dev.pause_node("sample", node));
     for (node, _paused) in majority.into_iter().zip(paused) {
         // The writes in its sockets are lost.
         dev.kill_node("sample", node).await;

@@ -5,8 +5,8 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
+use synod_harness::DEADLINE;
 use synod_tests::running::{self, Dev, binary, example};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -24,8 +24,6 @@ const EXAMPLE: &str = "cargo run --profile quick --package synod-client --exampl
 
 /// The pages whose `kubectl` commands run in `tests/apiserver`.
 const ON_API_SERVER: [&str; 3] = ["docs/monitoring.md", "docs/security.md", "docs/troubleshooting.md"];
-
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The commands of a page, each with the output that it shows.
 fn commands(page: &Page) -> Vec<(&str, String)> {
@@ -73,7 +71,7 @@ impl Terminal {
             return self.run_until(command, shown).await;
         }
         let built = command.strip_prefix(EXAMPLE).map(|name| example(name).display().to_string());
-        let output = timeout(PATIENCE, self.shell(built.as_deref().unwrap_or(command)).output()).await;
+        let output = timeout(DEADLINE, self.shell(built.as_deref().unwrap_or(command)).output()).await;
         let output = output.map_err(|_| "does not end")?.unwrap();
         let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         if output.status.success() && matches(shown, &out) {
@@ -87,7 +85,7 @@ impl Terminal {
         let (mut out, mut printed) = (BufReader::new(child.stdout.take().unwrap()), String::new());
         let reading =
             async { while !matches(shown, &printed) && out.read_line(&mut printed).await.unwrap() > 0 {} };
-        if timeout(PATIENCE, reading).await.is_ok() && matches(shown, &printed) {
+        if timeout(DEADLINE, reading).await.is_ok() && matches(shown, &printed) {
             return Ok(());
         }
         Err(format!("\nshown:\n{shown}printed:\n{printed}"))

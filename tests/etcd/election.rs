@@ -1,5 +1,6 @@
 //! The service `Election`.
 
+use synod_harness::{DEADLINE, eventually};
 use synod_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use synod_proto::etcd::v3electionpb::election_client::ElectionClient;
 use synod_proto::etcd::v3electionpb::*;
@@ -8,7 +9,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::server::{Clients, Synod, TIMEOUT};
+use super::server::{Clients, Synod};
 
 const MAIN: LeaderRequest = LeaderRequest { name: bytes::Bytes::from_static(b"main") };
 
@@ -20,13 +21,13 @@ async fn campaign(clients: &mut Clients, lease: i64, value: &'static str) -> Joi
     let task =
         tokio::spawn(async move { election.campaign(request).await.unwrap().into_inner().leader.unwrap() });
     let own = RangeRequest { key: format!("main/{lease:x}").into(), ..Default::default() };
-    let queued = async { while clients.kv.range(own.clone()).await.unwrap().into_inner().count == 0 {} };
-    timeout(TIMEOUT, queued).await.expect("the candidate is not in the queue");
+    let queued = async || clients.kv.range(own.clone()).await.unwrap().into_inner().count != 0;
+    eventually("the candidate is in the queue", queued).await;
     task
 }
 
 async fn elected(campaign: JoinHandle<LeaderKey>) -> LeaderKey {
-    timeout(TIMEOUT, campaign).await.expect("the candidate is not elected").unwrap()
+    timeout(DEADLINE, campaign).await.expect("the candidate is not elected").unwrap()
 }
 
 /// Checks that the next observed leader and the current one have this key and value.
@@ -36,7 +37,7 @@ async fn assert_leads(
     leader: &LeaderKey,
     value: &str,
 ) {
-    let observed = timeout(TIMEOUT, observer.message()).await.expect("no leader is observed");
+    let observed = timeout(DEADLINE, observer.message()).await.expect("no leader is observed");
     let observed = observed.unwrap().unwrap().kv.unwrap();
     assert_eq!(
         (&observed.key, observed.create_revision, observed.lease),

@@ -1,8 +1,7 @@
 //! Responses that clients of etcd depend on, as measured on etcd.
 
-use std::time::Duration;
-
 use futures::StreamExt as _;
+use synod_harness::{DEADLINE, eventually};
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::etcd::v3lockpb::LockRequest;
@@ -45,7 +44,7 @@ impl Watching {
     }
 
     async fn next(&mut self) -> WatchResponse {
-        let next = timeout(Duration::from_secs(60), self.responses.next()).await;
+        let next = timeout(DEADLINE, self.responses.next()).await;
         next.expect("no response").expect("the stream has ended").unwrap()
     }
 
@@ -194,10 +193,11 @@ async fn lock_passes_to_the_next_client_when_the_lease_of_its_holder_ends() {
     let mut waiting = locks.clone();
     let waiting = tokio::spawn(async move { waiting.lock(lock(second)).await });
     let queue = RangeRequest { key: "deploy/".into(), range_end: "deploy0".into(), ..Default::default() };
-    while clients.kv.range(queue.clone()).await.unwrap().into_inner().count < 2 {}
+    let queued = async || clients.kv.range(queue.clone()).await.unwrap().into_inner().count >= 2;
+    eventually("the second client waits", queued).await;
     assert!(!waiting.is_finished());
     clients.lease.lease_revoke(LeaseRevokeRequest { id: first }).await.unwrap();
-    let granted = timeout(Duration::from_secs(60), waiting).await.unwrap().unwrap().unwrap().into_inner();
+    let granted = timeout(DEADLINE, waiting).await.unwrap().unwrap().unwrap().into_inner();
     assert_eq!(granted.key, format!("deploy/{second:x}"));
     let unknown = locks.lock(lock(99)).await.unwrap_err();
     assert_eq!((unknown.code(), unknown.message()), (Code::Unknown, "etcdserver: requested lease not found"));

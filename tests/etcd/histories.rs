@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::join_all;
 use rustix::process::{Signal, kill_process};
+use synod_harness::eventually;
 use synod_proto::etcd::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_testkit::linearizability::models::register::{Action, Input, Output, RegisterModel};
 use synod_testkit::linearizability::{Budget, Operation, check};
-use synod_tests::running::eventually;
 use synod_types::Monotonic;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -134,7 +134,7 @@ impl Recording {
         self.clients.iter().for_each(|(_, responses)| responses.set(0));
         let is_done =
             |(node, responses): &(usize, Cell<u64>)| Some(*node) == paused || responses.get() >= RESPONSES;
-        eventually("all clients get responses", || self.clients.iter().all(is_done)).await;
+        eventually("all clients get responses", async || self.clients.iter().all(is_done)).await;
     }
 
     /// Pauses every node, then kills every node, so both faults hit a leader. Then kills all at once.

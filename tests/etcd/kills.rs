@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
-use rustix::process::{Signal, kill_process};
+use synod_harness::DEADLINE;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
 use tokio::time::timeout;
@@ -73,7 +73,7 @@ async fn acknowledged_writes_and_all_events_survive_killed_nodes() {
         acknowledged.insert(put(&mut clients, &key).await, key);
     }
     put(&mut clients, "end").await;
-    let seen = timeout(Duration::from_secs(60), watching).await.unwrap().unwrap();
+    let seen = timeout(DEADLINE, watching).await.unwrap().unwrap();
     for (revision, key) in &acknowledged {
         assert_eq!(seen.get(revision), Some(key), "revision {revision}");
     }
@@ -92,22 +92,17 @@ async fn streams_that_require_a_leader_start_during_an_election() {
     let synod = Synod::start(3).await;
     let mut clients = synod.clients().await;
     let id = clients.lease.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().into_inner().id;
-    let signal_others = |signal| {
-        for node in ["node-1", "node-2"] {
-            kill_process(synod.dev.node_pid("store", node).unwrap(), signal).unwrap();
-        }
-    };
-    signal_others(Signal::STOP);
+    let paused = ["node-1", "node-2"].map(|node| synod.dev.pause_node("store", node));
     let local = RangeRequest { key: "a".into(), serializable: true, ..Default::default() };
     let has_leader = async { while clients.kv.range(with_leader(local.clone())).await.is_ok() {} };
-    let lost = timeout(Duration::from_secs(60), has_leader).await;
+    let lost = timeout(DEADLINE, has_leader).await;
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let watch = clients.watch.watch(with_leader(futures::stream::iter([create]))).await;
     let asked = Instant::now();
     let renewals = futures::stream::iter([LeaseKeepAliveRequest { id }]);
     let renewals = clients.lease.lease_keep_alive(with_leader(renewals)).await;
-    signal_others(Signal::CONT);
+    drop(paused);
     lost.unwrap();
     assert!(watch.unwrap().into_inner().message().await.unwrap().unwrap().created);
     match renewals.unwrap().into_inner().message().await {

@@ -1,19 +1,18 @@
 //! The service `Maintenance`.
 
+use synod_harness::eventually;
 use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::*;
-use tokio::time::timeout;
 use tonic::Code;
 
-use super::server::{Clients, Synod, TIMEOUT};
+use super::server::{Clients, Synod};
 
 /// The hash of a revision on a node, after the node has applied the revision `applied`.
 async fn hash(port: u16, applied: i64, revision: i64) -> (u32, i64) {
     let mut maintenance = MaintenanceClient::new(Clients::connect(port).await.channel);
     let latest = HashKvRequest { revision: 0 };
-    let caught_up =
-        async { while maintenance.hash_kv(latest).await.unwrap().into_inner().hash_revision < applied {} };
-    timeout(TIMEOUT, caught_up).await.expect("the node does not catch up");
+    let caught_up = async || maintenance.hash_kv(latest).await.unwrap().into_inner().hash_revision >= applied;
+    eventually("the node catches up", caught_up).await;
     let found = maintenance.hash_kv(HashKvRequest { revision }).await.unwrap().into_inner();
     (found.hash, found.hash_revision)
 }

@@ -1,10 +1,10 @@
 //! The roles of members.
 
+use synod_harness::{check, eventually};
 use synod_proto::etcd::etcdserverpb::MemberListRequest;
 use synod_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
-use tokio::time::timeout;
 
-use super::server::{Clients, Synod, TIMEOUT};
+use super::server::{Clients, Synod};
 
 #[tokio::test]
 async fn replaced_member_is_a_voter_on_every_node() {
@@ -20,13 +20,11 @@ async fn replaced_member_is_a_voter_on_every_node() {
     let old = list(synod.ports()[0]).await.into_iter().find(|member| member.name == "node-1").unwrap();
     synod.dev.replace_node("store", "node-1").await;
     for port in synod.ports() {
-        let promoted = async {
-            while list(port).await.iter().filter(|member| member.id != old.id && !member.is_learner).count()
-                < 3
-            {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        timeout(TIMEOUT, promoted).await.expect("the new member remains a learner");
+        eventually("the new member is a voter", async || {
+            check(list(port).await, |all| {
+                all.iter().filter(|it| it.id != old.id && !it.is_learner).count() >= 3
+            })
+        })
+        .await;
     }
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use rustix::process::{Signal, kill_process};
+use synod_harness::{check, eventually};
 use synod_proto::etcd::etcdserverpb::{PutRequest, WatchRequest};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use super::http::get;
-use super::server::{Synod, TIMEOUT};
+use super::server::Synod;
 use super::statuses::send;
 
 /// Those of `contrib/mixin` in etcd 3.7 that are above 0 on a healthy node.
@@ -33,18 +34,14 @@ const PUBLISHED: [&str; 16] = [
 
 /// Waits until the sum of the series that start with a text has a property.
 async fn until(port: u16, start: &str, is_expected: impl Fn(f64) -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    eventually(start, async || {
         let (_, page) = get(port, "/metrics").await;
         let series = page.lines().filter(|line| line.starts_with(start));
         let sum =
             series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).reduce(|a, b| a + b);
-        if sum.is_some_and(&is_expected) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{start} is {sum:?}");
-        sleep(Duration::from_millis(50)).await;
-    }
+        check(sum, |sum| sum.is_some_and(&is_expected))
+    })
+    .await;
 }
 
 #[tokio::test]

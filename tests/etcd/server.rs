@@ -1,20 +1,16 @@
 //! Synod and etcd as servers of the same API.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
+use synod_harness::{DEADLINE, Process, endpoint, eventually, ports};
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_tests::running::Dev;
 use tempfile::TempDir;
-use tonic::transport::{Channel, Endpoint};
-
-/// Maximum time to wait for something that must happen.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+use tonic::transport::Channel;
 
 /// The clients of one server.
 #[derive(Clone)]
@@ -28,18 +24,9 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) async fn connect(port: u16) -> Self {
-        let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).unwrap();
-        let connecting = async {
-            loop {
-                match endpoint.connect().await {
-                    Ok(channel) => break channel,
-                    // The server is still starting.
-                    Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-                }
-            }
-        };
-        let connected = tokio::time::timeout(TIMEOUT, connecting).await;
-        let channel = connected.expect("the server does not accept connections");
+        let endpoint = endpoint(format!("127.0.0.1:{port}"));
+        let channel =
+            eventually("the server accepts connections", async move || endpoint.connect().await).await;
         Self {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(64 << 20),
             lease: LeaseClient::new(channel.clone()),
@@ -67,15 +54,9 @@ impl Synod {
     /// Starts a group with these fields in its `spec`, and by default `etcd: {}`.
     pub(crate) async fn with_spec(fields: &str, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let manifest = dir.path().join("group.yaml");
         let etcd = if fields.contains("etcd:") { "" } else { ", etcd: {}" };
-        let text = format!(
-            "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: store}}\nspec: {{partitions: 1, \
-             {fields}{etcd}}}\n"
-        );
-        std::fs::write(&manifest, text).unwrap();
         let dev =
-            Dev::ready(&dir.path().join("data"), &[&[manifest.to_str().unwrap()], arguments].concat()).await;
+            Dev::with_group(dir.path(), "store", &format!("partitions: 1, {fields}{etcd}"), arguments).await;
         Self { dev, _dir: dir }
     }
 
@@ -91,7 +72,7 @@ impl Synod {
 
 /// A real etcd.
 pub(crate) struct Etcd {
-    process: Child,
+    _process: Process,
     pub(crate) port: u16,
     _dir: TempDir,
 }
@@ -110,8 +91,8 @@ impl Etcd {
     fn start_from(snapshot: Option<&Path>) -> Option<Self> {
         let program = PathBuf::from(std::env::var_os("ETCD")?);
         let dir = tempfile::tempdir().unwrap();
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let (port, peer_port) = (free(), free());
+        let port = ports::reserve_for(dir.path());
+        let peer_port = port + 1;
         let url = |port| format!("http://127.0.0.1:{port}");
         // etcd 3.4 restores only into a directory that does not exist.
         let data_dir = dir.path().join("data");
@@ -135,17 +116,14 @@ impl Etcd {
                 assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             }
         }
-        let process = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .arg("--data-dir")
             .arg(&data_dir)
             .args(["--listen-client-urls", &url(port), "--advertise-client-urls", &url(port)])
             .args(["--listen-peer-urls", &url(peer_port), "--initial-advertise-peer-urls", &url(peer_port)])
-            .args(["--initial-cluster", &format!("default={}", url(peer_port)), "--log-level", "error"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Some(Self { process, port, _dir: dir })
+            .args(["--initial-cluster", &format!("default={}", url(peer_port)), "--log-level", "error"]);
+        Some(Self { _process: Process::spawn(&mut command, dir.path().join("log")), port, _dir: dir })
     }
 }
 
@@ -156,13 +134,6 @@ pub(crate) async fn with_both(check: impl AsyncFn(u16)) {
         println!("checking {name}");
         let range = RangeRequest { key: "a".into(), ..Default::default() };
         Clients::connect(port).await.kv.range(range).await.unwrap();
-        tokio::time::timeout(TIMEOUT, check(port)).await.expect(name);
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        tokio::time::timeout(DEADLINE, check(port)).await.expect(name);
     }
 }

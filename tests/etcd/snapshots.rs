@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use prost::Message as _;
 use serde_json::{Value, json};
+use synod_harness::DEADLINE;
 use synod_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use tonic::{Code, Request, Status};
 
-use super::server::{Clients, Etcd, Synod, TIMEOUT};
+use super::server::{Clients, Etcd, Synod};
 
 /// A file that `src/etcd-file/fixtures/generate` has written.
 fn fixture(name: &str) -> Vec<u8> {
@@ -96,7 +97,7 @@ impl Clients {
         let requests = tokio_stream::once(create).chain(tokio_stream::pending());
         let responses = self.watch.clone().watch(by(token, requests)).await.unwrap().into_inner();
         let mut changes = responses.map(Result::unwrap).filter(|response| !response.created);
-        let first = timeout(TIMEOUT, changes.next()).await.unwrap().unwrap();
+        let first = timeout(DEADLINE, changes.next()).await.unwrap().unwrap();
         first.events.into_iter().filter_map(|event| event.kv).collect()
     }
 

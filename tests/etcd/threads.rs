@@ -4,12 +4,13 @@ use std::fs::{read_dir, read_to_string};
 
 use futures::StreamExt as _;
 use futures::future::join_all;
+use synod_harness::DEADLINE;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
 use synod_tests::running::Dev;
 use tokio::time::timeout;
 
-use super::server::{Clients, TIMEOUT};
+use super::server::Clients;
 
 const MANIFEST: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: store}\n\
                         spec: {partitions: 1, replicas: 3, etcd: {}}\n";
@@ -83,7 +84,7 @@ async fn connection_threads_serve_all_clients_and_stop_gracefully() {
         }
         revisions
     };
-    let (_, _, revisions) = timeout(TIMEOUT, async { tokio::join!(native, etcd, watched) }).await.unwrap();
+    let (_, _, revisions) = timeout(DEADLINE, async { tokio::join!(native, etcd, watched) }).await.unwrap();
     assert!(revisions.windows(2).all(|pair| pair[1] == pair[0] + 1), "{revisions:?}");
     assert_eq!(usize::try_from(counter.get().await.unwrap()).unwrap(), WRITERS * WRITES);
     for node in NODES {

@@ -11,12 +11,13 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Signal, kill_process};
-use synod_client::admin::{Admin, Phase, Replica, Role};
+use synod_client::admin::{Admin, Phase, Role};
 use synod_client::{Client, Map};
-use synod_tests::running::{Dev, eventually};
+use synod_harness::eventually;
+use synod_tests::running::Dev;
+use synod_tests::workload::view::{GROUP, Seen, View, replica_statuses};
 use tokio::time::sleep;
 
-const GROUP: &str = "sample";
 const PARTITIONS: u32 = 3;
 const WRITERS_EACH: usize = 4;
 const KILLS_DEFAULT: usize = 21;
@@ -47,7 +48,7 @@ async fn main() {
             tokio::spawn(write(map.clone(), key(&map, partition, number), acknowledged));
         }
     }
-    let admins = admins(&dev);
+    let admins = View::of(&dev).admins();
     let mut worst_gaps = Vec::new();
     for kill in 0..kills {
         wait_until_healthy(&admins, &acknowledged).await;
@@ -65,8 +66,10 @@ async fn main() {
         let gaps = watch(&admins, &victim, &led, &acknowledged, killed_at).await;
         println!("kill {kill} of {victim}: {gaps:?}");
         worst_gaps.extend(gaps.values().copied().max_by_key(|gap| gap.gap));
-        eventually("the node is restarted", || dev.node_pid(GROUP, &victim).is_some_and(|new| new != pid))
-            .await;
+        eventually("the node is restarted", async || {
+            dev.node_pid(GROUP, &victim).is_some_and(|new| new != pid)
+        })
+        .await;
     }
     report("time until another node was leader", worst_gaps.iter().map(|gap| gap.elected).collect());
     report("time without an acknowledged write", worst_gaps.iter().map(|gap| gap.gap).collect());
@@ -88,27 +91,10 @@ async fn write(map: Map, key: String, acknowledged: Acknowledged) {
     }
 }
 
-fn admins(dev: &Dev) -> Vec<(String, Admin)> {
-    let state = dev.state();
-    let nodes = state.groups[0].nodes.iter();
-    nodes
-        .map(|node| (node.name.clone(), Admin::new(&format!("127.0.0.1:{}", node.ports.admin)).unwrap()))
-        .collect()
-}
-
-async fn replica_statuses(admins: &[(String, Admin)]) -> Vec<(String, Replica)> {
-    let ask = admins.iter().map(async |(node, admin)| {
-        let status = tokio::time::timeout(Duration::from_millis(500), admin.status()).await;
-        let replicas = status.ok().and_then(Result::ok).map(|status| status.replicas).unwrap_or_default();
-        replicas.into_iter().map(|replica| (node.clone(), replica)).collect::<Vec<_>>()
-    });
-    futures::future::join_all(ask).await.into_iter().flatten().collect()
-}
-
 /// The leader and the term of each partition.
 async fn leaders(admins: &[(String, Admin)]) -> BTreeMap<u32, (String, u64)> {
     let mut leaders = BTreeMap::new();
-    for (node, replica) in replica_statuses(admins).await {
+    for Seen { node, replica } in replica_statuses(admins).await {
         let known = leaders.get(&replica.partition).map_or(0, |(_, term)| *term);
         if replica.role() == Role::Leader && replica.term > known {
             leaders.insert(replica.partition, (node, replica.term));
@@ -119,23 +105,20 @@ async fn leaders(admins: &[(String, Admin)]) -> BTreeMap<u32, (String, u64)> {
 
 /// Waits until every replica is running and up to date, and all partitions acknowledge writes.
 async fn wait_until_healthy(admins: &[(String, Admin)], acknowledged: &[Acknowledged]) {
-    loop {
+    eventually("the group is healthy", async || {
         let replicas = replica_statuses(admins).await;
-        let running = replicas.iter().filter(|(_, replica)| replica.phase() == Phase::Running).count();
-        let leads = |replica: &&(String, Replica)| replica.1.role() == Role::Leader;
-        let is_level = replicas.iter().filter(leads).all(|(_, leader)| {
-            leader.members.iter().all(|member| member.active && member.matched_log_index > 0)
+        let running = replicas.iter().filter(|seen| seen.replica.phase() == Phase::Running).count();
+        let leads = |seen: &&Seen| seen.replica.role() == Role::Leader;
+        let is_level = replicas.iter().filter(leads).all(|leader| {
+            leader.replica.members.iter().all(|member| member.active && member.matched_log_index > 0)
         });
         let are_led = replicas.iter().filter(leads).count() == PARTITIONS as usize;
-        if running == 3 * PARTITIONS as usize && is_level && are_led {
-            break;
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
+        running == 3 * PARTITIONS as usize && is_level && are_led
+    })
+    .await;
     let started = Instant::now();
-    while !acknowledged.iter().all(|times| times.lock().unwrap().last().is_some_and(|at| *at > started)) {
-        sleep(POLL_INTERVAL).await;
-    }
+    let is_written = |times: &Acknowledged| times.lock().unwrap().last().is_some_and(|at| *at > started);
+    eventually("all partitions acknowledge writes", async || acknowledged.iter().all(is_written)).await;
     // Wait until the leader's lease has its full length again, and the work after the restart is done.
     sleep(Duration::from_millis(500)).await;
 }

@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::time::Instant;
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
+use synod_harness::eventually;
 use synod_tests::running::protocol;
 use synod_types::PartitionId;
 
@@ -14,7 +14,7 @@ use crate::history_checker::check_history;
 use crate::host_cluster::{HostCluster, NODES, Options, run_on_hosts};
 use crate::links::Link;
 use crate::load::{Load, WRITERS};
-use crate::view::{GROUP, PARTITIONS, Seen, TIMEOUT};
+use crate::view::{GROUP, PARTITIONS, Seen};
 use crate::watchers::Watchers;
 
 const PROGRESS: u64 = 20;
@@ -145,12 +145,9 @@ fn full_volumes_reject_messages_and_recover_after_a_purge() {
         }
         assert_eq!(orders.purge().await.unwrap(), stored);
 
-        let (started, mut again) = (Instant::now(), 0);
-        while again < stored / 2 {
-            match orders.publish("orders", payload(again)).await {
-                Ok(_) => again += 1,
-                Err(error) => assert!(started.elapsed() < 2 * TIMEOUT, "the purge frees no space: {error}"),
-            }
+        for again in 0..stored / 2 {
+            eventually("the purge frees space", async || orders.publish("orders", payload(again)).await)
+                .await;
         }
         cluster.view.wait_until_healthy().await;
         client.close().await;
@@ -285,15 +282,15 @@ const DISK_FULL: &str = "No space left on device";
 /// Requests snapshots until there is no space for one. Each snapshot can free space, which is filled again.
 async fn request_failing_snapshot(cluster: &HostCluster, node: usize) -> String {
     let (_, admin) = cluster.view.admins().swap_remove(node);
-    let started = Instant::now();
-    loop {
+    eventually("no space is left for a snapshot", async || {
+        fill(cluster, node);
         let replica = ReplicaName { group: GROUP, partition: PartitionId(0) };
         match admin.snapshot(replica).await.map_err(|error| error.to_string()) {
-            Err(problem) if problem.contains(DISK_FULL) => return problem,
-            other => assert!(started.elapsed() < TIMEOUT, "there is still space: {other:?}"),
+            Err(problem) if problem.contains(DISK_FULL) => Ok(problem),
+            other => Err(other),
         }
-        fill(cluster, node);
-    }
+    })
+    .await
 }
 
 /// Fills the volume of a node completely.
@@ -323,11 +320,8 @@ async fn grow_logs(cluster: &HostCluster) {
 
 /// Waits until a node leads no partition, while writes continue.
 async fn wait_until_not_leader(cluster: &HostCluster, node: usize) {
-    let started = Instant::now();
     for partition in 0..PARTITIONS as u32 {
-        while cluster.leader(partition).await == node {
-            assert!(started.elapsed() < TIMEOUT, "node {node} still leads partition {partition}");
-        }
+        eventually("another node leads", async || cluster.leader(partition).await != node).await;
     }
 }
 

@@ -1,16 +1,16 @@
 //! The group under test: three partitions with three replicas each, on three nodes of one `synod dev`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
-use synod_tests::running::{Dev, eventually, is_running, protocol};
-
-use synod_tests::workload::view::{GROUP, NodeAddress, PARTITIONS, View};
+use synod_harness::eventually;
+use synod_tests::running::{Dev, is_running, protocol};
+use synod_tests::workload::view::{GROUP, PARTITIONS, View};
 
 /// A running group and its data directory.
 pub(crate) struct Cluster {
     dir: tempfile::TempDir,
-    arguments: Vec<String>,
+    spec: String,
     dev: Dev,
     pub(crate) view: View,
 }
@@ -31,17 +31,12 @@ impl Cluster {
     }
 
     async fn with_spec(protocol: &str, options: &str, partitions: usize, limits: &str) -> Self {
-        let spec = format!("  protocol: {{type: {protocol}, {}: {{{options}}}}}\n", protocol.to_lowercase());
+        let protocol = format!("{{type: {protocol}, {}: {{{options}}}}}", protocol.to_lowercase());
+        let spec =
+            format!("partitions: {partitions}, replicas: 3, limits: {{{limits}}}, protocol: {protocol}");
         let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("group.yaml");
-        let head = format!(
-            "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {{name: {GROUP}}}\nspec:\n  \
-             partitions: {partitions}\n  replicas: 3\n  limits: {{{limits}}}\n"
-        );
-        std::fs::write(&file, head + &spec).unwrap();
-        let arguments = vec![file.to_str().unwrap().to_owned()];
-        let dev = ready(dir.path(), &arguments).await;
-        Self { view: view(&dev), dir, arguments, dev }
+        let dev = Dev::with_group(dir.path(), GROUP, &spec, &[]).await;
+        Self { view: View::of(&dev), dir, spec, dev }
     }
 
     /// The data directory of a node.
@@ -57,20 +52,19 @@ impl Cluster {
     pub(crate) async fn kill(&self, nodes: &[String]) {
         let mut pids = Vec::new();
         for node in nodes {
-            eventually("the node is running", || self.pid(node).is_some()).await;
-            pids.push(self.pid(node).unwrap());
+            pids.push(eventually("the node is running", async || self.pid(node)).await);
         }
         for pid in &pids {
             kill_process(*pid, Signal::KILL).unwrap();
         }
         for (node, old) in nodes.iter().zip(pids) {
-            eventually("the node is restarted", || self.pid(node).is_some_and(|pid| pid != old)).await;
+            eventually("the node is restarted", async || self.pid(node).is_some_and(|pid| pid != old)).await;
         }
     }
 
     /// Kills all processes, including the supervisor, and restarts everything.
     pub(crate) async fn kill_all(self) -> Self {
-        let Self { dir, arguments, mut dev, view } = self;
+        let Self { dir, spec, mut dev, view } = self;
         // The supervisor must not restart the nodes.
         dev.signal(Signal::STOP);
         let pids: Vec<_> = view.nodes().filter_map(|node| dev.node_pid(GROUP, &node)).collect();
@@ -80,9 +74,9 @@ impl Cluster {
         }
         dev.signal(Signal::KILL);
         dev.ended().await;
-        eventually("all nodes have ended", || pids.iter().all(|pid| !is_running(*pid))).await;
-        let dev = ready(dir.path(), &arguments).await;
-        Self { dir, arguments, dev, view }
+        eventually("all nodes have ended", async || pids.iter().all(|pid| !is_running(*pid))).await;
+        let dev = Dev::with_group(dir.path(), GROUP, &spec, &[]).await;
+        Self { dir, spec, dev, view }
     }
 }
 
@@ -91,21 +85,4 @@ pub(crate) fn peak_memory_kb(pid: Pid) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero())).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
-}
-
-fn view(dev: &Dev) -> View {
-    let state = dev.state();
-    let address = |port: u16| format!("127.0.0.1:{port}");
-    let nodes = state.groups[0].nodes.iter();
-    let nodes = nodes.map(|node| NodeAddress {
-        name: node.name.clone(),
-        client: address(node.ports.client),
-        admin: address(node.ports.admin),
-    });
-    View { controller: Some(dev.controller_address()), nodes: nodes.collect() }
-}
-
-async fn ready(dir: &Path, arguments: &[String]) -> Dev {
-    let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
-    Dev::ready(&dir.join("data"), &arguments).await
 }

@@ -1,13 +1,13 @@
 //! A member loses its data: a new member replaces it and receives the state from a snapshot.
 
 use synod_client::admin::Role;
-
-use super::cluster::Cluster;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::load::Load;
 use synod_tests::workload::view::{PARTITIONS, Seen};
 use synod_tests::workload::watchers::Watchers;
+
+use super::cluster::Cluster;
 
 /// Small enough for the log to be truncated during the test.
 const OPTIONS: &str = "snapshotLogBytes: 1048576, logTailBytes: 0";

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use synod_client::admin::ReplicaName;
+use synod_harness::{DEADLINE, eventually};
+use synod_tests::workload::view::GROUP;
 use synod_types::PartitionId;
 
 use super::cluster::Cluster;
-use synod_tests::workload::view::{GROUP, POLL_INTERVAL, TIMEOUT};
 
 const TTL: Duration = Duration::from_secs(8);
 
@@ -33,21 +34,21 @@ async fn f11_leader_changes_do_not_restart_ttls() {
         if handed_over && before.elapsed() >= TTL / 2 {
             break Instant::now();
         }
-        assert!(before.elapsed() < TIMEOUT);
+        assert!(before.elapsed() < DEADLINE);
     };
-    loop {
+    eventually("the entry expires", async || {
         let asked_at = Instant::now();
         if map.get("k").await.unwrap().is_none() {
-            break;
+            return true;
         }
         assert!(
             asked_at.duration_since(handed_over_at) < TTL,
             "the entry still exists {:?} after the last leader change: its TTL was restarted",
             asked_at.duration_since(handed_over_at)
         );
-        assert!(before.elapsed() < TIMEOUT);
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        false
+    })
+    .await;
     assert!(before.elapsed() >= TTL, "the entry expired after {:?}", before.elapsed());
     client.close().await;
 }

@@ -1,12 +1,13 @@
 //! Kills processes with SIGKILL: each leader in turn, a majority, and all of them.
 
-use super::cluster::Cluster;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::holders::Holders;
 use synod_tests::workload::load::Load;
 use synod_tests::workload::view::PARTITIONS;
 use synod_tests::workload::watchers::Watchers;
+
+use super::cluster::Cluster;
 
 /// Number of writes that each partition must acknowledge between two faults.
 const PROGRESS: u64 = 20;

@@ -1,7 +1,6 @@
 //! Every limit in `spec.limits`, at both ends of its range, with a real client on a running group.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,16 +10,15 @@ use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_api::LimitsSpec;
-use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
+use synod_client::admin::{Admin, ReplicaName};
 use synod_client::resolver::FixedResolver;
 use synod_client::{Client, ErrorCode, PartitionId, Result};
-use synod_node::{Config, Node};
+use synod_harness::{DEADLINE, Group, eventually};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::value::v1::value_client::ValueClient;
 use synod_proto::value::v1::{GetRequest, GetResponse};
 use synod_tests::running::{Register, protocol, protocol_kind};
-use synod_types::{Limits, REQUEST_BYTES_MAX, slot_count};
-use tempfile::TempDir;
+use synod_types::{Limits, REQUEST_BYTES_MAX};
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
@@ -33,66 +31,44 @@ const OVERHEAD_BYTES: u64 = 1_024;
 
 /// A group with one replica, in this process.
 struct Server {
-    node: Node,
+    group: Group,
     admin: Admin,
     _register: Option<Register>,
-    _dir: TempDir,
 }
 
 impl Server {
     async fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let config = Config {
-            client_listen: any,
-            peer_listen: any,
-            admin_listen: any,
-            metrics_listen: None,
-            protocol: protocol_kind(),
-            wal_segment_bytes: 8 << 20,
-            ..Config::new("node", dir.path())
-        };
-        let node = Node::start(config).await.unwrap();
-        let admin = Admin::new(&node.admin_address().to_string()).unwrap();
-        let member = Member {
-            id: admin.prepare(REPLICA).await.unwrap().member.get(),
-            node: "node".to_owned(),
-            peer_address: node.peer_address().to_string(),
-            client_address: node.client_address().to_string(),
-            role: 0,
-        };
-        let request = BootstrapRequest {
-            group: REPLICA.group.to_owned(),
-            partition: 0,
-            members: vec![member],
-            partitions: 1,
-            slots: slot_count(1).unwrap(),
-            limits: None,
-            bootstrapped_ms: 1_700_000_000_000,
-            accept_quorum: 0,
-        };
-        admin.bootstrap(request).await.unwrap();
-        let admins = vec![("node".to_owned(), node.admin_address().to_string())];
+        let group = Group::default().with_config(|config| {
+            config.protocol = protocol_kind();
+            config.wal_segment_bytes = 8 << 20;
+        });
+        let group = group.started(1).await;
+        group.bootstrap(0).await;
+        let address = group.ports[&0].admin.to_string();
+        let (admin, admins) = (Admin::new(&address).unwrap(), vec![("node-0".to_owned(), address)]);
         let register = (protocol() == "Log").then(|| Register::start(REPLICA.group.to_owned(), 1, admins));
-        synod_tests::running::raise_feature_level(std::slice::from_ref(&admin), REPLICA).await;
-        Self { node, admin, _register: register, _dir: dir }
+        group.raise_feature_level().await;
+        Self { group, admin, _register: register }
     }
 
     async fn set_limits(&self, limits: &Limits) {
-        // A new group needs a moment to elect its leader.
-        for _ in 0..1_000 {
-            match self.admin.set_limits(REPLICA, limits.into()).await {
-                Err(error) if error.is_retryable() => tokio::time::sleep(Duration::from_millis(20)).await,
-                done => return done.unwrap(),
-            }
-        }
-        panic!("the partition has no leader");
+        eventually("the leader sets the limits", async || {
+            self.admin.set_limits(REPLICA, limits.into()).await
+        })
+        .await;
     }
 
     async fn client(&self) -> Client {
-        let address = self.node.client_address().to_string();
+        let address = self.group.ports[&0].client.to_string();
         let resolver = FixedResolver::new("default", "sample", 1, [address]).unwrap();
-        Client::builder().resolver(resolver).namespace("default").group("sample").build().await.unwrap()
+        Client::builder()
+            .resolver(resolver)
+            .namespace("default")
+            .group("sample")
+            .request_timeout(DEADLINE)
+            .build()
+            .await
+            .unwrap()
     }
 }
 
@@ -180,7 +156,7 @@ async fn unread_responses_of_unary_calls_are_limited() {
     let group = client.default_group().await.unwrap();
     let bytes = 1 << 20;
     group.value("big").set(vec![7; bytes]).await.unwrap();
-    let endpoint = Endpoint::from_shared(format!("http://{}", server.node.client_address())).unwrap();
+    let endpoint = Endpoint::from_shared(format!("http://{}", server.group.ports[&0].client)).unwrap();
     let channel = endpoint.connect().await.unwrap();
     let reference = PrimitiveReference { name: "big".to_owned(), ..Default::default() };
     let request = || GetRequest { primitive: Some(reference.clone()) };

@@ -13,8 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
-const MANIFEST: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: sample}\nspec:\n  \
-                        partitions: 1\n  replicas: 1\n  limits: {stateBytes: 67108864, objectBytes: 67108864}\n";
+const SPEC: &str = "partitions: 1, replicas: 1, limits: {stateBytes: 67108864, objectBytes: 67108864}";
 
 const MIB: usize = 1 << 20;
 const MEMORY_KB_MAX: u64 = 256 << 10;
@@ -97,9 +96,7 @@ async fn grow(client: &mut Stream, kind: PrimitiveKind) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_small_state_needs_little_memory_for_every_type() {
     let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("group.yaml");
-    std::fs::write(&file, MANIFEST).unwrap();
-    let dev = Dev::ready(dir.path(), &[file.to_str().unwrap()]).await;
+    let dev = Dev::with_group(dir.path(), "sample", SPEC, &[]).await;
     let node = &dev.state().groups[0].nodes[0];
     let (address, pid) =
         (format!("127.0.0.1:{}", node.ports.client), dev.node_pid("sample", &node.name).unwrap());

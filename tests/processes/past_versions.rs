@@ -5,7 +5,7 @@ use std::path::Path;
 use futures::TryStreamExt as _;
 use synod_client::keyspace::Keys;
 use synod_client::{Keyspace, PrimitiveKind};
-use synod_tests::running::eventually;
+use synod_harness::eventually;
 
 use super::cluster::Cluster;
 
@@ -42,7 +42,7 @@ async fn past_versions_in_files_survive_a_restart_and_are_removed_by_a_compactio
     for number in 0..VERSIONS {
         revisions.push(keyspace.put("key", vec![number; VALUE_BYTES]).await.unwrap());
     }
-    eventually("every node has files", || !files(&cluster).contains(&0)).await;
+    eventually("every node has files", async || !files(&cluster).contains(&0)).await;
     assert_readable(&keyspace, &revisions).await;
     client.close().await;
 
@@ -50,9 +50,9 @@ async fn past_versions_in_files_survive_a_restart_and_are_removed_by_a_compactio
     let (client, group) = cluster.view.client().await;
     let keyspace = group.keyspace("k");
     assert_readable(&keyspace, &revisions).await;
-    eventually("every node has files again", || !files(&cluster).contains(&0)).await;
+    eventually("every node has files again", async || !files(&cluster).contains(&0)).await;
     keyspace.compact(*revisions.last().unwrap()).await.unwrap();
-    eventually("no node has files", || files(&cluster) == [0; 3]).await;
+    eventually("no node has files", async || files(&cluster) == [0; 3]).await;
     client.close().await;
 }
 
@@ -65,9 +65,11 @@ async fn deleting_a_keyspace_removes_its_files_in_several_steps() {
     for _ in 0..200 {
         keyspace.put("key", vec![0; 256 << 10]).await.unwrap();
     }
-    eventually("every node has files for two steps", || files(&cluster).iter().all(|count| *count > 100))
-        .await;
+    eventually("every node has files for two steps", async || {
+        files(&cluster).iter().all(|count| *count > 100)
+    })
+    .await;
     assert!(group.delete(PrimitiveKind::Keyspace, "k").await.unwrap());
-    eventually("no node has files", || files(&cluster) == [0; 3]).await;
+    eventually("no node has files", async || files(&cluster) == [0; 3]).await;
     client.close().await;
 }

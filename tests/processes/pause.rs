@@ -8,9 +8,6 @@ use rustix::process::{Signal, kill_process};
 use synod_proto::counter::v1::GetRequest;
 use synod_proto::counter::v1::counter_client::CounterClient;
 use synod_proto::primitive::v1::PrimitiveReference;
-use tokio::task::{JoinHandle, JoinSet};
-
-use super::cluster::Cluster;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::holders::Holders;
@@ -18,6 +15,9 @@ use synod_tests::workload::load::{Load, WRITERS, counters, duration};
 use synod_tests::workload::record::Record;
 use synod_tests::workload::view::{GROUP, PARTITIONS, View};
 use synod_tests::workload::watchers::Watchers;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::cluster::Cluster;
 
 const PROGRESS: u64 = 20;
 

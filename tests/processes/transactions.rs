@@ -1,14 +1,13 @@
 //! Map transactions over several partitions, while the leaders of the partitions are killed.
 
 use std::cell::Cell;
-use std::time::Instant;
 
 use futures::future::join_all;
 use synod_client::{Error, ErrorCode, Map, Result};
-use synod_tests::running::eventually;
+use synod_harness::eventually;
+use synod_tests::workload::view::PARTITIONS;
 
 use super::cluster::Cluster;
-use synod_tests::workload::view::{PARTITIONS, TIMEOUT};
 
 const ACCOUNTS: usize = 3 * PARTITIONS;
 const CLIENTS: usize = 4;
@@ -95,17 +94,11 @@ impl Bank {
 
     /// Reads all balances in one transaction, and checks their sum.
     async fn audit(&self, map: &Map) -> Vec<i64> {
-        let started = Instant::now();
-        let results = loop {
+        let results = eventually("the accounts are read", async || {
             let read = self.accounts.iter().fold(map.transaction(), |read, key| read.get(key));
-            match read.commit().await {
-                Ok(results) => break results,
-                Err(error) => {
-                    assert_expected(&error);
-                    assert!(started.elapsed() < TIMEOUT, "cannot read the accounts: {error}");
-                }
-            }
-        };
+            read.commit().await.inspect_err(assert_expected)
+        })
+        .await;
         let balances: Vec<_> =
             results.into_iter().map(|result| balance(&result.previous.unwrap().value)).collect();
         assert_eq!(balances.iter().sum::<i64>(), INITIAL_BALANCE * ACCOUNTS as i64, "{balances:?}");
@@ -114,7 +107,7 @@ impl Bank {
 
     async fn progress(&self) {
         let goal = self.acknowledged.get() + PROGRESS;
-        eventually("transfers are acknowledged", || self.acknowledged.get() >= goal).await;
+        eventually("transfers are acknowledged", async || self.acknowledged.get() >= goal).await;
     }
 }
 

@@ -3,21 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use serde::Deserialize;
 use synod_client::controller::Controller;
 use synod_client::{Client, Credentials};
+use synod_harness::{DEADLINE, check, eventually, ports};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-use super::{binary, command, ports};
-
-/// Maximum time for any condition. Many tests share a host.
-const TIMEOUT: Duration = Duration::from_secs(90);
+use super::{binary, command};
 
 /// A running `synod dev`. Dropping it kills the process, and its nodes end with it.
 pub struct Dev {
@@ -74,6 +71,16 @@ pub struct Ports {
     pub etcd: u16,
 }
 
+/// A paused node. It continues on drop, so that it also ends after a failed test.
+pub struct Paused(Pid);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        // The process might have been killed.
+        let _ = kill_process(self.0, Signal::CONT);
+    }
+}
+
 impl Dev {
     /// Starts `synod dev` with this data directory. It reuses its previous ports, or chooses free ones.
     pub fn start(dir: &Path, arguments: &[&str]) -> Self {
@@ -109,6 +116,9 @@ impl Dev {
     }
 
     fn spawn(mut command: Command, dir: &Path, arguments: &[&str]) -> Self {
+        // With many cores, the tests that run at once have more than the usual 1,024 open files.
+        let limit = getrlimit(Resource::Nofile);
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
         command.arg("dev").arg("--data-dir").arg(dir).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
@@ -123,6 +133,13 @@ impl Dev {
         dev
     }
 
+    /// Starts a group with these fields in its `spec`, and waits until it is ready. Its files are below `dir`.
+    pub async fn with_group(dir: &Path, name: &str, spec: &str, arguments: &[&str]) -> Self {
+        let (file, head) = (dir.join("group.yaml"), "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup");
+        std::fs::write(&file, format!("{head}\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n")).unwrap();
+        Self::ready(&dir.join("data"), &[&[file.to_str().unwrap()], arguments].concat()).await
+    }
+
     /// Waits for text on the standard output.
     pub async fn wait_for_stdout(&self, text: &str) {
         self.wait_for(self.out.clone(), text).await;
@@ -134,7 +151,7 @@ impl Dev {
     }
 
     async fn wait_for(&self, mut from: watch::Receiver<String>, text: &str) {
-        let found = timeout(TIMEOUT, from.wait_for(|from| from.contains(text))).await;
+        let found = timeout(DEADLINE, from.wait_for(|from| from.contains(text))).await;
         let is_found = matches!(found, Ok(Ok(_)));
         assert!(
             is_found,
@@ -161,7 +178,7 @@ impl Dev {
 
     /// Waits until the process ends.
     pub async fn ended(&mut self) -> Output {
-        let ended = timeout(TIMEOUT, async {
+        let ended = timeout(DEADLINE, async {
             let status = self.child.wait().await.unwrap();
             // The outputs end with the last process that holds the other end of the pipe.
             while self.out.changed().await.is_ok() {}
@@ -201,7 +218,7 @@ impl Dev {
     /// A client for all groups.
     pub async fn client(&self) -> Client {
         let builder = Client::builder().controller(format!("http://{}", self.controller_address()));
-        builder.request_timeout(TIMEOUT).build().await.unwrap()
+        builder.request_timeout(DEADLINE).build().await.unwrap()
     }
 
     /// The directory of a group in the namespace `default`.
@@ -215,12 +232,21 @@ impl Dev {
         Pid::from_raw(text.trim().parse().ok()?)
     }
 
+    /// Pauses the process of a node.
+    pub fn pause_node(&self, group: &str, node: &str) -> Paused {
+        let pid = self.node_pid(group, node).unwrap();
+        kill_process(pid, Signal::STOP).unwrap();
+        Paused(pid)
+    }
+
     /// Kills the process of a node and waits until it is restarted.
     pub async fn kill_node(&self, group: &str, node: &str) {
         let pid = self.node_pid(group, node).unwrap();
         kill_process(pid, Signal::KILL).unwrap();
-        eventually("the node is restarted", || self.node_pid(group, node).is_some_and(|other| other != pid))
-            .await;
+        eventually("the node is restarted", async || {
+            self.node_pid(group, node).is_some_and(|other| other != pid)
+        })
+        .await;
     }
 
     /// Deletes the data of a node and waits until it is a new member. Works once for each node.
@@ -235,15 +261,8 @@ impl Dev {
         let mut command = command(binary());
         command.args(["member", "transfer-leadership", "--partition", "0", "--to", node]);
         command.env("SYNOD_CONTROLLER", self.controller_address());
-        let begin = Instant::now();
-        loop {
-            let output = command.output().await.unwrap();
-            if output.status.success() {
-                return;
-            }
-            assert!(begin.elapsed() < TIMEOUT, "{}", String::from_utf8_lossy(&output.stderr));
-            sleep(Duration::from_millis(100)).await;
-        }
+        let transfer = async || check(command.output().await.unwrap(), |output| output.status.success());
+        eventually("the node becomes the leader", transfer).await;
     }
 
     /// Repeats `round` while one node is killed as the leader, and another one loses its data as the leader.
@@ -276,24 +295,8 @@ impl Dev {
     /// Waits until the controller reports that a group is ready.
     pub async fn group_is_ready(&self, group: &str) -> synod_client::controller::Group {
         let controller = self.controller();
-        let begin = Instant::now();
-        loop {
-            let now = controller.group("default", group).await.unwrap();
-            if now.ready {
-                return now;
-            }
-            assert!(begin.elapsed() < TIMEOUT, "the group is not ready: {}", now.message);
-            sleep(Duration::from_millis(20)).await;
-        }
-    }
-}
-
-/// Waits until a condition holds.
-pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let begin = Instant::now();
-    while !condition() {
-        assert!(begin.elapsed() < TIMEOUT, "timeout: {what}");
-        sleep(Duration::from_millis(20)).await;
+        let ready = async || check(controller.group("default", group).await.unwrap(), |now| now.ready);
+        eventually("the group is ready", ready).await
     }
 }
 

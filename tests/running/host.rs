@@ -58,8 +58,8 @@ impl Host {
     }
 
     /// A command that runs on the host. The started process is the program itself, so signals reach it.
-    pub fn command(&self, program: &Path) -> tokio::process::Command {
-        let mut command = tokio::process::Command::new("nsenter");
+    pub fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("nsenter");
         for kind in ["net", "mount"] {
             let file = if kind == "mount" { "mnt" } else { kind };
             command.arg(format!("--{kind}={}", self.namespace(file).display()));

@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex};
 
 use futures::future::join_all;
 use serde_json::Value;
+use synod_harness::soon;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::cluster::Cluster;
 use super::controller::TOKEN;
-use super::{rust_driver, soon};
+use super::rust_driver;
 
 /// The shell commands of the drivers besides that of the Rust client, one in each line, as `name=command`.
 const DRIVERS: &str = "SYNOD_DRIVERS";

@@ -1,9 +1,10 @@
 //! Errors have the same codes in all clients, and a cursor of one client works in the others.
 
 use serde_json::json;
+use synod_harness::soon;
 
 use super::cluster::Cluster;
-use super::{drivers, soon};
+use super::drivers;
 
 #[tokio::test]
 async fn clients_agree_on_errors_and_cursors() {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use synod_harness::{DEADLINE, soon};
 use synod_testkit::linearizability::models::counter::{self, CounterModel};
 use synod_testkit::linearizability::models::register::{self, RegisterModel};
 use synod_testkit::linearizability::{Budget, Model, Operation, check};
@@ -19,7 +20,6 @@ use tokio::time::sleep;
 use super::cluster::{Cluster, PARTITIONS};
 use super::drivers::{self, Driver, Lines, Outcome};
 use super::proxy::Mode;
-use super::soon;
 
 /// Two names on different partitions.
 const NAMES: [&str; 2] = ["bar", "foo"];
@@ -100,7 +100,7 @@ impl Run {
             )
         };
         let reached =
-            tokio::time::timeout(super::TIMEOUT, rounds.wait_for(|now| stuck(now).is_empty())).await.is_ok();
+            tokio::time::timeout(DEADLINE, rounds.wait_for(|now| stuck(now).is_empty())).await.is_ok();
         assert!(reached, "no progress after {after}: {:?}", stuck(&self.rounds.borrow()));
     }
 
@@ -197,12 +197,12 @@ impl Run {
     async fn inject_faults(&self, cluster: &mut Cluster) {
         self.progress("the start").await;
         for partition in 0..PARTITIONS {
-            let leader = cluster.leader(partition).await;
-            cluster.kill(leader).await;
+            let leader = cluster.group.leader_of(partition).await;
+            cluster.group.stop(leader).await;
             self.progress("a killed leader").await;
-            cluster.run(leader);
+            cluster.run(leader).await;
         }
-        let leader = cluster.leader(0).await;
+        let leader = cluster.group.leader_of(0).await;
         cluster.signal(leader, Signal::STOP);
         self.progress("a paused leader").await;
         cluster.signal(leader, Signal::CONT);

@@ -2,11 +2,11 @@
 
 use futures::future::join_all;
 use serde_json::json;
+use synod_harness::soon;
 
 use super::cluster::Cluster;
 use super::drivers::{self, Driver};
 use super::proxy::Mode;
-use super::soon;
 
 const LEASE_MS: u64 = 8_000;
 

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use synod_client::{Error, Map, Versioned, Written};
+use synod_harness::DEADLINE;
 use synod_testkit::linearizability::models::primitives::{Input, Output};
 use synod_testkit::linearizability::models::{
     EntryAction, EntryAnswer, Shard, Versioned as Shown, counter, map,
@@ -14,7 +15,7 @@ use synod_testkit::linearizability::{Completion, Operation};
 use synod_types::{Monotonic, PrimitiveId, PrimitiveKind};
 use tokio::sync::Notify;
 
-use super::view::{PARTITIONS, TIMEOUT};
+use super::view::PARTITIONS;
 
 pub type Op = Operation<Input, Output>;
 
@@ -116,7 +117,7 @@ impl Record {
     pub async fn progress(&self, more: u64) {
         let now = || self.acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
         let goal = now().map(|count| count + more);
-        let reached = tokio::time::timeout(TIMEOUT, async {
+        let reached = tokio::time::timeout(DEADLINE, async {
             loop {
                 let mut changed = std::pin::pin!(self.changed.notified());
                 changed.as_mut().enable();
@@ -126,7 +127,7 @@ impl Record {
                 changed.await;
             }
         });
-        assert!(reached.await.is_ok(), "after {TIMEOUT:?}, acknowledged {:?} of {goal:?}", now());
+        assert!(reached.await.is_ok(), "after {DEADLINE:?}, acknowledged {:?} of {goal:?}", now());
     }
 }
 

@@ -1,21 +1,17 @@
 //! A running group as seen from outside.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use synod_client::admin::{Admin, Phase, Replica, Role};
 use synod_client::resolver::FixedResolver;
 use synod_client::{Client, Group};
-use tokio::time::sleep;
+use synod_harness::{DEADLINE, eventually};
+
+use crate::running::Dev;
 
 pub const PARTITIONS: usize = 3;
 pub const GROUP: &str = "sample";
-
-/// Maximum time for any condition. Many tests share a host.
-pub const TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Polling interval.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The addresses of a group with three partitions and three replicas each.
 #[derive(Clone, Debug)]
@@ -34,15 +30,27 @@ pub struct NodeAddress {
 }
 
 /// The status of a replica as reported by a node.
+#[derive(Debug)]
 pub struct Seen {
     pub node: String,
     pub replica: Replica,
 }
 
 impl View {
+    /// The first group of a `synod dev`.
+    pub fn of(dev: &Dev) -> Self {
+        let address = |port: u16| format!("127.0.0.1:{port}");
+        let nodes = dev.state().groups.remove(0).nodes.into_iter().map(|node| NodeAddress {
+            name: node.name,
+            client: address(node.ports.client),
+            admin: address(node.ports.admin),
+        });
+        Self { controller: Some(dev.controller_address()), nodes: nodes.collect() }
+    }
+
     /// A client of the group. Its timeout is that of the test, so that few outcomes remain unknown.
     pub async fn client(&self) -> (Client, Group) {
-        let builder = Client::builder().request_timeout(TIMEOUT);
+        let builder = Client::builder().request_timeout(DEADLINE);
         let builder = match &self.controller {
             Some(controller) => builder.controller(format!("http://{controller}")),
             None => {
@@ -72,16 +80,11 @@ impl View {
 
     /// Waits until the status of the replicas satisfies a condition.
     pub async fn wait_for<T>(&self, what: &str, mut find: impl FnMut(&[Seen]) -> Option<T>) -> T {
-        let started = Instant::now();
-        loop {
+        eventually(what, async || {
             let seen = self.replica_statuses().await;
-            if let Some(found) = find(&seen) {
-                return found;
-            }
-            let seen: Vec<_> = seen.iter().map(|seen| (&seen.node, &seen.replica)).collect();
-            assert!(started.elapsed() < TIMEOUT, "timeout: {what}: {seen:#?}");
-            sleep(POLL_INTERVAL).await;
-        }
+            find(&seen).ok_or(seen)
+        })
+        .await
     }
 
     /// The node that leads a partition.

@@ -6,13 +6,13 @@ use futures::StreamExt as _;
 use synod_client::counter::Change as CounterChange;
 use synod_client::map::Change as MapChange;
 use synod_client::{Client, Event, EventStream};
+use synod_harness::DEADLINE;
+use synod_tests::workload::history_checker::Acknowledged;
+use synod_tests::workload::load::{Last, MAP, counters};
+use synod_tests::workload::view::View;
 use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-
-use synod_tests::workload::history_checker::Acknowledged;
-use synod_tests::workload::load::{Last, MAP, counters};
-use synod_tests::workload::view::{TIMEOUT, View};
 
 /// Number of independent watchers of the map.
 const MAP_WATCHERS: usize = 3;
@@ -72,7 +72,7 @@ impl Watchers {
 }
 
 async fn end<T>(watcher: JoinHandle<T>) -> T {
-    timeout(TIMEOUT, watcher).await.expect("a watcher did not receive all events in time").unwrap()
+    timeout(DEADLINE, watcher).await.expect("a watcher did not receive all events in time").unwrap()
 }
 
 type Goals = tokio::sync::watch::Receiver<Option<Last>>;

@@ -15,12 +15,14 @@ mod group;
 pub mod http;
 mod nodes;
 pub mod ports;
+mod processes;
 mod waiting;
 
 pub use bootstrap::{Bootstrap, Contact, GROUP, endpoint};
 pub use certificates::{Certificates, Pair};
 pub use group::{Group, GroupOf};
 pub use nodes::{Addresses, Killable, Place, TestNode};
+pub use processes::{NodeCommand, NodeProcess, Process, ProcessGroup};
 pub use waiting::{
     Attempt, DEADLINE, check, eventually, eventually_blocking, eventually_blocking_within, soon,
 };
