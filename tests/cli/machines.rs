@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use serde_json::Value;
 use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
 use synod_client::{Client, PartitionId, Trust};
-use synod_harness::{DEADLINE, eventually};
+use synod_harness::{DEADLINE, check, eventually};
 use synod_tests::running::{binary, command};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -252,18 +252,14 @@ async fn interrupted_init_continues_with_the_same_initial_state() {
     };
     machines.admin("a").bootstrap(request).await.unwrap();
     machines.ok("group init").await;
-    let agreed = async {
-        loop {
-            let mut replicas = Vec::new();
-            for node in ["a", "b", "c"] {
-                replicas.extend(machines.admin(node).status().await.unwrap().replicas);
-            }
-            if replicas.iter().all(|it| it.applied_log_index == replicas[0].applied_log_index) {
-                return replicas;
-            }
+    let agreed = async || {
+        let mut replicas = Vec::new();
+        for node in ["a", "b", "c"] {
+            replicas.extend(machines.admin(node).status().await.unwrap().replicas);
         }
+        check(replicas, |all| all.iter().all(|it| it.applied_log_index == all[0].applied_log_index))
     };
-    let replicas = timeout(DEADLINE, agreed).await.unwrap();
+    let replicas = eventually("the replicas apply the same entries", agreed).await;
     assert!(replicas.iter().all(|it| it.state_hash == replicas[0].state_hash), "{replicas:?}");
     assert_eq!(
         (replicas[1].index >> 10, replicas[1].limits.as_ref().unwrap().waiters),
