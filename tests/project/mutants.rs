@@ -10,11 +10,12 @@ const MUTANTS_MIN: usize = 30;
 
 /// Whether a hunk has the lengths that its header states, and the source has its original lines.
 fn applies(hunk: &str, source: &str) -> bool {
-    let without = |sign: char| hunk.lines().skip(1).filter(move |line| !line.starts_with(sign));
+    let without =
+        |sign: char| hunk.trim_end_matches('\n').lines().skip(1).filter(move |line| !line.starts_with(sign));
     let lengths = hunk
         .split(' ')
         .take(2)
-        .map(|range| range.split_once(',').map_or(1, |(_, length)| length.parse().unwrap()));
+        .map(|range| range.split_once(',').map_or(1, |(_, length)| length.parse::<usize>().unwrap()));
     let original: Vec<_> = without('+').map(|line| line.get(1..).unwrap_or_default()).collect();
     lengths.eq([original.len(), without('-').count()])
         && source.contains(&format!("\n{}\n", original.join("\n")))

@@ -7,12 +7,13 @@ use synod_client::counter::Change as CounterChange;
 use synod_client::map::Change as MapChange;
 use synod_client::{Client, Event, EventStream};
 use synod_harness::DEADLINE;
-use synod_tests::workload::history_checker::Acknowledged;
-use synod_tests::workload::load::{Last, MAP, counters};
-use synod_tests::workload::view::View;
 use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+
+use super::history_checker::Acknowledged;
+use super::load::{Last, MAP, counters};
+use super::view::View;
 
 /// Number of independent watchers of the map.
 const MAP_WATCHERS: usize = 3;
