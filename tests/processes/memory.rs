@@ -13,8 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
-const MANIFEST: &str = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: sample}\nspec:\n  \
-                        partitions: 1\n  replicas: 1\n  limits: {stateBytes: 67108864, objectBytes: 67108864}\n";
+const SPEC: &str = "partitions: 1, replicas: 1, limits: {stateBytes: 67108864, objectBytes: 67108864}";
 
 const MIB: usize = 1 << 20;
 const MEMORY_KB_MAX: u64 = 256 << 10;
@@ -97,9 +96,7 @@ async fn grow(client: &mut Stream, kind: PrimitiveKind) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_small_state_needs_little_memory_for_every_type() {
     let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("group.yaml");
-    std::fs::write(&file, MANIFEST).unwrap();
-    let dev = Dev::ready(dir.path(), &[file.to_str().unwrap()]).await;
+    let dev = Dev::with_group(dir.path(), "sample", SPEC, &[]).await;
     let node = &dev.state().groups[0].nodes[0];
     let (address, pid) =
         (format!("127.0.0.1:{}", node.ports.client), dev.node_pid("sample", &node.name).unwrap());
@@ -108,7 +105,7 @@ async fn node_with_a_small_state_needs_little_memory_for_every_type() {
         // The code of an unoptimized program is many times as large as that of a release.
         let code = status.lines().find_map(|line| line.strip_prefix("RssFile:")).unwrap();
         let code_kb: u64 = code.split_whitespace().next().unwrap().parse().unwrap();
-        let memory_kb = crate::cluster::peak_memory_kb(pid) - code_kb;
+        let memory_kb = super::cluster::peak_memory_kb(pid) - code_kb;
         println!("{what}: {} MiB", memory_kb >> 10);
         assert!(memory_kb < MEMORY_KB_MAX, "{what}: {memory_kb} kB");
     };

@@ -73,6 +73,7 @@ const ALLOWED: [(&str, &[&str]); 28] = [
             "commands", "machines", "signals",
         ],
     ),
+    ("harness", &["types", "proto", "node"]),
     ("cli", &[]),
     ("xtask", &["types", "api", "proto", "node", "gateways", "operator"]),
     (
@@ -91,12 +92,13 @@ const ALLOWED: [(&str, &[&str]); 28] = [
             "client",
             "controller",
             "testkit",
+            "harness",
         ],
     ),
 ];
 
 /// Additional dependencies allowed for tests.
-const ALLOWED_IN_TESTS: [&str; 4] = ["testkit", "node", "grants", "transactions"];
+const ALLOWED_IN_TESTS: [&str; 5] = ["harness", "testkit", "node", "grants", "transactions"];
 
 fn packages() -> Vec<Package> {
     let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();

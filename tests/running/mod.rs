@@ -3,16 +3,13 @@
 mod binary;
 mod console;
 mod dev;
-mod feature_level;
+mod environment;
 mod host;
-mod network;
-mod ports;
 mod protocol;
 
 pub use binary::{binary, example};
 pub use console::get_from_console;
-pub use dev::{Dev, Group, Node, Output, Ports, State, eventually, is_running};
-pub use feature_level::raise_feature_level;
+pub use dev::{Dev, Group, Node, Output, Paused, Ports, State, is_running};
+pub use environment::command;
 pub use host::Host;
-pub use network::{Link, Network, address};
 pub use protocol::{Register, protocol, protocol_kind};

@@ -6,13 +6,14 @@ use futures::StreamExt as _;
 use synod_client::counter::Change as CounterChange;
 use synod_client::map::Change as MapChange;
 use synod_client::{Client, Event, EventStream};
+use synod_harness::DEADLINE;
 use synod_types::{PartitionId, PrimitiveId, PrimitiveKind};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::history_checker::Acknowledged;
-use crate::load::{Last, MAP, counters};
-use crate::view::{TIMEOUT, View};
+use super::history_checker::Acknowledged;
+use super::load::{Last, MAP, counters};
+use super::view::View;
 
 /// Number of independent watchers of the map.
 const MAP_WATCHERS: usize = 3;
@@ -21,7 +22,7 @@ const MAP_WATCHERS: usize = 3;
 type Change = (u64, String, u64, u64);
 
 /// The running watchers.
-pub(crate) struct Watchers {
+pub struct Watchers {
     client: Client,
     goal: tokio::sync::watch::Sender<Option<Last>>,
     counters: Vec<(PrimitiveId, JoinHandle<i64>)>,
@@ -30,7 +31,7 @@ pub(crate) struct Watchers {
 
 impl Watchers {
     /// Starts the watches. They receive everything that is written afterwards.
-    pub(crate) async fn start(view: &View) -> Self {
+    pub async fn start(view: &View) -> Self {
         let (client, group) = view.client().await;
         let goal = tokio::sync::watch::Sender::new(None);
         let mut watched = Vec::new();
@@ -48,7 +49,7 @@ impl Watchers {
     }
 
     /// Waits until the watchers have received the final state, and checks all events.
-    pub(crate) async fn check(self, last: &Last, acknowledged: &Acknowledged) {
+    pub async fn check(self, last: &Last, acknowledged: &Acknowledged) {
         self.goal.send_replace(Some(last.clone()));
         for (counter, watcher) in self.counters {
             let seen = end(watcher).await;
@@ -72,7 +73,7 @@ impl Watchers {
 }
 
 async fn end<T>(watcher: JoinHandle<T>) -> T {
-    timeout(TIMEOUT, watcher).await.expect("a watcher did not receive all events in time").unwrap()
+    timeout(DEADLINE, watcher).await.expect("a watcher did not receive all events in time").unwrap()
 }
 
 type Goals = tokio::sync::watch::Receiver<Option<Last>>;

@@ -2,18 +2,19 @@
 
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
-use synod_tests::running::{Link, protocol};
+use synod_harness::eventually;
+use synod_tests::running::protocol;
 use synod_types::PartitionId;
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
 use crate::host_cluster::{HostCluster, NODES, Options, run_on_hosts};
-use crate::load::{Load, MAP};
-use crate::view::{GROUP, PARTITIONS, Seen, TIMEOUT};
+use crate::links::Link;
+use crate::load::{Load, WRITERS};
+use crate::view::{GROUP, PARTITIONS, Seen};
 use crate::watchers::Watchers;
 
 const PROGRESS: u64 = 20;
@@ -97,11 +98,14 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
         arguments: &["--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "4194304"],
     };
     run_on_hosts(options, async |cluster| {
-        let run = Run::start(cluster, 16 << 10).await;
+        let run = Run::start(cluster, 1).await;
         let node = cluster.leader(0).await;
         let filler = fill(cluster, node);
         // The preallocated log segments are used up first.
-        wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full").await;
+        tokio::select! {
+            () = wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full") => {}
+            () = grow_logs(cluster) => {}
+        }
         run.load.record.progress(PROGRESS).await;
         std::fs::remove_file(filler).unwrap();
         cluster.view.wait_until_healthy().await;
@@ -141,12 +145,9 @@ fn full_volumes_reject_messages_and_recover_after_a_purge() {
         }
         assert_eq!(orders.purge().await.unwrap(), stored);
 
-        let (started, mut again) = (Instant::now(), 0);
-        while again < stored / 2 {
-            match orders.publish("orders", payload(again)).await {
-                Ok(_) => again += 1,
-                Err(error) => assert!(started.elapsed() < 2 * TIMEOUT, "the purge frees no space: {error}"),
-            }
+        for again in 0..stored / 2 {
+            eventually("the purge frees space", async || orders.publish("orders", payload(again)).await)
+                .await;
         }
         cluster.view.wait_until_healthy().await;
         client.close().await;
@@ -281,15 +282,15 @@ const DISK_FULL: &str = "No space left on device";
 /// Requests snapshots until there is no space for one. Each snapshot can free space, which is filled again.
 async fn request_failing_snapshot(cluster: &HostCluster, node: usize) -> String {
     let (_, admin) = cluster.view.admins().swap_remove(node);
-    let started = Instant::now();
-    loop {
+    eventually("no space is left for a snapshot", async || {
+        fill(cluster, node);
         let replica = ReplicaName { group: GROUP, partition: PartitionId(0) };
         match admin.snapshot(replica).await.map_err(|error| error.to_string()) {
-            Err(problem) if problem.contains(DISK_FULL) => return problem,
-            other => assert!(started.elapsed() < TIMEOUT, "there is still space: {other:?}"),
+            Err(problem) if problem.contains(DISK_FULL) => Ok(problem),
+            other => Err(other),
         }
-        fill(cluster, node);
-    }
+    })
+    .await
 }
 
 /// Fills the volume of a node completely.
@@ -306,41 +307,35 @@ fn fill(cluster: &HostCluster, node: usize) -> PathBuf {
     path
 }
 
+/// Overwrites a large value on each partition until it is canceled.
+async fn grow_logs(cluster: &HostCluster) {
+    let (_client, group) = cluster.view.client().await;
+    let map = group.map("ballast");
+    for partition in (0..PARTITIONS as u32).cycle() {
+        let key =
+            (0..).map(|number| format!("{number}")).find(|key| map.partition_of(key).get() == partition);
+        map.put(key.unwrap(), vec![1; 512 << 10]).await.unwrap();
+    }
+}
+
 /// Waits until a node leads no partition, while writes continue.
 async fn wait_until_not_leader(cluster: &HostCluster, node: usize) {
-    let started = Instant::now();
     for partition in 0..PARTITIONS as u32 {
-        while cluster.leader(partition).await == node {
-            assert!(started.elapsed() < TIMEOUT, "node {node} still leads partition {partition}");
-        }
+        eventually("another node leads", async || cluster.leader(partition).await != node).await;
     }
 }
 
 #[test]
 fn f15_node_with_slow_disk_gives_up_leadership_and_does_not_slow_writes() {
-    const SYNC: Duration = Duration::from_millis(1_500);
-    const WRITES: usize = 15;
     run_on_hosts(Options::default(), async |cluster| {
         let run = Run::start(cluster, 1).await;
         let slow = cluster.leader(0).await;
-        cluster.hosts[slow].inject_disk_fault("sync-ms", &SYNC.as_millis().to_string());
+        cluster.hosts[slow].inject_disk_fault("sync-ms", "1500");
         wait_until_not_leader(cluster, slow).await;
-        let (client, group) = cluster.view.client().await;
-        let map = group.map(MAP);
-        for partition in 0..PARTITIONS as u32 {
-            let mut keys = (0..).map(|number| format!("probe-{number}"));
-            let key = keys.find(|key| map.partition_of(key).get() == partition).unwrap();
-            let mut times = Vec::new();
-            for number in 0..WRITES {
-                let started = Instant::now();
-                run.load.record.put(u64::MAX, &map, &key, format!("{number}").into()).await.unwrap();
-                times.push(started.elapsed());
-            }
-            times.sort_unstable();
-            println!("partition {partition}, led by node {}: {times:?}", cluster.leader(partition).await);
-            assert!(times[WRITES / 2] < SYNC / 2, "writes wait for the slow disk: {times:?}");
-        }
-        client.close().await;
+        run.load.record.progress(PROGRESS).await;
+        // A write that waits for this disk is now never acknowledged.
+        cluster.hosts[slow].inject_disk_fault("sync-hang", "");
+        run.load.record.progress(WRITERS + PROGRESS).await;
         cluster.hosts[slow].clear_disk_faults();
         cluster.view.wait_until_healthy().await;
         run.check(cluster).await;

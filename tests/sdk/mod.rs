@@ -1,0 +1,11 @@
+//! The conformance suite: all clients use one group at the same time, through their drivers. `docs/protocol.md` describes the
+//! drivers. `cargo test` runs the Rust client, and `tests/sdk/run` all of them.
+
+mod cluster;
+mod controller;
+mod drivers;
+mod errors;
+mod faults;
+mod ownership;
+mod proxy;
+mod rust_driver;
