@@ -1,12 +1,9 @@
 //! Access control: what pods in another namespace can do with a group.
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, apply, condition, kubectl};
+use crate::kubectl::{Namespace, apply, condition, get, kubectl, wait};
 
 /// Commands for each primitive type.
 const COMMANDS: [&[&str]; 7] = [
@@ -24,7 +21,7 @@ struct Elsewhere(String);
 
 impl Elsewhere {
     fn new(name: &str) -> Self {
-        kubectl(&["delete", "namespace", name, "--ignore-not-found", "--timeout=120s"]);
+        kubectl(&["delete", "namespace", name, "--ignore-not-found", "--timeout=180s"]);
         kubectl(&["create", "namespace", name]);
         Self(name.to_owned())
     }
@@ -69,19 +66,10 @@ fn run(
     commands: &[&[&str]],
 ) -> Vec<(i64, String)> {
     apply(&pod(name, namespace, &group.name, image, commands).to_string());
-    let (pod, namespace) = (format!("pod/{name}"), format!("--namespace={namespace}"));
-    let is_done = |status: &Value| !status["state"]["terminated"].is_null();
-    let started = Instant::now();
-    let statuses = loop {
-        let object = kubectl(&[&namespace, "get", &pod, "--output=json"]);
-        let object: Value = serde_json::from_str(&object).unwrap();
-        let statuses = object["status"]["containerStatuses"].as_array().cloned().unwrap_or_default();
-        if statuses.len() == commands.len() && statuses.iter().all(is_done) {
-            break statuses;
-        }
-        assert!(started.elapsed() < Duration::from_secs(120), "{object}");
-        sleep(Duration::from_millis(200));
-    };
+    let pod = format!("pod/{name}");
+    wait(namespace, &pod, |pod| ["Succeeded", "Failed"].iter().any(|phase| pod["status"]["phase"] == *phase));
+    let statuses = get(namespace, &pod)["status"]["containerStatuses"].as_array().unwrap().clone();
+    let namespace = format!("--namespace={namespace}");
     let code = |container: &str| {
         let status = statuses.iter().find(|status| status["name"] == container).unwrap();
         status["state"]["terminated"]["exitCode"].as_i64().unwrap()
@@ -123,7 +111,7 @@ fn pod_in_another_namespace_is_denied_until_rbac_allows_it() {
     let group = Namespace::new("access");
     // The NetworkPolicy must not be the reason.
     group.apply(&format!("{SMALL}  security: {{networkPolicy: Disabled}}\n"));
-    group.wait_ready("small", 60);
+    group.wait_ready("small");
     assert_eq!(condition(&group.get("partitiongroup/small"), "AccessControlled").0, "True");
     let elsewhere = Elsewhere::new("e2e-elsewhere");
     let image = "--output=jsonpath={.spec.template.spec.containers[0].image}";

@@ -17,17 +17,17 @@ const RESTRICTED: &str = "securityContext: {runAsNonRoot: true, runAsUser: 65532
 fn v4_programs_share_data_through_sidecars_and_the_service() {
     let namespace = Namespace::new("atomix-v4");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 120);
+    namespace.wait_ready("small");
     namespace.apply(SERVICE);
     // The program is ready after all its checks have passed.
     let probe = "readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 1}";
     let program = [IMAGE, "args: [v4, ':8080']", probe, RESTRICTED].join("\n        ");
     namespace.apply(&SIDECAR.replace("shop:1.0", &program));
-    namespace.wait("deployment/shop", 120, |shop| shop["status"]["readyReplicas"] == 2);
+    namespace.wait("deployment/shop", |shop| shop["status"]["readyReplicas"] == 2);
     let restarts = "--output=jsonpath={.items[*].status.containerStatuses[0].restartCount}";
     assert_eq!(namespace.kubectl(&["get", "pods", "--selector=app=shop", restarts]), "0 0");
 
-    namespace.wait("deployment/atomix", 120, |gateway| gateway["status"]["readyReplicas"] == 1);
+    namespace.wait("deployment/atomix", |gateway| gateway["status"]["readyReplicas"] == 1);
     namespace.apply(&format!(
         "
 apiVersion: v1
@@ -69,7 +69,7 @@ impl Drop for Controller {
 
 #[test]
 fn program_of_2019_creates_uses_and_deletes_a_group() {
-    let namespace = Namespace::new("atomix-2019");
+    let namespace = Namespace::exclusive("atomix-2019");
     let _controller = Controller::enable();
     let peers = "--output=jsonpath={.spec.ingress[1].from[0].namespaceSelector.matchLabels}";
     let peers = kubectl(&["--namespace=synod-system", "get", "networkpolicy/synod-operator", peers]);

@@ -47,7 +47,7 @@ fn claim_shared_volume(namespace: &Namespace) -> Option<ClusterObjects> {
     });
     let volume = std::env::var_os("CLUSTER").map(|cluster| {
         let path = PathBuf::from(cluster).join(VOLUME);
-        kubectl(&["delete", "persistentvolume", VOLUME, "--ignore-not-found", "--timeout=60s"]);
+        kubectl(&["delete", "persistentvolume", VOLUME, "--ignore-not-found", "--timeout=180s"]);
         if path.exists() {
             std::fs::remove_dir_all(&path).unwrap();
         }
@@ -102,7 +102,7 @@ fn write_and_destroy(namespace: &Namespace) -> (Vec<Write>, Timestamp) {
     let (writes, numbers, is_over) =
         (Mutex::new(Vec::<Write>::new()), AtomicU64::new(0), AtomicBool::new(false));
     let wait_for_writes_after = |time: Timestamp| {
-        wait_until("acknowledged writes", 60, || {
+        wait_until("acknowledged writes", || {
             let count = writes
                 .lock()
                 .unwrap()
@@ -125,7 +125,7 @@ fn write_and_destroy(namespace: &Namespace) -> (Vec<Write>, Timestamp) {
         wait_for_writes_after(Timestamp::UNIX_EPOCH);
         let chosen = Timestamp::from_second(Timestamp::now().as_second() + 1).unwrap();
         wait_for_writes_after(chosen);
-        wait_until("the backup has the chosen second and later writes", 60, || {
+        wait_until("the backup has the chosen second and later writes", || {
             let (_, output) = namespace.try_synod(&["backup", "list", "--group=shop", "--output=json"]);
             let list: Value = serde_json::from_str(&output).unwrap_or_default();
             let until = list[0]["windows"]
@@ -138,7 +138,7 @@ fn write_and_destroy(namespace: &Namespace) -> (Vec<Write>, Timestamp) {
         namespace.kubectl(&["delete", "partitiongroup/shop", "pod/load", "--wait=false"]);
         chosen
     });
-    wait_until("the pods and volumes are deleted", 90, || {
+    wait_until("the pods and volumes are deleted", || {
         let left =
             namespace.kubectl(&["get", "pods,pvc", "--selector=synod.dev/group=shop", "--output=name"]);
         if left.trim().is_empty() { Ok(()) } else { Err(left) }
@@ -155,10 +155,10 @@ fn destroyed_group_is_restored_to_a_chosen_second() {
     let backup =
         format!("backup: {{destination: {STORE}, encryption: {{secretName: key}}, verifyInterval: 1d}}");
     namespace.apply(&group("shop", &backup));
-    namespace.wait_ready("shop", 120);
-    namespace.start_pod("load", "localhost/endurance:e2e", &["600"]);
-    namespace.kubectl(&["wait", "--for=condition=Ready", "pod/load", "--timeout=60s"]);
-    namespace.wait("partitiongroup/shop", 90, |group| {
+    namespace.wait_ready("shop");
+    namespace.start_pod("load", "localhost/endurance:e2e", &["-"]);
+    namespace.kubectl(&["wait", "--for=condition=Ready", "pod/load", "--timeout=180s"]);
+    namespace.wait("partitiongroup/shop", |group| {
         condition(group, "BackedUp").0 == "True"
             && group["status"]["backup"]["lastVerification"]["succeeded"] == true
     });
@@ -169,7 +169,7 @@ fn destroyed_group_is_restored_to_a_chosen_second() {
 
     let from = format!("{{source: {STORE}, encryption: {{secretName: key}}, time: '{chosen}'}}");
     namespace.apply(&group("restored", &format!("bootstrap: {{fromBackup: {from}}}")));
-    let took = namespace.wait_ready("restored", 120);
+    let took = namespace.wait_ready("restored");
     let exported = namespace.synod(&["map", "export", "writes", "--group=restored", "--format=jsonl"]);
     let key_of =
         |line: &str| serde_json::from_str::<Value>(line).unwrap()["key"].as_str().unwrap().to_owned();

@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use crate::kubectl::wait_until;
 
 /// The ports of the replicas, as in `cluster/up`.
 const PORTS: [u16; 3] = [2379, 2389, 2399];
@@ -16,9 +18,6 @@ const PORTS: [u16; 3] = [2379, 2389, 2399];
 /// Time from the start of a test to its first kill, and between kills.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(15);
-
-/// Maximum time until a killed replica is ready again.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of kills in all tests so far.
 static KILLS: AtomicUsize = AtomicUsize::new(0);
@@ -55,8 +54,16 @@ pub(crate) struct Kills {
 }
 
 impl Kills {
-    /// Does nothing on other datastores.
-    pub(crate) fn start() -> Self {
+    /// Does nothing on other datastores. Concurrent tests share the kills, so that only one replica is down at a time.
+    pub(crate) fn start() -> Arc<Self> {
+        static CURRENT: Mutex<Weak<Kills>> = Mutex::new(Weak::new());
+        let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let kills = current.upgrade().unwrap_or_else(|| Arc::new(Self::spawn()));
+        *current = Arc::downgrade(&kills);
+        kills
+    }
+
+    fn spawn() -> Self {
         let (stop, stopped) = channel();
         let thread = directory().map(|directory| std::thread::spawn(move || run(&directory, &stopped)));
         let is_requested = std::env::var("DATASTORE").is_ok_and(|datastore| datastore == "synod");
@@ -90,17 +97,18 @@ fn run(directory: &Path, stopped: &Receiver<()>) {
 
 /// Waits until all replicas have a leader, so that a kill leaves a majority. Returns the leader.
 fn wait_until_ready() -> usize {
-    let started = Instant::now();
-    loop {
+    let mut leader = None;
+    wait_until("the replicas of the datastore", || {
         let pages = PORTS.map(|port| metrics(port).unwrap_or_default());
-        if pages.iter().all(|page| page.contains("\netcd_server_has_leader 1"))
-            && let Some(leader) = pages.iter().position(|page| page.contains("\netcd_server_is_leader 1"))
-        {
-            return leader;
+        leader = pages.iter().position(|page| page.contains("\netcd_server_is_leader 1"));
+        let follow = pages.map(|page| page.contains("\netcd_server_has_leader 1"));
+        if leader.is_some() && follow == [true; 3] {
+            Ok(())
+        } else {
+            Err(format!("with a leader: {follow:?}"))
         }
-        assert!(started.elapsed() < RECOVERY_TIMEOUT, "a replica of the datastore does not recover");
-        std::thread::sleep(Duration::from_millis(250));
-    }
+    });
+    leader.unwrap()
 }
 
 fn metrics(port: u16) -> std::io::Result<String> {

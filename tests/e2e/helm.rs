@@ -19,6 +19,6 @@ pub(crate) fn upgrade(value: &str) -> bool {
     let previous = pods.lines().filter(|pod| pod.starts_with("pod/synod-operator-"));
     let (mut helm, mut wait) = (Command::new("helm"), Command::new("kubectl"));
     helm.args(["upgrade", "synod", CHART, NAMESPACE, "--reuse-values", "--wait", "--set", value]);
-    wait.args([NAMESPACE, "wait", "--for=delete", "--timeout=120s"]).args(previous);
+    wait.args([NAMESPACE, "wait", "--for=delete", "--timeout=180s"]).args(previous);
     [helm, wait].iter_mut().all(|command| command.status().is_ok_and(|status| status.success()))
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::SINGLE;
 use crate::helm::{CHART, helm, upgrade};
-use crate::kubectl::{Namespace, apply, is_ready, kubectl, wait_until};
+use crate::kubectl::{Namespace, apply, get, is_ready, kubectl, wait, wait_until};
 
 const OPERATOR: &str = "deployment/synod-operator";
 const LEASE: &str = "lease/synod-operator";
@@ -44,7 +44,7 @@ struct Narrowed;
 
 impl Narrowed {
     fn new() -> Self {
-        kubectl(&["delete", "namespace", OF_FIRST, "--ignore-not-found", "--timeout=120s"]);
+        kubectl(&["delete", "namespace", OF_FIRST, "--ignore-not-found", "--timeout=180s"]);
         kubectl(&["create", "namespace", OF_FIRST]);
         let narrowed = Self;
         assert!(upgrade(&format!("watchedNamespace={OF_FIRST}")), "cannot restrict the first installation");
@@ -59,13 +59,9 @@ impl Drop for Narrowed {
     }
 }
 
-fn get(namespace: &str, what: &str) -> Value {
-    serde_json::from_str(&kubectl(&["--namespace", namespace, "get", what, "--output=json"])).unwrap()
-}
-
 /// Waits until the first installation is active for a namespace, or for all namespaces if the name is empty.
 fn wait_until_first_manages(watched: &str) {
-    wait_until("the lease of the first installation", 60, || {
+    wait_until("the lease of the first installation", || {
         let lease = get("synod-system", LEASE);
         let is_held = lease["spec"]["holderIdentity"].as_str().is_some_and(|holder| !holder.is_empty());
         let manages = lease["metadata"]["annotations"]["synod.dev/watched-namespace"] == watched;
@@ -89,7 +85,7 @@ fn second_installation_is_rejected_if_the_namespaces_overlap() {
     let wait_for_rejections = |count: usize| {
         let message =
             "another installation of Synod manages the same groups: uninstall one, or set watchedNamespace";
-        wait_until("the conflict in the log", 60, || {
+        wait_until("the conflict in the log", || {
             let (_, log) = namespace.try_kubectl(&["logs", OPERATOR], None);
             let found = log.lines().filter(|line| line.contains(message) && line.contains("synod-system"));
             if found.count() >= count { Ok(()) } else { Err(log) }
@@ -97,7 +93,7 @@ fn second_installation_is_rejected_if_the_namespaces_overlap() {
     };
     wait_for_rejections(1);
     namespace.apply(SINGLE);
-    namespace.wait_ready("single", 90);
+    namespace.wait_ready("single");
     // Checks are about 5 seconds apart, so the readiness probe has run several times after the third.
     wait_for_rejections(3);
     let status = &namespace.get(OPERATOR)["status"];
@@ -108,18 +104,15 @@ fn second_installation_is_rejected_if_the_namespaces_overlap() {
 
 #[test]
 fn installations_with_separate_namespaces_manage_their_own_groups() {
-    let namespace = Namespace::new("separate");
+    let namespace = Namespace::exclusive("separate");
     let _narrowed = Narrowed::new();
     wait_until_first_manages(OF_FIRST);
     let _second = Second::install(&namespace);
     namespace.apply(SINGLE);
-    namespace.wait(OPERATOR, 60, |operator| operator["status"]["readyReplicas"] == 1);
+    namespace.wait(OPERATOR, |operator| operator["status"]["readyReplicas"] == 1);
     apply(&SINGLE.replace("{name: single}", &format!("{{name: single, namespace: {OF_FIRST}}}")));
-    namespace.wait_ready("single", 90);
-    wait_until("the group of the first installation", 90, || {
-        let group = get(OF_FIRST, "partitiongroup/single");
-        if is_ready(&group) { Ok(()) } else { Err(group["status"].to_string()) }
-    });
+    namespace.wait_ready("single");
+    wait(OF_FIRST, "partitiongroup/single", is_ready);
     assert_eq!(manager(&namespace.name), namespace.name.as_str());
     assert_eq!(manager(OF_FIRST), "synod-system");
 }

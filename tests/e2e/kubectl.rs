@@ -2,35 +2,49 @@
 
 use std::io::Write as _;
 use std::process::{Command, ExitStatus, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use kube::config::Kubeconfig;
 use serde_json::Value;
 use synod_tests::running::protocol;
 
 use crate::datastore::{Kills, is_interruption};
+use crate::objects::Objects;
+use crate::turn::Turn;
 
 /// How many events, and log lines of each replica, a failed test prints.
 const EVENTS_SHOWN: usize = 20;
 const LOG_LINES_SHOWN: usize = 8;
 
-/// Held by the running test, because tests must not run concurrently.
-static TURN: Mutex<()> = Mutex::new(());
+/// A condition that does not hold after this time never will. It is three times the maximum backoff of the operator.
+const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The namespace of a test. Only one exists at a time. It is deleted on drop. If the test failed, its objects are
-/// printed first, and it is kept if `E2E_KEEP` is set.
+static OBJECTS: LazyLock<Objects> = LazyLock::new(|| Objects::connect(Kubeconfig::read().unwrap()));
+
+/// The namespace of a test. It is deleted on drop. If the test failed, its objects are printed first, and it is kept if
+/// `E2E_KEEP` is set.
 pub(crate) struct Namespace {
     pub(crate) name: String,
-    _kills: Kills,
-    _turn: MutexGuard<'static, ()>,
+    _kills: Arc<Kills>,
+    _turn: Turn,
 }
 
 impl Namespace {
+    /// For a test that can run at the same time as others.
     pub(crate) fn new(name: &str) -> Self {
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        Self::create(name, Turn::shared())
+    }
+
+    /// For a test that disturbs the operator, the API server or a Kubernetes node, or observes the whole cluster.
+    pub(crate) fn exclusive(name: &str) -> Self {
+        Self::create(name, Turn::exclusive())
+    }
+
+    fn create(name: &str, turn: Turn) -> Self {
         let name = format!("e2e-{name}");
-        run(&["delete", "namespace", &name, "--ignore-not-found", "--timeout=120s"], None);
+        run(&["delete", "namespace", &name, "--ignore-not-found", "--timeout=180s"], None);
         run(&["create", "namespace", &name], None);
         let accounts = format!("--group=system:serviceaccounts:{name}");
         let binding = ["create", "rolebinding", "clients", "--clusterrole=synod-client", &accounts];
@@ -70,7 +84,7 @@ impl Namespace {
 
     /// Reads an object.
     pub(crate) fn get(&self, what: &str) -> Value {
-        serde_json::from_str(&self.kubectl(&["get", what, "--output=json"])).unwrap()
+        get(&self.name, what)
     }
 
     /// The names of all objects of a kind.
@@ -81,25 +95,18 @@ impl Namespace {
 
     /// Waits until a condition holds for an object, and returns how long that took. After the timeout, this panics with
     /// the status of the object.
-    pub(crate) fn wait(&self, what: &str, seconds: u64, condition: impl Fn(&Value) -> bool) -> Duration {
-        wait_until(what, seconds, || {
-            let (found, text) = self.try_kubectl(&["get", what, "--output=json"], None);
-            if !found {
-                return Err(text);
-            }
-            let object = serde_json::from_str(&text).unwrap_or(Value::Null);
-            if condition(&object) { Ok(()) } else { Err(object["status"].to_string()) }
-        })
+    pub(crate) fn wait(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Duration {
+        wait(&self.name, what, condition)
     }
 
     /// Waits until a group is ready with its current spec.
-    pub(crate) fn wait_ready(&self, group: &str, seconds: u64) -> Duration {
-        self.wait(&format!("partitiongroup/{group}"), seconds, is_ready)
+    pub(crate) fn wait_ready(&self, group: &str) -> Duration {
+        self.wait(&format!("partitiongroup/{group}"), is_ready)
     }
 
     /// Waits for an event about a group whose message contains a text, and returns how long that took.
-    pub(crate) fn wait_for_event(&self, group: &str, text: &str, seconds: u64) -> Duration {
-        self.wait("events", seconds, |events| {
+    pub(crate) fn wait_for_event(&self, group: &str, text: &str) -> Duration {
+        self.wait("events", |events| {
             let is_expected = |event: &Value| {
                 let about = &event["involvedObject"];
                 let message = event["message"].as_str().unwrap_or_default();
@@ -110,12 +117,12 @@ impl Namespace {
     }
 
     /// Waits until a condition of a group has this status and a message that contains a text, and then for the event.
-    pub(crate) fn wait_for_message(&self, group: &str, type_: &str, status: &str, text: &str, seconds: u64) {
-        let took = self.wait(&format!("partitiongroup/{group}"), seconds, |group| {
+    pub(crate) fn wait_for_message(&self, group: &str, type_: &str, status: &str, text: &str) {
+        let took = self.wait(&format!("partitiongroup/{group}"), |group| {
             let (found, _, message) = condition(group, type_);
             found == status && message.contains(text)
         });
-        let event = self.wait_for_event(group, text, 10);
+        let event = self.wait_for_event(group, text);
         println!(
             "{type_}={status} with \"{text}\" after {:.1} s, event {:.1} s later",
             took.as_secs_f64(),
@@ -163,6 +170,8 @@ spec:
   - name: main
     image: {image}
     args: [{}]
+    stdin: true
+    stdinOnce: true
     securityContext: {{allowPrivilegeEscalation: false, capabilities: {{drop: [ALL]}}}}
     volumeMounts: [{{name: token, mountPath: /var/run/secrets/synod.dev}}]
   volumes:
@@ -175,7 +184,7 @@ spec:
 
     pub(crate) fn finish_pod(&self, name: &str) -> String {
         let phase = |pod: &Value| pod["status"]["phase"].as_str().unwrap_or_default().to_owned();
-        self.wait(&format!("pod/{name}"), 300, |pod| ["Succeeded", "Failed"].contains(&phase(pod).as_str()));
+        self.wait(&format!("pod/{name}"), |pod| ["Succeeded", "Failed"].contains(&phase(pod).as_str()));
         let log = self.kubectl(&["logs", name]);
         assert_eq!(phase(&self.get(&format!("pod/{name}"))), "Succeeded", "{log}");
         log
@@ -218,6 +227,25 @@ impl Drop for Namespace {
     }
 }
 
+/// Reads an object, and again if a killed replica of the datastore has interrupted that.
+pub(crate) fn get(namespace: &str, what: &str) -> Value {
+    let mut object = Value::Null;
+    wait_until(what, || {
+        object =
+            OBJECTS.get(namespace, what).inspect_err(|error| assert!(is_interruption(error), "{error}"))?;
+        Ok(())
+    });
+    object
+}
+
+/// As [`Namespace::wait`], in any namespace.
+pub(crate) fn wait(namespace: &str, what: &str, condition: impl Fn(&Value) -> bool) -> Duration {
+    wait_until(what, || {
+        let object = OBJECTS.get(namespace, what)?;
+        if condition(&object) { Ok(()) } else { Err(object["status"].to_string()) }
+    })
+}
+
 /// Runs kubectl without a namespace and returns its output.
 pub(crate) fn kubectl(arguments: &[&str]) -> String {
     run(arguments, None)
@@ -236,14 +264,11 @@ fn run(arguments: &[&str], input: Option<&str>) -> String {
 }
 
 /// Waits until a check succeeds, and returns how long that took. After the timeout, this panics with its last error.
-pub(crate) fn wait_until(what: &str, seconds: u64, check: impl Fn() -> Result<(), String>) -> Duration {
+pub(crate) fn wait_until(what: &str, mut check: impl FnMut() -> Result<(), String>) -> Duration {
     let started = Instant::now();
     while let Err(found) = check() {
-        assert!(
-            started.elapsed() < Duration::from_secs(seconds),
-            "timeout after {seconds} s for {what}: {found}"
-        );
-        sleep(Duration::from_millis(100));
+        assert!(started.elapsed() < TIMEOUT, "timeout after {TIMEOUT:?} for {what}: {found}");
+        sleep(Duration::from_millis(200));
     }
     started.elapsed()
 }

@@ -17,7 +17,7 @@ const PROBES: Duration = Duration::from_secs(8);
 /// Repeats a `synod member` command until it succeeds and its output passes a check.
 fn member(namespace: &Namespace, arguments: &[&str], check: impl Fn(&str) -> bool) {
     let command = [&["member"][..], arguments].concat();
-    wait_until(&command.join(" "), 60, || {
+    wait_until(&command.join(" "), || {
         let (succeeded, output) = namespace.try_synod(&command);
         if succeeded && check(&output) { Ok(()) } else { Err(output) }
     });
@@ -26,10 +26,10 @@ fn member(namespace: &Namespace, arguments: &[&str], check: impl Fn(&str) -> boo
 /// Adds a fourth replica as a learner. The group is paused, so that the operator does not promote or remove it.
 fn add_learner(namespace: &Namespace) {
     namespace.patch(GROUP, &json!({"spec": {"paused": true}}));
-    namespace.wait(GROUP, 30, |group| condition(group, "Paused").0 == "True");
+    namespace.wait(GROUP, |group| condition(group, "Paused").0 == "True");
     namespace.kubectl(&["scale", "statefulset/small-p0", "--replicas=4"]);
     let pod = format!("pod/{LEARNER}");
-    namespace.wait(&pod, 60, |pod| pod["status"]["phase"] == "Running");
+    namespace.wait(&pod, |pod| pod["status"]["phase"] == "Running");
     let group = namespace.get(GROUP);
     let endpoint = group["status"]["partitions"][0]["members"][0]["endpoint"].as_str().unwrap();
     let (_, domain) = endpoint.split_once(':').and_then(|(host, _)| host.split_once('.')).unwrap();
@@ -56,16 +56,16 @@ fn allows(budget: &Value, ready: u64, evictions: u64) -> bool {
 fn learner_blocks_evictions_until_it_is_promoted() {
     let namespace = Namespace::new("learner");
     namespace.apply_unchanged(SMALL);
-    namespace.wait_ready("small", 90);
+    namespace.wait_ready("small");
     add_learner(&namespace);
-    namespace.wait(BUDGET, 30, |budget| allows(budget, 3, 0));
+    namespace.wait(BUDGET, |budget| allows(budget, 3, 0));
     let started = Instant::now();
-    namespace.wait(&format!("pod/{LEARNER}"), 60, |pod| {
+    namespace.wait(&format!("pod/{LEARNER}"), |pod| {
         assert_eq!(condition(pod, "Ready").0, "False", "a learner must not be ready");
         started.elapsed() > PROBES
     });
-    namespace.wait(BUDGET, 30, |budget| allows(budget, 3, 0));
+    namespace.wait(BUDGET, |budget| allows(budget, 3, 0));
 
     member(&namespace, &["promote", "--partition=0", LEARNER], |_| true);
-    namespace.wait(BUDGET, 60, |budget| allows(budget, 4, 1));
+    namespace.wait(BUDGET, |budget| allows(budget, 4, 1));
 }

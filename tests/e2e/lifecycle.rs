@@ -20,13 +20,13 @@ fn uids(namespace: &Namespace) -> BTreeSet<String> {
 fn killing_a_leader_loses_no_writes() {
     let namespace = Namespace::new("kill");
     namespace.apply(SAMPLE);
-    namespace.wait_ready("sample", 60);
+    namespace.wait_ready("sample");
     let before = members(&namespace.get("partitiongroup/sample"), 0);
-    under_load(&namespace, "killing a leader", 30, || {
+    under_load(&namespace, "killing a leader", || {
         let pod = leader(&namespace.get("partitiongroup/sample"), 0).unwrap();
         namespace.kubectl(&["delete", "pod", &pod, "--grace-period=0", "--force"]);
-        namespace.wait("partitiongroup/sample", 20, |group| !is_ready(group));
-        let back = namespace.wait_ready("sample", 60);
+        namespace.wait("partitiongroup/sample", |group| !is_ready(group));
+        let back = namespace.wait_ready("sample");
         println!("ready again after {:.1} s", back.as_secs_f64());
     });
     let after = members(&namespace.get("partitiongroup/sample"), 0);
@@ -38,9 +38,9 @@ fn killing_a_leader_loses_no_writes() {
 fn member_without_its_volume_is_replaced_by_a_new_member() {
     let namespace = Namespace::new("wipe");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let before = members(&namespace.get("partitiongroup/small"), 0);
-    under_load(&namespace, "wiping a volume", 30, || {
+    under_load(&namespace, "wiping a volume", || {
         namespace.kubectl(&["delete", "persistentvolumeclaim", "data-small-p0-1", "--wait=false"]);
         namespace.kubectl(&["delete", "pod", "small-p0-1"]);
         let is_replaced = |group: &Value| {
@@ -49,7 +49,7 @@ fn member_without_its_volume_is_replaced_by_a_new_member() {
                 && now.len() == 3
                 && now.get(1).map(|member| &member.0) != before.get(1).map(|it| &it.0)
         };
-        let took = namespace.wait("partitiongroup/small", 60, is_replaced);
+        let took = namespace.wait("partitiongroup/small", is_replaced);
         println!("replaced after {:.1} s", took.as_secs_f64());
     });
     let after = members(&namespace.get("partitiongroup/small"), 0);
@@ -60,47 +60,46 @@ fn member_without_its_volume_is_replaced_by_a_new_member() {
 fn rolling_update_replaces_all_pods_and_loses_no_writes() {
     let namespace = Namespace::new("roll");
     namespace.apply(SAMPLE);
-    namespace.wait_ready("sample", 60);
+    namespace.wait_ready("sample");
     let before = uids(&namespace);
-    let outcome = under_load(&namespace, "updating nine pods", 90, || {
+    under_load(&namespace, "updating nine pods", || {
         let started = Instant::now();
         let patch = r#"{"spec": {"pod": {"annotations": {"changed": "yes"}}}}"#;
         namespace.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", patch]);
-        namespace.wait("partitiongroup/sample", 85, |group| {
+        namespace.wait("partitiongroup/sample", |group| {
             is_ready(group)
                 && condition(group, "Progressing").0 == "False"
                 && uids(&namespace).is_disjoint(&before)
         });
         println!("updated in {:.1} s", started.elapsed().as_secs_f64());
     });
-    println!("longest pause during the rolling update: {} ms", outcome.longest_pause_ms);
     assert_eq!(uids(&namespace).len(), 9);
 }
 
 #[test]
 fn drain_evicts_one_replica_of_a_partition_at_a_time() {
-    let namespace = Namespace::new("drain");
+    let namespace = Namespace::exclusive("drain");
     namespace.apply(SAMPLE);
-    namespace.wait_ready("sample", 60);
+    namespace.wait_ready("sample");
     let pods = |node: &str| {
         let selector = format!("--field-selector=spec.nodeName={node}");
         let listed =
             namespace.kubectl(&["get", "pods", "--selector=synod.dev/group", &selector, "--output=name"]);
         listed.lines().count()
     };
-    under_load(&namespace, "draining a Kubernetes node", 60, || {
+    under_load(&namespace, "draining a Kubernetes node", || {
         let pod = leader(&namespace.get("partitiongroup/sample"), 0).unwrap();
         let node = namespace.get(&format!("pod/{pod}"))["spec"]["nodeName"].as_str().unwrap().to_owned();
         assert!(pods(&node) > 0);
         // Drain only the replicas, because the workload must continue. Their volumes are bound to the node, so the new
         // pods wait.
         let (drained, output) = namespace.try_kubectl(
-            &["drain", &node, "--pod-selector=synod.dev/group", "--delete-emptydir-data", "--timeout=40s"],
+            &["drain", &node, "--pod-selector=synod.dev/group", "--delete-emptydir-data", "--timeout=180s"],
             None,
         );
         namespace.kubectl(&["uncordon", &node]);
         assert!(drained, "{output}");
-        namespace.wait_ready("sample", 60);
+        namespace.wait_ready("sample");
     });
 }
 
@@ -108,29 +107,29 @@ fn drain_evicts_one_replica_of_a_partition_at_a_time() {
 fn deleted_group_comes_back_with_its_data_or_empty() {
     let namespace = Namespace::new("again");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let before = members(&namespace.get("partitiongroup/small"), 0);
-    let delete = || namespace.kubectl(&["delete", "partitiongroup", "small", "--timeout=60s"]);
+    let delete = || namespace.kubectl(&["delete", "partitiongroup", "small", "--timeout=180s"]);
     let finds_volumes = |group: &Value| {
         let (_, reason, message) = condition(group, "Ready");
         reason == "VolumesKept" && message.contains("restoreFrom")
     };
     delete();
     namespace.apply(SMALL);
-    namespace.wait("partitiongroup/small", 60, finds_volumes);
+    namespace.wait("partitiongroup/small", finds_volumes);
     let (.., message) = condition(&namespace.get("partitiongroup/small"), "Ready");
     let uid = message.split("restoreFrom: ").nth(1).and_then(|rest| rest.split(';').next()).unwrap();
     delete();
     namespace.apply(&SMALL.replace("storage: {", &format!("storage: {{restoreFrom: {uid}, ")));
-    namespace.wait_ready("small", 90);
+    namespace.wait_ready("small");
     let ids = |members: &[(String, String)]| members.iter().map(|(id, _)| id.clone()).collect::<Vec<_>>();
     assert_eq!(ids(&members(&namespace.get("partitiongroup/small"), 0)), ids(&before));
 
     delete();
     namespace.apply(SMALL);
-    namespace.wait("partitiongroup/small", 60, finds_volumes);
+    namespace.wait("partitiongroup/small", finds_volumes);
     namespace.kubectl(&["delete", "pvc", "--selector", "synod.dev/group=small"]);
-    namespace.wait_ready("small", 90);
+    namespace.wait_ready("small");
     let after = members(&namespace.get("partitiongroup/small"), 0);
     let is_new = |(id, _): &(String, String)| before.iter().all(|(old, _)| old != id);
     assert!(after.len() == 3 && after.iter().all(is_new), "all members must be new: {before:?} {after:?}");

@@ -1,8 +1,8 @@
 //! End-to-end tests on a real Kubernetes cluster: Synod is installed with its chart and used from pods.
 //!
 //! `tests/e2e/run` builds and installs everything, then runs these tests. It uses the cluster of `KUBECONFIG`, or
-//! starts one. Each test has its own namespace, so it can run alone and repeatedly. The tests run one at a time,
-//! because some measure times, and some stop the operator or a Kubernetes node.
+//! starts one. Each test has its own namespace, so it can run alone and repeatedly. Some tests run side by side.
+//! Those that disturb the operator or a Kubernetes node have the cluster for themselves.
 
 mod access;
 mod atomix;
@@ -15,6 +15,8 @@ mod learner;
 mod lifecycle;
 mod many_objects;
 mod node_failures;
+#[path = "../apiserver/objects.rs"]
+mod objects;
 mod operator;
 mod placement;
 mod plugin;
@@ -26,6 +28,7 @@ mod scale;
 mod security;
 mod settings;
 mod shortage;
+mod turn;
 mod unreadable;
 mod volumes;
 mod workload;

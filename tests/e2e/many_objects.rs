@@ -39,7 +39,7 @@ fn many_objects_are_listed_and_watched_without_the_watch_cache() {
 }
 
 fn run(kind: &str, mut template: Value) {
-    let namespace = Namespace::new(&format!("many-{}s", kind.to_lowercase()));
+    let namespace = Namespace::exclusive(&format!("many-{}s", kind.to_lowercase()));
     (template["apiVersion"], template["kind"]) = ("v1".into(), kind.into());
     let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", kind));
     tokio::runtime::Runtime::new().unwrap().block_on(async {

@@ -53,7 +53,7 @@ impl Machines {
                 pods()[0]["metadata"]["name"].as_str().unwrap(),
             ]);
         }
-        wait_until(selector, 60, || {
+        wait_until(selector, || {
             if pods().iter().any(is_elsewhere) { Ok(()) } else { Err("no pod on another machine".to_owned()) }
         });
     }
@@ -74,9 +74,9 @@ fn disconnected_node_is_reported_and_its_replica_recovers() {
         println!("skipped: this test needs the local cluster of tests/e2e/cluster");
         return;
     }
-    let namespace = Namespace::new("lost");
+    let namespace = Namespace::exclusive("lost");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let replicas = namespace.names("pods");
     let node_of =
         |pod: &str| namespace.get(&format!("pod/{pod}"))["spec"]["nodeName"].as_str().unwrap().to_owned();
@@ -92,19 +92,19 @@ fn disconnected_node_is_reported_and_its_replica_recovers() {
     if protocol() == "Log" {
         machine.keep_failovers_working();
     }
-    under_load(&namespace, "disconnecting a Kubernetes node", 60, || {
+    under_load(&namespace, "disconnecting a Kubernetes node", || {
         let started = Instant::now();
         assert!(set_disconnected(&disconnected, true));
-        namespace.wait("partitiongroup/small", 50, |group: &Value| {
+        namespace.wait("partitiongroup/small", |group: &Value| {
             let (status, _, message) = condition(group, "Degraded");
             status == "True" && message.contains("does not respond")
         });
         println!("reported after {:.1} s", started.elapsed().as_secs_f64());
         assert_eq!(condition(&namespace.get("partitiongroup/small"), "QuorumLost").0, "False");
         drop(machine);
+        let back = namespace.wait_ready("small");
+        println!("ready again after {:.1} s", back.as_secs_f64());
     });
-    let back = namespace.wait_ready("small", 90);
-    println!("ready again after {:.1} s", back.as_secs_f64());
 }
 
 /// A crashed kubelet that is restarted on drop.
@@ -134,9 +134,9 @@ fn has_ready_status(node: &Value, status: &str) -> bool {
 
 #[test]
 fn replica_stays_available_when_its_kubelet_crashes() {
-    let namespace = Namespace::new("kubelet");
+    let namespace = Namespace::exclusive("kubelet");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let before = namespace.get("partitiongroup/small");
     let leader = leader(&before, 0).unwrap();
     let pod = namespace.names("pods").into_iter().find(|pod| *pod != leader).unwrap();
@@ -145,20 +145,20 @@ fn replica_stays_available_when_its_kubelet_crashes() {
     let (node, old) = (format!("node/{node}"), uid());
     // The workload must run on another node.
     kubectl(&["cordon", &node]);
-    under_load(&namespace, "crashing a kubelet", 120, || {
+    under_load(&namespace, "crashing a kubelet", || {
         let Some(crashed) = CrashedKubelet::kill(node.trim_start_matches("node/")) else {
             println!("skipped: this test needs the local cluster of tests/e2e/cluster");
             return;
         };
-        let unknown = namespace.wait(&node, 80, |node| has_ready_status(node, "Unknown"));
+        let unknown = namespace.wait(&node, |node| has_ready_status(node, "Unknown"));
         println!("the node status is unknown after {:.1} s", unknown.as_secs_f64());
         // The replica on this node continues to run.
         assert!(is_ready(&namespace.get("partitiongroup/small")));
         namespace.kubectl(&["delete", "pod", &pod, "--wait=false"]);
         drop(crashed);
-        namespace.wait(&node, 60, |node| has_ready_status(node, "True"));
+        namespace.wait(&node, |node| has_ready_status(node, "True"));
         kubectl(&["uncordon", &node]);
-        let replaced = namespace.wait("partitiongroup/small", 60, |group| is_ready(group) && uid() != old);
+        let replaced = namespace.wait("partitiongroup/small", |group| is_ready(group) && uid() != old);
         println!("the pod was replaced {:.1} s after the restart of the kubelet", replaced.as_secs_f64());
     });
     kubectl(&["uncordon", &node]);

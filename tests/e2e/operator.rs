@@ -17,30 +17,29 @@ fn kill_all() {
 
 #[test]
 fn bootstrap_completes_after_the_operator_was_killed() {
-    let namespace = Namespace::new("bootstrap");
+    let namespace = Namespace::exclusive("bootstrap");
     for _ in 0..3 {
         namespace.apply(SMALL);
-        namespace.wait("statefulset/small-p0", 60, |set| set["spec"]["replicas"] == 3);
+        namespace.wait("statefulset/small-p0", |set| set["spec"]["replicas"] == 3);
         kill_all();
-        namespace.wait_ready("small", 90);
+        namespace.wait_ready("small");
         assert_eq!(members(&namespace.get("partitiongroup/small"), 0).len(), 3);
-        namespace.kubectl(&["delete", "partitiongroup", "small", "--timeout=60s"]);
-        namespace.kubectl(&["delete", "persistentvolumeclaims", "--all", "--timeout=60s"]);
+        namespace.kubectl(&["delete", "partitiongroup", "small", "--timeout=180s"]);
+        namespace.kubectl(&["delete", "persistentvolumeclaims", "--all", "--timeout=180s"]);
     }
 }
 
 #[test]
 fn scaling_completes_after_the_operator_was_killed() {
-    let namespace = Namespace::new("takeover");
+    let namespace = Namespace::exclusive("takeover");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
-    under_load(&namespace, "killing operators while scaling", 80, || {
+    namespace.wait_ready("small");
+    under_load(&namespace, "killing operators while scaling", || {
         for replicas in [5, 3] {
             namespace.kubectl(&["scale", "partitiongroup/small", &format!("--replicas={replicas}")]);
             kill_all();
-            namespace.wait("partitiongroup/small", 60, |group| {
-                is_ready(group) && members(group, 0).len() == replicas
-            });
+            namespace
+                .wait("partitiongroup/small", |group| is_ready(group) && members(group, 0).len() == replicas);
         }
     });
 }

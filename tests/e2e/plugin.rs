@@ -11,7 +11,7 @@ use crate::kubectl::{Namespace, kubectl};
 fn plugin_uses_local_files_and_the_permissions_of_its_user() {
     let (group, dir) = (Namespace::new("plugin"), tempfile::tempdir().unwrap());
     group.apply(SINGLE);
-    group.wait_ready("single", 60);
+    group.wait_ready("single");
     let bindings = [
         (group.name.as_str(), "rolebinding", "--clusterrole=admin"),
         ("synod-system", "rolebinding", "--role=synod-connect"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, condition, is_ready, leader, wait_until};
+use crate::kubectl::{Namespace, condition, is_ready, leader};
 use crate::node_failures::{Machines, set_disconnected};
 use crate::workload::under_load;
 
@@ -18,10 +18,9 @@ const PAXOS: &str = "  protocol: {type: Paxos, acceptQuorum: 2}\n";
 const OUTAGE: Duration = Duration::from_secs(12);
 
 /// Creates a group with one entry.
-fn start(name: &str, spec: &str) -> Namespace {
-    let namespace = Namespace::new(name);
+fn start(namespace: Namespace, spec: &str) -> Namespace {
     namespace.apply(&format!("{SMALL}{spec}"));
-    namespace.wait(GROUP, 60, tolerates_a_failure);
+    namespace.wait(GROUP, tolerates_a_failure);
     namespace.synod(&["map", "put", "kept", "key", "value"]);
     namespace
 }
@@ -45,7 +44,7 @@ fn survive(namespace: &Namespace, arguments: &[&str]) {
     let term = |group: &Value| group["status"]["partitions"][0]["term"].as_u64();
     let before = term(&namespace.get(GROUP));
     namespace.kubectl(arguments);
-    namespace.wait(GROUP, 60, |group| term(group) > before && tolerates_a_failure(group));
+    namespace.wait(GROUP, |group| term(group) > before && tolerates_a_failure(group));
     assert_has_entry(namespace);
 }
 
@@ -64,7 +63,7 @@ fn backup_and_primary(namespace: &Namespace) -> [&'static str; 2] {
 #[test]
 fn log_and_paxos_groups_replace_their_leader() {
     for (name, spec) in [("log", LOG), ("paxos", PAXOS)] {
-        let namespace = start(name, spec);
+        let namespace = start(Namespace::new(name), spec);
         let pod = leader(&namespace.get(GROUP), 0).unwrap();
         survive(&namespace, &["delete", "pod", &pod]);
         if spec == LOG {
@@ -80,33 +79,28 @@ fn log_group_of_two_replicas_loses_each_machine_in_turn() {
         println!("skipped: this test needs the local cluster of tests/e2e/cluster");
         return;
     }
-    let namespace = start("machines", LOG);
+    let namespace = start(Namespace::exclusive("machines"), LOG);
     let machines =
         Machines::cordon(backup_and_primary(&namespace).map(|pod| node_of(&namespace, pod)).to_vec());
     assert_ne!(machines.0[0], machines.0[1]);
     machines.keep_failovers_working();
-    under_load(&namespace, "losing each machine", 80, || {
-        // The workload needs the controller only to start, and the first machine might have one.
-        wait_until("a write of the workload", 20, || {
-            let listed = namespace.synod(&["primitive", "list", "--application", "load"]);
-            if listed.contains("-count") { Ok(()) } else { Err(listed) }
-        });
+    under_load(&namespace, "losing each machine", || {
         for node in &machines.0 {
             assert!(set_disconnected(node, true));
-            let took = namespace.wait(GROUP, 10, |group| configured(group) == 1);
+            let took = namespace.wait(GROUP, |group| configured(group) == 1);
             println!("continued without {node} after {:.1} s", took.as_secs_f64());
             // The length of the outage is what this tests.
             sleep(OUTAGE.saturating_sub(took));
             assert!(set_disconnected(node, false));
-            namespace.wait(GROUP, 40, |group| configured(group) == 2);
+            namespace.wait(GROUP, |group| configured(group) == 2);
         }
     });
-    namespace.wait(GROUP, 60, tolerates_a_failure);
+    namespace.wait(GROUP, tolerates_a_failure);
 }
 
 #[test]
 fn log_group_continues_with_an_excluded_replica_only_on_request() {
-    let namespace = start("excluded", LOG);
+    let namespace = start(Namespace::exclusive("excluded"), LOG);
     let [backup, primary] = backup_and_primary(&namespace);
     let group = namespace.get(GROUP);
     let members = group["status"]["partitions"][0]["members"].as_array().unwrap();
@@ -114,14 +108,14 @@ fn log_group_continues_with_an_excluded_replica_only_on_request() {
     // The volume is bound to the machine, so the new pod waits.
     let machine = Machines::cordon(vec![node_of(&namespace, backup)]);
     namespace.kubectl(&["delete", "pod", backup]);
-    namespace.wait(GROUP, 20, |group| configured(group) == 1);
+    namespace.wait(GROUP, |group| configured(group) == 1);
     namespace.kubectl(&["delete", "persistentvolumeclaim", &format!("data-{primary}"), "--wait=false"]);
     namespace.kubectl(&["delete", "pod", primary]);
     drop(machine);
-    namespace.wait(GROUP, 60, |group| condition(group, "QuorumLost").2.contains("set spec.recovery"));
+    namespace.wait(GROUP, |group| condition(group, "QuorumLost").2.contains("set spec.recovery"));
     let recovery =
         json!({"partition": 0, "survivor": survivor, "acceptDataLoss": "AcknowledgedWritesMayBeLost"});
     namespace.patch(GROUP, &json!({"spec": {"recovery": [recovery]}}));
-    namespace.wait(GROUP, 60, tolerates_a_failure);
+    namespace.wait(GROUP, tolerates_a_failure);
     assert_has_entry(&namespace);
 }

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use synod_tests::running::protocol;
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, condition, is_ready, kubectl, members};
+use crate::kubectl::{Namespace, condition, is_ready, members};
+use crate::node_failures::Machines;
 use crate::workload::under_load;
 
 const KEYS: usize = 20;
@@ -46,7 +47,7 @@ fn recover(namespace: &Namespace, survivor: &str) {
 fn partition_recovers_from_a_lost_majority_only_if_the_spec_names_the_survivor() {
     let namespace = Namespace::new("recovery");
     create_group(&namespace);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     for key in 0..KEYS {
         namespace.synod(&["map", "put", "kept", &key.to_string(), &format!("value {key}")]);
     }
@@ -58,7 +59,6 @@ fn partition_recovers_from_a_lost_majority_only_if_the_spec_names_the_survivor()
         "QuorumLost",
         "True",
         "set spec.recovery with the partition, its survivor",
-        60,
     );
     println!("{}", namespace.kubectl(&["describe", "partitiongroup/small"]));
     let (_, reason, message) = condition(&namespace.get("partitiongroup/small"), "QuorumLost");
@@ -69,14 +69,14 @@ fn partition_recovers_from_a_lost_majority_only_if_the_spec_names_the_survivor()
 
     // An unknown member is rejected as the survivor.
     recover(&namespace, "1");
-    namespace.wait("partitiongroup/small", 20, |group| {
+    namespace.wait("partitiongroup/small", |group| {
         let message = condition(group, "QuorumLost").2;
         message.contains("the selected survivor, member 1, does not respond: select a member that responds")
     });
     recover(&namespace, survivor);
-    let took = namespace.wait_ready("small", 60);
+    let took = namespace.wait_ready("small");
     println!("three members again {:.1} s after the recovery was requested", took.as_secs_f64());
-    namespace.wait_for_event("small", &format!("recovered from member {survivor}"), 10);
+    namespace.wait_for_event("small", &format!("recovered from member {survivor}"));
 
     let group = namespace.get("partitiongroup/small");
     assert_eq!(group["status"]["partitions"][0]["recoveredFrom"], *survivor);
@@ -91,54 +91,36 @@ fn partition_recovers_from_a_lost_majority_only_if_the_spec_names_the_survivor()
         assert!(value.contains(&format!("value {key}")), "{key}: {value}");
     }
     // The old recovery request in the spec has no further effect: the loss of another member is handled as usual.
-    under_load(&namespace, "losing a member after a recovery", 30, || {
+    under_load(&namespace, "losing a member after a recovery", || {
         namespace.kubectl(&["delete", "persistentvolumeclaim", "data-small-p0-0", "--wait=false"]);
         namespace.kubectl(&["delete", "pod", "small-p0-0"]);
-        namespace.wait("partitiongroup/small", 25, |group| is_ready(group) && ids(group) != after);
+        namespace.wait("partitiongroup/small", |group| is_ready(group) && ids(group) != after);
     });
     let last = namespace.get("partitiongroup/small");
     assert_eq!(ids(&last).intersection(&after).count(), 2, "the other two members stay");
 }
 
-/// Cordons all Kubernetes nodes until it is dropped.
-struct Cordoned(String);
-
-impl Cordoned {
-    fn all() -> Self {
-        let nodes = kubectl(&["get", "nodes", "--output=name"]);
-        kubectl(&[&["cordon"][..], &nodes.split_whitespace().collect::<Vec<_>>()].concat());
-        Self(nodes)
-    }
-}
-
-impl Drop for Cordoned {
-    fn drop(&mut self) {
-        kubectl(&[&["uncordon"][..], &self.0.split_whitespace().collect::<Vec<_>>()].concat());
-    }
-}
-
 #[test]
 fn recovery_request_is_ignored_while_a_majority_might_come_back() {
-    let namespace = Namespace::new("no-recovery");
+    let namespace = Namespace::exclusive("no-recovery");
     create_group(&namespace);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     namespace.synod(&["map", "put", "kept", "key", "value"]);
     let before = namespace.get("partitiongroup/small");
     let survivor = members(&before, 0)[0].0.clone();
     // The volumes stay, but no Kubernetes node accepts the pods. So the members might come back.
-    let cordoned = Cordoned::all();
+    let cordoned = Machines::cordon(namespace.names("nodes"));
     namespace.kubectl(&["delete", "pod", "small-p0-1", "small-p0-2", "--grace-period=0", "--force"]);
-    namespace.wait_for_message("small", "QuorumLost", "True", "waiting for", 30);
+    namespace.wait_for_message("small", "QuorumLost", "True", "waiting for");
     recover(&namespace, &survivor);
     namespace.wait_for_message(
         "small",
         "QuorumLost",
         "True",
         "might have acknowledged writes, but is not available",
-        20,
     );
     drop(cordoned);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let after = namespace.get("partitiongroup/small");
     assert_eq!(ids(&before), ids(&after), "the members are the same");
     assert!(after["status"]["partitions"][0]["recoveredFrom"].is_null());

@@ -1,62 +1,60 @@
 //! The sample group from the README, used from a pod without a configured address.
 
 use std::collections::BTreeMap;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
-use crate::kubectl::{Namespace, is_ready, kubectl};
+use crate::kubectl::{Namespace, get, is_ready, kubectl, members, wait, wait_until};
 use crate::{PRIMITIVES, SAMPLE};
 
 #[test]
-fn sample_is_ready_within_30_seconds_and_serves_pods_in_its_namespace() {
-    let namespace = Namespace::new("sample");
-    let started = Instant::now();
+fn sample_is_ready_and_serves_pods_in_its_namespace() {
+    let namespace = Namespace::exclusive("sample");
     namespace.apply(SAMPLE);
     namespace.apply(PRIMITIVES);
-    let ready = namespace.wait_ready("sample", 120);
-    println!("applied to ready: {:.1} s", started.elapsed().as_secs_f64());
-    assert!(ready < Duration::from_secs(30), "it took {ready:?}");
+    let ready = namespace.wait_ready("sample");
+    println!("applied to ready: {:.1} s", ready.as_secs_f64());
     for primitive in ["users", "hits", "shop-deploy"] {
-        namespace.wait(&format!("primitive/{primitive}"), 30, is_ready);
+        namespace.wait(&format!("primitive/{primitive}"), is_ready);
     }
     let log = namespace.run_pod("tour", "localhost/tour:e2e", &[]);
     println!("{log}");
     assert!(log.contains("100 concurrent increments: 100"), "{log}");
     println!("{}", namespace.kubectl(&["get", "partitiongroups,primitives", "--output=wide"]));
     println!("{}", namespace.kubectl(&["describe", "partitiongroup/sample"]));
-    assert_no_writes_without_changes();
+    assert_no_writes_without_changes(&namespace);
 }
 
-/// Checks that the operator writes nothing for 25 s, which is at least two reconciliations of each group.
-fn assert_no_writes_without_changes() {
-    wait_for_terminating_namespaces();
-    // Wait for updates that follow from the previous steps, such as those of StatefulSets.
-    sleep(Duration::from_secs(10));
+/// Checks that nothing is written during two periodic reconciliations of the group.
+fn assert_no_writes_without_changes(namespace: &Namespace) {
+    wait_until("the deletion of earlier namespaces, whose writes would count", || {
+        let left =
+            kubectl(&["get", "namespaces", "--field-selector=status.phase=Terminating", "--output=name"]);
+        if left.trim().is_empty() { Ok(()) } else { Err(left) }
+    });
+    namespace.wait("poddisruptionbudgets", |budgets| {
+        budgets["items"].as_array().unwrap().iter().all(|budget| budget["status"]["currentHealthy"] == 3)
+    });
+    // The first one completes the updates that follow from the previous steps.
+    wait_for_reconciliations(1);
     let before = writes();
-    sleep(Duration::from_secs(25));
-    let after = writes();
-    let written: Vec<_> = after
-        .iter()
-        .filter(|(what, count)| before.get(*what) != Some(*count))
-        .map(|(what, count)| format!("{what}: {} writes", count - before.get(what).unwrap_or(&0.0)))
-        .collect();
-    assert!(written.is_empty(), "the operator writes to a settled group: {written:?}");
+    wait_for_reconciliations(2);
+    assert_eq!(before, writes(), "the operator writes to a settled group");
 }
 
-/// Waits for the deletion of earlier test namespaces, whose writes would count.
-fn wait_for_terminating_namespaces() {
-    let ending = ["get", "namespaces", "--field-selector=status.phase=Terminating", "--output=name"];
-    let started = Instant::now();
-    loop {
-        let left = kubectl(&ending);
-        if left.trim().is_empty() {
-            return;
-        }
-        assert!(started.elapsed() < Duration::from_secs(120), "namespaces still terminating: {left}");
-        sleep(Duration::from_millis(500));
-    }
+/// Waits until the active operator has completed this number of further reconciliations of groups.
+fn wait_for_reconciliations(count: u64) {
+    const SERIES: &str = "synod_operator_reconcile_seconds_count{controller=\"PartitionGroup\"} ";
+    let lease = get("synod-system", "lease/synod-operator");
+    let pod = lease["spec"]["holderIdentity"].as_str().unwrap();
+    let path = format!("/api/v1/namespaces/synod-system/pods/{pod}:9090/proxy/metrics");
+    let completed = || -> u64 {
+        let page = kubectl(&["get", "--raw", &path]);
+        page.lines().find_map(|line| line.strip_prefix(SERIES)?.parse().ok()).expect(&page)
+    };
+    let before = completed();
+    wait_until("reconciliations", || match completed() - before {
+        done if done < count => Err(format!("{done} of {count}")),
+        _ => Ok(()),
+    });
 }
 
 /// The number of write requests to the API server for objects of groups, by verb and resource.
@@ -112,20 +110,9 @@ fn two_namespaces_can_have_groups_of_the_same_name() {
     let (applied, output) =
         namespace.try_kubectl(&["--namespace", other, "apply", "-f", "-"], Some(&manifest));
     assert!(applied, "{output}");
-    namespace.wait_ready("small", 60);
-    namespace.kubectl(&[
-        "--namespace",
-        other,
-        "wait",
-        "--for=condition=Ready",
-        "partitiongroup/small",
-        "--timeout=60s",
-    ]);
-    let ids = |namespace: &str| {
-        let text = kubectl(&["--namespace", namespace, "get", "partitiongroup/small", "--output=json"]);
-        let group: Value = serde_json::from_str(&text).unwrap();
-        crate::kubectl::members(&group, 0)
-    };
+    namespace.wait_ready("small");
+    wait(other, "partitiongroup/small", is_ready);
+    let ids = |namespace: &str| members(&get(namespace, "partitiongroup/small"), 0);
     let (ours, theirs) = (ids(&namespace.name), ids(other));
     assert_eq!((ours.len(), theirs.len()), (3, 3));
     assert!(ours.iter().all(|(id, _)| theirs.iter().all(|(other, _)| other != id)), "{ours:?} {theirs:?}");

@@ -27,18 +27,18 @@ fn is_settled(group: &Value, replicas: usize) -> bool {
 fn scaling_loses_no_writes() {
     let namespace = Namespace::new("scale");
     namespace.apply(ONE);
-    namespace.wait_ready("one", 60);
-    under_load(&namespace, "scaling 1, 3, 5, 3", 90, || {
+    namespace.wait_ready("one");
+    under_load(&namespace, "scaling 1, 5, 3", 90, || {
         for replicas in [3, 5, 3] {
             let started = Instant::now();
             let count = format!("--replicas={replicas}");
             namespace.kubectl(&["scale", "partitiongroup/one", &count]);
-            namespace.wait("partitiongroup/one", 40, |group| is_settled(group, replicas));
+            namespace.wait("partitiongroup/one", |group| is_settled(group, replicas));
             println!("{replicas} replicas after {:.1} s", started.elapsed().as_secs_f64());
         }
-        namespace.wait("statefulset/one-p0", 20, |set| set["spec"]["replicas"] == 3);
+        namespace.wait("statefulset/one-p0", |set| set["spec"]["replicas"] == 3);
     });
-    namespace.wait("pods", 30, |pods| {
+    namespace.wait("pods", |pods| {
         let names = pods["items"].as_array().unwrap().iter();
         names.filter(|pod| pod["metadata"]["labels"]["synod.dev/group"] == "one").count() == 3
     });
@@ -48,15 +48,15 @@ fn scaling_loses_no_writes() {
 fn retained_volume_is_not_used_by_a_new_member() {
     let namespace = Namespace::new("retained");
     namespace.apply(&ONE.replace("whenScaled: Delete", "whenScaled: Retain"));
-    namespace.wait_ready("one", 60);
+    namespace.wait_ready("one");
     for replicas in [3, 1] {
         namespace.kubectl(&["scale", "partitiongroup/one", &format!("--replicas={replicas}")]);
-        namespace.wait("partitiongroup/one", 60, |group| is_settled(group, replicas));
+        namespace.wait("partitiongroup/one", |group| is_settled(group, replicas));
     }
-    namespace.wait("statefulset/one-p0", 20, |set| set["status"]["replicas"] == 1);
+    namespace.wait("statefulset/one-p0", |set| set["status"]["replicas"] == 1);
     assert_eq!(namespace.names("persistentvolumeclaims").len(), 3);
     namespace.kubectl(&["scale", "partitiongroup/one", "--replicas=3"]);
-    namespace.wait("partitiongroup/one", 60, |group| is_settled(group, 3));
+    namespace.wait("partitiongroup/one", |group| is_settled(group, 3));
     assert_eq!(condition(&namespace.get("partitiongroup/one"), "Degraded").0, "False");
 }
 
@@ -64,17 +64,17 @@ fn retained_volume_is_not_used_by_a_new_member() {
 fn bug_volumes_outlive_their_stateful_set_and_go_with_their_group() {
     let namespace = Namespace::new("owners");
     namespace.apply(ONE);
-    namespace.wait_ready("one", 60);
+    namespace.wait_ready("one");
     let uid = |object: &Value| object["metadata"]["uid"].clone();
     let claim = "persistentvolumeclaim/data-one-p0-0";
-    namespace.wait(claim, 20, |claim| claim["metadata"]["ownerReferences"][0]["kind"] == "PartitionGroup");
+    namespace.wait(claim, |claim| claim["metadata"]["ownerReferences"][0]["kind"] == "PartitionGroup");
     let (volume, pod) = (uid(&namespace.get(claim)), uid(&namespace.get("pod/one-p0-0")));
     namespace.kubectl(&["delete", "statefulset/one-p0"]);
-    namespace.wait("pods", 90, |pods| {
+    namespace.wait("pods", |pods| {
         let pods = pods["items"].as_array().unwrap();
         pods.iter().any(|new| uid(new) != pod && condition(new, "Ready").0 == "True")
     });
     assert_eq!(uid(&namespace.get(claim)), volume);
     namespace.kubectl(&["delete", "partitiongroup/one"]);
-    namespace.wait("persistentvolumeclaims", 90, |claims| claims["items"].as_array().unwrap().is_empty());
+    namespace.wait("persistentvolumeclaims", |claims| claims["items"].as_array().unwrap().is_empty());
 }

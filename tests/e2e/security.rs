@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use rcgen::{
     CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType, date_time_ymd,
 };
 use serde_json::{Value, json};
 
 use crate::SMALL;
-use crate::kubectl::{Namespace, condition};
+use crate::kubectl::{Namespace, condition, wait_until};
 use crate::workload::under_load;
 
 fn restarts(namespace: &Namespace) -> u64 {
@@ -21,17 +22,25 @@ fn restarts(namespace: &Namespace) -> u64 {
 fn certificates_are_renewed_under_load_without_restarts() {
     let namespace = Namespace::new("renewal");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let certificate = |secret: &Value| secret["data"]["tls.crt"].as_str().unwrap_or_default().to_owned();
     let before = certificate(&namespace.get("secret/small-p0-tls"));
     let pods: BTreeSet<_> = namespace.names("pods").into_iter().collect();
-    under_load(&namespace, "renewal of certificates", 180, || {
+    under_load(&namespace, "renewal of certificates", || {
         namespace.kubectl(&["delete", "secret/small-p0-tls"]);
-        namespace.wait("secret/small-p0-tls", 30, |secret| certificate(secret) != before);
+        namespace.wait("secret/small-p0-tls", |secret| certificate(secret) != before);
         for pod in &pods {
-            // The kubelet updates the mounted Secret within 1 to 2 minutes.
-            namespace.wait(&format!("pod/{pod}"), 150, |_| {
-                namespace.kubectl(&["logs", pod]).contains("certificates reloaded")
+            wait_until("the reload of the certificates", || {
+                // A change of the pod makes the kubelet update the mounted Secret now, and not after 1 to 2 minutes.
+                namespace.kubectl(&[
+                    "annotate",
+                    "--overwrite",
+                    "pod",
+                    pod,
+                    &format!("at={}", Timestamp::now()),
+                ]);
+                let log = namespace.kubectl(&["logs", pod]);
+                if log.contains("certificates reloaded") { Ok(()) } else { Err(log) }
             });
         }
         // Existing connections continue, and new ones use the new certificate.
@@ -66,7 +75,7 @@ fn certificate_of_the_user_is_used_only_if_it_is_valid() {
     params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
     let wait_for_rejection = |text: &str| {
-        namespace.wait("partitiongroup/small", 30, |group| {
+        namespace.wait("partitiongroup/small", |group| {
             let (status, reason, message) = condition(group, "CertificatesReady");
             status == "False" && reason == "CertificateRejected" && message.contains(text)
         });
@@ -77,7 +86,7 @@ fn certificate_of_the_user_is_used_only_if_it_is_valid() {
     namespace.apply(&secret(&namespace.name, &issuer, 2_020).to_string());
     wait_for_rejection("the certificate expired at");
     namespace.apply(&secret(&namespace.name, &issuer, 2_090).to_string());
-    let ready = namespace.wait_ready("small", 90);
+    let ready = namespace.wait_ready("small");
     println!("ready {:.1} s after the Secret became valid", ready.as_secs_f64());
     assert_eq!(condition(&namespace.get("partitiongroup/small"), "CertificatesReady").0, "True");
     namespace.run_pod("tour", "localhost/tour:e2e", &[]);
@@ -88,8 +97,8 @@ fn certificate_of_the_user_is_used_only_if_it_is_valid() {
     namespace.apply(&mixed.to_string());
     wait_for_rejection("does not match the certificate");
     namespace.kubectl(&["delete", "pod/small-p0-0"]);
-    namespace.wait("pod/small-p0-0", 90, |pod| pod["status"]["containerStatuses"][0]["ready"] == true);
+    namespace.wait("pod/small-p0-0", |pod| pod["status"]["containerStatuses"][0]["ready"] == true);
     namespace.run_pod("again", "localhost/tour:e2e", &[]);
     namespace.apply(&other.to_string());
-    namespace.wait("partitiongroup/small", 30, |group| condition(group, "CertificatesReady").0 == "True");
+    namespace.wait("partitiongroup/small", |group| condition(group, "CertificatesReady").0 == "True");
 }

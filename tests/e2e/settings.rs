@@ -11,7 +11,7 @@ const GROUP: &str = "partitiongroup/small";
 fn limits_change_without_restarts_and_the_status_has_the_version() {
     let namespace = Namespace::new("settings");
     namespace.apply(&format!("{SMALL}  limits: {{valueBytes: 1024}}\n"));
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     assert_eq!(namespace.get(GROUP)["status"]["version"], env!("CARGO_PKG_VERSION"));
     let pods = || {
         let output =
@@ -36,11 +36,11 @@ fn limits_change_without_restarts_and_the_status_has_the_version() {
     assert!(!stored && output.contains("1024"), "{output}");
     // Replicas must accept the largest request size that the API server accepts.
     namespace.patch(GROUP, &json!({"spec": {"limits": {"requestBytes": 6_291_456, "valueBytes": 2_000}}}));
-    let took = wait_until("the new limit", 20, || {
+    let took = wait_until("the new limit", || {
         let (stored, output) = put();
         if stored { Ok(()) } else { Err(output) }
     });
     println!("the new limit applies after {:.1} s", took.as_secs_f64());
-    namespace.wait_ready("small", 20);
+    namespace.wait_ready("small");
     assert_eq!(pods(), before, "no replica must restart");
 }

@@ -63,11 +63,11 @@ fn exceeded_quota_is_reported_and_the_group_recovers_without_it() {
     ] {
         let namespace = Namespace::new(&format!("quota-{name}"));
         namespace.kubectl(&["create", "quota", "few", &format!("--hard={limit}")]);
-        namespace.wait("resourcequota/few", 20, |quota| !quota["status"]["used"].is_null());
+        namespace.wait("resourcequota/few", |quota| !quota["status"]["used"].is_null());
         namespace.apply(SMALL);
-        namespace.wait_for_message("small", type_, status, text, 20);
+        namespace.wait_for_message("small", type_, status, text);
         namespace.kubectl(&["delete", "quota", "few"]);
-        let recovered = namespace.wait_ready("small", 90);
+        let recovered = namespace.wait_ready("small");
         println!("{name}: recovered after {:.1} s", recovered.as_secs_f64());
         assert_eq!(condition(&namespace.get("partitiongroup/small"), "Degraded").0, "False");
     }
@@ -82,10 +82,9 @@ fn missing_storage_class_is_reported_and_used_once_it_exists() {
         "Ready",
         "False",
         "storageclass.storage.k8s.io \"e2e-later\" not found",
-        20,
     );
     let _class = ClusterObjects::apply(&namespace, &[storage_class("e2e-later", "cluster/local-storage")]);
-    let recovered = namespace.wait_ready("small", 120);
+    let recovered = namespace.wait_ready("small");
     println!("recovered after {:.1} s", recovered.as_secs_f64());
 }
 
@@ -114,19 +113,19 @@ impl Drop for ReducedPermissions {
 
 #[test]
 fn missing_permission_is_reported_and_the_group_stays_available() {
-    let namespace = Namespace::new("permissions");
+    let namespace = Namespace::exclusive("permissions");
     namespace.apply(SMALL);
-    namespace.wait_ready("small", 60);
-    under_load(&namespace, "removing a permission from the operator", 30, || {
+    namespace.wait_ready("small");
+    under_load(&namespace, "removing a permission from the operator", || {
         let permissions = ReducedPermissions::without(&namespace, "services");
         namespace.kubectl(&["delete", "service", "small"]);
         let text = "cannot patch resource \"services\"";
-        namespace.wait_for_message("small", "Degraded", "True", text, 20);
+        namespace.wait_for_message("small", "Degraded", "True", text);
         assert_eq!(condition(&namespace.get("partitiongroup/small"), "Ready").0, "True");
         drop(permissions);
     });
-    namespace.wait("service/small", 90, |service| service["spec"]["ports"][0]["port"] == 5678);
-    namespace.wait("partitiongroup/small", 30, |group| condition(group, "Degraded").0 == "False");
+    namespace.wait("service/small", |service| service["spec"]["ports"][0]["port"] == 5678);
+    namespace.wait("partitiongroup/small", |group| condition(group, "Degraded").0 == "False");
 }
 
 #[test]
@@ -139,19 +138,19 @@ fn volume_expansion_is_reported_if_forbidden_and_done_once_allowed() {
     };
     let _class = ClusterObjects::apply(&namespace, &[class(false)]);
     namespace.apply(&of_class("e2e-growing"));
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     namespace.patch("partitiongroup/small", &json!({"spec": {"storage": {"size": "20Gi"}}}));
-    namespace.wait_for_message("small", "Degraded", "True", "must support resize", 20);
+    namespace.wait_for_message("small", "Degraded", "True", "must support resize");
     let group = namespace.get("partitiongroup/small");
     assert_eq!(condition(&group, "Ready").1, "NotApplied");
     assert_eq!(group["status"]["readyMembers"], 3, "the group stays available");
     namespace.apply(&class(true).to_string());
-    namespace.wait("persistentvolumeclaims", 90, |claims| {
+    namespace.wait("persistentvolumeclaims", |claims| {
         claims["items"]
             .as_array()
             .unwrap()
             .iter()
             .all(|claim| claim["spec"]["resources"]["requests"]["storage"] == "20Gi")
     });
-    namespace.wait("partitiongroup/small", 30, |group| condition(group, "Degraded").0 == "False");
+    namespace.wait("partitiongroup/small", |group| condition(group, "Degraded").0 == "False");
 }

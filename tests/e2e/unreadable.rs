@@ -56,31 +56,31 @@ fn restart_operators() {
         "delete",
         "pods",
         "--selector=app.kubernetes.io/component=operator",
-        "--timeout=60s",
+        "--timeout=180s",
     ]);
-    kubectl(&[NAMESPACE, "rollout", "status", "deployment/synod-operator", "--timeout=90s"]);
+    kubectl(&[NAMESPACE, "rollout", "status", "deployment/synod-operator", "--timeout=180s"]);
 }
 
 #[test]
 fn group_that_cannot_be_decoded_does_not_affect_the_others() {
-    let namespace = Namespace::new("unreadable");
+    let namespace = Namespace::exclusive("unreadable");
     let _definition = NewerDefinition::install(&namespace);
-    wait_until("the API server to accept the group", 30, || {
+    wait_until("the API server to accept the group", || {
         let (is_accepted, output) = namespace.try_kubectl(&["apply", "-f", "-"], Some(NEWER));
         if is_accepted { Ok(()) } else { Err(output) }
     });
-    namespace.wait_for_message("newer", "SpecRejected", "True", "unknown variant `Archive`", 60);
+    namespace.wait_for_message("newer", "SpecRejected", "True", "unknown variant `Archive`");
     namespace.apply(SINGLE);
-    namespace.wait_ready("single", 90);
+    namespace.wait_ready("single");
 
     // New operators find the unreadable group in their first list.
     restart_operators();
     namespace.kubectl(&["scale", "partitiongroup/single", "--replicas=3"]);
-    namespace.wait("partitiongroup/single", 90, |group| is_ready(group) && members(group, 0).len() == 3);
+    namespace.wait("partitiongroup/single", |group| is_ready(group) && members(group, 0).len() == 3);
     assert_eq!(namespace.names("statefulsets"), ["single-p0"]);
 
     namespace.patch("partitiongroup/newer", &json!({"spec": {"storage": {"whenDeleted": "Delete"}}}));
-    namespace.wait("partitiongroup/newer", 90, |group| {
+    namespace.wait("partitiongroup/newer", |group| {
         is_ready(group) && condition(group, "SpecRejected").0 != "True"
     });
 }

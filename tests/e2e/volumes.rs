@@ -102,18 +102,19 @@ fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
     };
     let storage = format!("{{storageClassName: {CLASS}, size: {SIZE}}}");
     namespace.apply(&SMALL.replace("{whenDeleted: Retain}", &storage));
-    namespace.wait_ready("small", 60);
+    namespace.wait_ready("small");
     let group = namespace.get("partitiongroup/small");
     let pod = ["small-p0-0", "small-p0-1"].into_iter().find(|pod| leader(&group, 0).as_deref() != Some(*pod));
     let pod = namespace.get(&format!("pod/{}", pod.unwrap()));
     let node = pod["spec"]["nodeName"].as_str().unwrap();
-    under_load(&namespace, "filling a volume", 90, || {
+    under_load(&namespace, "filling a volume", || {
         volumes.fill(node);
         // The log has preallocated space. Large values use it up.
         let image = pod["spec"]["containers"][0]["image"].as_str().unwrap();
-        let load = ["bench", "--clients=2", "--value-bytes=65536", "--keys=50", "--duration-s=60"];
+        let load = ["bench", "--clients=2", "--value-bytes=65536", "--keys=50", "--duration-s=600"];
         namespace.start_pod("load", image, &load);
-        namespace.wait_for_message("small", "Degraded", "True", "raise spec.storage.size", 40);
+        namespace.wait_for_message("small", "Degraded", "True", "raise spec.storage.size");
+        namespace.kubectl(&["delete", "pod/load", "--wait=false"]);
         let group = namespace.get("partitiongroup/small");
         assert_eq!(condition(&group, "QuorumLost").0, "False", "the other members have a quorum");
         namespace.patch("partitiongroup/small", &json!({"spec": {"storage": {"size": MORE}}}));
@@ -121,14 +122,14 @@ fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
             let claim = format!("persistentvolumeclaim/{claim}");
             let requests_more =
                 |claim: &Value| claim["spec"]["resources"]["requests"]["storage"].as_str() == Some(MORE);
-            let took = namespace.wait(&claim, 20, requests_more);
+            let took = namespace.wait(&claim, requests_more);
             let volume = namespace.get(&claim)["spec"]["volumeName"].as_str().unwrap().to_owned();
             println!("{claim} requests more after {:.1} s", took.as_secs_f64());
             let node = NODES.into_iter().find(|node| Volumes::volume_name(node) == volume).unwrap();
             volumes.expand(&namespace, &claim, node, MORE);
         }
-        let recovered = namespace.wait_ready("small", 40);
+        let recovered = namespace.wait_ready("small");
         println!("recovered after {:.1} s", recovered.as_secs_f64());
-        namespace.wait("partitiongroup/small", 20, |group| condition(group, "Degraded").0 == "False");
+        namespace.wait("partitiongroup/small", |group| condition(group, "Degraded").0 == "False");
     });
 }

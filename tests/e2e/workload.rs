@@ -2,42 +2,27 @@
 
 use serde_json::Value;
 
-use crate::kubectl::Namespace;
-
-/// The result of a workload.
-#[derive(Debug)]
-pub(crate) struct Outcome {
-    pub(crate) acknowledged: u64,
-    pub(crate) failed: u64,
-    pub(crate) lost: u64,
-    pub(crate) doubled: u64,
-    /// Longest time without an acknowledged write, in milliseconds.
-    pub(crate) longest_pause_ms: u64,
-}
+use crate::kubectl::{Namespace, wait_until};
 
 const POD: &str = "workload";
 
-/// Runs a workload for this number of seconds, and `during` at the same time. Panics if a write was lost, executed
-/// twice or failed.
-pub(crate) fn under_load(namespace: &Namespace, what: &str, seconds: u64, during: impl FnOnce()) -> Outcome {
-    namespace.start_pod(POD, "localhost/endurance:e2e", &[&seconds.to_string()]);
-    namespace.kubectl(&["wait", "--for=condition=Ready", &format!("pod/{POD}"), "--timeout=60s"]);
-    during();
-    let phase = namespace.get(&format!("pod/{POD}"))["status"]["phase"].clone();
-    assert_eq!(phase, "Running", "the workload ended too early: {what}");
+/// Runs a workload that writes before, during and after a change. Panics if a write was lost, executed twice or failed.
+pub(crate) fn under_load(namespace: &Namespace, what: &str, change: impl FnOnce()) {
+    namespace.start_pod(POD, "localhost/endurance:e2e", &["-"]);
+    let pod = format!("pod/{POD}");
+    namespace.wait(&pod, |pod| pod["status"]["phase"] != "Pending");
+    wait_until("the first write", || {
+        let (_, log) = namespace.try_kubectl(&["logs", POD], None);
+        if log.contains("is writing") { Ok(()) } else { Err(log) }
+    });
+    change();
+    assert_eq!(namespace.get(&pod)["status"]["phase"], "Running", "the workload ended too early: {what}");
+    let (is_stopped, output) = namespace.try_kubectl(&["attach", "--stdin", POD], Some("\n"));
+    assert!(is_stopped, "{output}");
     let log = namespace.finish_pod(POD);
-    namespace.kubectl(&["delete", "pod", POD]);
-    let result: Value = log.lines().last().and_then(|line| serde_json::from_str(line).ok()).expect(&log);
-    let number = |name: &str| result[name].as_u64().unwrap_or_else(|| panic!("no {name} in {result}"));
-    let outcome = Outcome {
-        acknowledged: number("acknowledged"),
-        failed: number("failed"),
-        lost: number("lost"),
-        doubled: number("doubled"),
-        longest_pause_ms: number("longest_pause_ms"),
-    };
-    println!("{what}: {outcome:?}");
-    assert!(outcome.acknowledged > 0, "{outcome:?}");
-    assert_eq!((outcome.lost, outcome.doubled, outcome.failed), (0, 0, 0), "{what}: {log}");
-    outcome
+    namespace.kubectl(&["delete", &pod]);
+    let result: Value = log.lines().find_map(|line| serde_json::from_str(line).ok()).expect(&log);
+    println!("{what}: {result}");
+    assert!(result["acknowledged"].as_u64() > Some(0), "{result}");
+    assert!(["lost", "doubled", "failed"].iter().all(|count| result[count] == 0), "{what}: {log}");
 }

@@ -5,11 +5,14 @@
 //! cargo run --package synod-client --example endurance -- 30
 //! ```
 //!
+//! With `-` in place of the seconds, it writes until you press Enter.
+//!
 //! The last line of the output is JSON: the number of acknowledged and failed writes, how many acknowledged ones were
 //! lost or counted twice, and the longest time in which a writer had no write acknowledged.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::TryStreamExt as _;
@@ -20,6 +23,9 @@ const WRITERS: u64 = 8;
 
 /// Pause of a writer after each write. The example tests availability, not throughput.
 const PAUSE: Duration = Duration::from_millis(10);
+
+/// Whether the next write of each writer is its last.
+static IS_OVER: AtomicBool = AtomicBool::new(false);
 
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
@@ -34,14 +40,20 @@ struct WriterResult {
 
 #[tokio::main]
 async fn main() -> Result {
-    let seconds = std::env::args().nth(1).ok_or("missing argument: duration in seconds")?.parse()?;
-    let end = Instant::now() + Duration::from_secs(seconds);
+    let duration = std::env::args().nth(1).ok_or("missing argument: duration in seconds")?;
+    let seconds = if duration == "-" { None } else { Some(duration.parse()?) };
+    std::thread::spawn(move || {
+        match seconds {
+            Some(seconds) => std::thread::sleep(Duration::from_secs(seconds)),
+            None => drop(std::io::stdin().lines().next()),
+        }
+        IS_OVER.store(true, Ordering::Relaxed);
+    });
     let client = Client::builder().application("load").build().await?;
     let group = client.default_group().await?;
     let run: u64 = u64::try_from(std::time::SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
-    let writers: Vec<_> = (0..WRITERS)
-        .map(|writer| tokio::spawn(write(group.clone(), format!("{run}-{writer}"), end)))
-        .collect();
+    let writers: Vec<_> =
+        (0..WRITERS).map(|writer| tokio::spawn(write(group.clone(), format!("{run}-{writer}")))).collect();
     let (mut acknowledged, mut failed, mut longest_pause) = (0, 0, Duration::ZERO);
     let (mut lost, mut doubled) = (0, 0);
     for (writer, task) in (0_u64..).zip(writers) {
@@ -80,20 +92,21 @@ fn key(number: u64) -> String {
 }
 
 /// Writes numbers to a map and increments a counter, until the time is over. The map is spread over all partitions.
-async fn write(group: Group, name: String, end: Instant) -> Result<WriterResult> {
+async fn write(group: Group, name: String) -> Result<WriterResult> {
     let (map, counter) = (group.map(name.as_str()), group.counter(counter_name(&name)));
     let mut seen = WriterResult::default();
     let mut last = None;
     for number in 0.. {
-        if Instant::now() >= end {
-            break;
-        }
+        let is_last = IS_OVER.load(Ordering::Relaxed);
         let done = async {
             map.put(key(number), "there").await?;
             counter.increment(1).await
         };
         match done.await {
             Ok(_) => {
+                if last.is_none() {
+                    eprintln!("{name} is writing");
+                }
                 seen.acknowledged.push(number);
                 let now = Instant::now();
                 let pause = last.map_or(Duration::ZERO, |last| now.duration_since(last));
@@ -104,6 +117,9 @@ async fn write(group: Group, name: String, end: Instant) -> Result<WriterResult>
                 eprintln!("{error}");
                 seen.failed += 1;
             }
+        }
+        if is_last {
+            break;
         }
         tokio::time::sleep(PAUSE).await;
     }
