@@ -5,9 +5,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use synod_client::controller::{Controller, ControllerCa};
 use synod_client::{Credentials, Error, ErrorCode};
-use tokio::time::{Instant, sleep, timeout};
+use synod_harness::eventually;
+use tokio::time::timeout;
 
 use crate::control_plane::{ControlPlane, Operator};
+use crate::pool::Pooled;
 
 const GROUPS: &str = "
 apiVersion: synod.dev/v1alpha1
@@ -24,8 +26,8 @@ spec: {partitions: 1}
 /// Longer than the operator caches reviews.
 const TIMEOUT: Duration = Duration::from_secs(150);
 
-fn start() -> ControlPlane {
-    let plane = ControlPlane::start();
+fn start() -> Pooled {
+    let plane = ControlPlane::from_pool();
     for namespace in ["shop", "bank"] {
         plane.kubectl(&["create", "namespace", namespace]);
     }
@@ -51,20 +53,14 @@ fn till(plane: &ControlPlane, operator: &Operator) -> Controller {
 
 /// Repeats a request until its result is as expected.
 async fn until<T>(
-    plane: &ControlPlane,
     request: impl AsyncFn() -> Result<T, Error>,
     is_expected: impl Fn(&Result<T, Error>) -> bool,
 ) -> Result<T, Error> {
-    let started = Instant::now();
-    loop {
+    eventually("the result is as expected", async || {
         let result = request().await;
-        if is_expected(&result) {
-            return result;
-        }
-        let problem = result.err().map(|error| error.to_string());
-        assert!(started.elapsed() < TIMEOUT, "{problem:?}\n{}", plane.log());
-        sleep(Duration::from_millis(100)).await;
-    }
+        if is_expected(&result) { Ok(result) } else { Err(result.err()) }
+    })
+    .await
 }
 
 fn is<T>(code: ErrorCode) -> impl Fn(&Result<T, Error>) -> bool {
@@ -86,7 +82,7 @@ async fn client_finds_groups_that_rbac_allows_and_errors_contain_the_fix() {
 
     let anonymous = client(&plane, &operator, Credentials::None);
     let request = async || anonymous.group("shop", "").await;
-    until(&plane, request, is(ErrorCode::Unauthenticated)).await.unwrap_err();
+    until(request, is(ErrorCode::Unauthenticated)).await.unwrap_err();
     let forged = client(&plane, &operator, Credentials::Token("e30.e30.x".into()));
     let error = forged.group("shop", "").await.unwrap_err();
     assert_eq!(error.code(), ErrorCode::Unauthenticated, "{error}");
@@ -94,7 +90,7 @@ async fn client_finds_groups_that_rbac_allows_and_errors_contain_the_fix() {
     let denied = till.group("shop", "").await.unwrap_err();
     assert_eq!(denied.code(), ErrorCode::Forbidden, "{denied}");
     run_fix(&plane, &denied);
-    let found = until(&plane, async || till.group("shop", "").await, Result::is_ok).await.unwrap();
+    let found = until(async || till.group("shop", "").await, Result::is_ok).await.unwrap();
     assert_eq!(found.name, "orders");
     assert_eq!(till.groups("shop").await.unwrap().len(), 1);
     let elsewhere = till.group("bank", "books").await.unwrap_err();
@@ -102,7 +98,7 @@ async fn client_finds_groups_that_rbac_allows_and_errors_contain_the_fix() {
     let all = till.groups("").await.unwrap_err();
     assert_eq!(all.code(), ErrorCode::Forbidden, "{all}");
     run_fix(&plane, &all);
-    let all = until(&plane, async || till.groups("").await, Result::is_ok).await.unwrap();
+    let all = until(async || till.groups("").await, Result::is_ok).await.unwrap();
     assert_eq!(all.len(), 2);
 
     let (_, forbidden) = plane.counts();
@@ -120,8 +116,7 @@ async fn watch_ends_when_the_role_binding_or_the_account_is_deleted() {
     {
         plane.kubectl(&[&["--namespace=shop", "create"], &binding[..]].concat());
         let watching = async || till.watch_groups("shop", "").await;
-        let mut watch =
-            until(&plane, watching, Result::is_ok).await.unwrap_or_else(|error| panic!("{error}"));
+        let mut watch = until(watching, Result::is_ok).await.unwrap_or_else(|error| panic!("{error}"));
         plane.kubectl(&["--namespace=shop", "delete", what, "till"]);
         let ended = timeout(TIMEOUT, async { while watch.next().await.is_some() {} }).await;
         ended.unwrap_or_else(|_| panic!("the {what} is deleted, but the watch continues: {}", plane.log()));
@@ -137,5 +132,5 @@ async fn operator_without_access_control_serves_anonymous_clients() {
     let anonymous = client(&plane, &operator, Credentials::None);
     let groups = async || anonymous.groups("").await;
     let both = |groups: &Result<Vec<_>, Error>| groups.as_ref().is_ok_and(|groups| groups.len() == 2);
-    until(&plane, groups, both).await.unwrap();
+    until(groups, both).await.unwrap();
 }

@@ -19,7 +19,7 @@ fn can(plane: &ControlPlane, account: &str, verb: &str, object: &str) -> bool {
 
 #[test]
 fn commands_of_the_page_grant_exactly_the_permissions_that_it_describes() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     plane.apply(include_str!("../../config/rbac/user-roles.yaml"));
     // The page signs a certificate with the CA of this group.
     let _operator = plane.start_operator("only");

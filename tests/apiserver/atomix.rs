@@ -4,7 +4,7 @@ use crate::control_plane::ControlPlane;
 
 #[test]
 fn sample_gateways_for_atomix_are_valid() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     plane.apply(include_str!("../../config/samples/atomix-service.yaml"));
     plane.apply(include_str!("../../config/samples/atomix-sidecar.yaml"));
     let gateway = plane.find("deployment/atomix").unwrap();

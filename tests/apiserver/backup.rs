@@ -1,6 +1,7 @@
 //! `spec.backup` and `spec.bootstrap`: the status, scheduled verifications, and restores that fail.
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 use synod_proto::admin::v1::{BackupStatus, BackupWindow};
 
 use crate::test_cluster::TestCluster;
@@ -25,7 +26,7 @@ fn restore_reports_its_failures_and_no_partition_starts_before_it_is_whole() {
     members.with_store(|store| (store.partitions, store.damage) = (2, Some("wrong key")));
     cluster.patch_group(from(json!({"source": bucket("right")})));
     cluster.wait_for("Ready", "RestoreFailed", "wrong key");
-    cluster.eventually("all pods have the corrected spec", || {
+    eventually_blocking("all pods have the corrected spec", || {
         let revisions = cluster.each("statefulsets", "/status/updateRevision");
         let expected: Vec<_> = revisions.into_iter().flat_map(|revision| vec![revision; 3]).collect();
         let secrets = cluster.each("statefulsets", "/spec/template/spec/volumes/0/secret/secretName");
@@ -42,7 +43,7 @@ fn restore_reports_its_failures_and_no_partition_starts_before_it_is_whole() {
     assert_eq!([0, 1].map(|partition| members.bootstrap_variants("default/sample", partition)), [0, 0]);
 
     members.with_store(|store| store.percent = 100);
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(6));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(6));
     let times = members.with_store(|store| Vec::from_iter(store.restored.clone()));
     let [time_ms] = times[..] else { panic!("the partitions got several plans: {times:?}") };
     let restored = cluster.group().status.unwrap().restored_from.unwrap();
@@ -78,7 +79,7 @@ fn status_has_the_window_and_the_result_of_the_scheduled_verification() {
     cluster.create_group_with(json!({"backup": {"destination": {"url": "file:///backups"}}}));
     cluster.wait_for("SpecRejected", "InvalidSpec", "spec.backup.destination.volumeClaimName: required");
     cluster.patch_group(json!({"spec": {"backup": {"destination": bucket("s3"), "verifyInterval": "1d"}}}));
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     cluster.wait_for("BackedUp", "Starting", "first base: 0");
     assert_eq!(cluster.plane.find("job/sample-verify"), None);
 
@@ -104,7 +105,7 @@ fn status_has_the_window_and_the_result_of_the_scheduled_verification() {
     cluster.trigger_reconciliation();
     cluster.wait_for("BackedUp", "VerificationFailed", "kubectl logs job/sample-verify");
     cluster.patch_group(json!({"spec": {"backup": {"verifyInterval": "1s"}}}));
-    cluster.eventually("there is a new Job", || {
+    eventually_blocking("there is a new Job", || {
         cluster.trigger_reconciliation();
         cluster.plane.find("job/sample-verify").is_some_and(|job| job["metadata"]["uid"] != first["uid"])
     });

@@ -1,5 +1,6 @@
 //! Certificates of groups that are paused, or created again.
 
+use synod_harness::eventually_blocking;
 use synod_proto::controller::v1::GetGrantRequest;
 use synod_proto::controller::v1::controller_client::ControllerClient;
 
@@ -19,7 +20,7 @@ fn first_grant_has_the_certificate_of_the_group(plane: &ControlPlane, operator: 
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let token = plane.kubectl(&["create", "token", "client", "--audience=synod.dev"]);
     let grant = std::cell::OnceCell::new();
-    plane.eventually("the controller knows the group", || {
+    eventually_blocking("the controller knows the group", || {
         let request =
             GetGrantRequest { namespace: "default".into(), name: "sample".into(), applications: Vec::new() };
         let mut request = tonic::Request::new(request);
@@ -39,7 +40,7 @@ fn first_grant_has_the_certificate_of_the_group(plane: &ControlPlane, operator: 
 
 #[test]
 fn bug_certificates_are_valid_after_a_group_is_created_again_and_while_it_is_paused() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let operator = plane.start_operator_with("first", &["--controller-tls=none"]);
     plane.kubectl(&["create", "serviceaccount", "client"]);
     plane.kubectl(&[
@@ -80,7 +81,7 @@ fn bug_certificates_are_valid_after_a_group_is_created_again_and_while_it_is_pau
 #[test]
 fn etcd_clients_get_a_certificate_of_their_own_that_is_renewed() {
     const SECRET: &str = "secret/sample-etcd-client-tls";
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let _operator = plane.start_operator("first");
     plane.apply(GROUP);
     plane.wait("partitiongroup/sample", |group| group["status"]["caPem"].is_string());

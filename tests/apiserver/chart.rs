@@ -5,6 +5,7 @@ use std::process::Command;
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::control_plane::{ControlPlane, program};
 
@@ -227,7 +228,7 @@ controller: {external: {enabled: true, sourceRanges: [192.0.2.0/24], dnsNames: [
 
 #[test]
 fn operator_of_a_packaged_chart_manages_its_namespaces_with_its_settings() {
-    let (plane, dir) = (ControlPlane::start(), tempfile::tempdir().unwrap());
+    let (plane, dir) = (ControlPlane::from_pool(), tempfile::tempdir().unwrap());
     let (version, destination) = ("0.1.0+2179b389", dir.path().to_str().unwrap());
     run(
         "helm",
@@ -260,7 +261,7 @@ fn operator_of_a_packaged_chart_manages_its_namespaces_with_its_settings() {
     };
     ["default", "shop", "2026"].iter().for_each(|namespace| plane.apply(&group(namespace)));
     for namespace in ["shop", "2026"] {
-        plane.eventually("the group has a StatefulSet", || get(namespace, "statefulset/a-p0").is_some());
+        eventually_blocking("the group has a StatefulSet", || get(namespace, "statefulset/a-p0").is_some());
         let pod = &get(namespace, "statefulset/a-p0").unwrap()["spec"]["template"]["spec"];
         assert_eq!(pod["imagePullSecrets"], json!([{"name": "regcred"}, {"name": "7"}]));
         assert_eq!(pod["containers"][0]["imagePullPolicy"], "Always");
@@ -278,7 +279,7 @@ fn operator_of_a_packaged_chart_manages_its_namespaces_with_its_settings() {
         let certificate =
             format!("kubectl -n {namespace} get secret {secret} -o 'jsonpath={{.data.tls\\.crt}}'");
         let search = format!("{certificate} | base64 -d | grep -v CERTIFICATE | base64 -d | grep -aq {name}");
-        plane.eventually(name, || plane.shell(&search).is_ok());
+        eventually_blocking(name, || plane.shell(&search).is_ok());
     }
 
     let renamed = template(&chart, VALUES, &["--set=nameOverride=coordination"]).unwrap();

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use futures::FutureExt as _;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -13,6 +12,7 @@ use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::{Api, Client, Resource};
 use serde_json::{Value, json};
 use synod_api::{PartitionGroup, Primitive};
+use synod_harness::{DEADLINE, eventually_blocking};
 use tokio::time::Instant;
 
 use crate::proxy::{Decision, RecordedRequest};
@@ -21,9 +21,9 @@ use crate::test_cluster::TestCluster;
 const GROUPS: &str = "/partitiongroups/";
 const PRIMITIVES: &str = "/primitives/";
 
-/// A status update must be retried within this time after a conflict, which is earlier than the next periodic
-/// reconciliation.
-const RETRIED_WITHIN: Duration = Duration::from_secs(4);
+/// So many conflicts in a row that periodic reconciliations alone, at least 5 seconds apart, never get through them
+/// before the deadline.
+const CONFLICTS: usize = DEADLINE.as_secs() as usize / 5;
 
 /// Changes objects between the time when the operator reads them and the time when it writes their status. The counters
 /// are the remaining changes for each kind.
@@ -84,35 +84,36 @@ fn statuses(cluster: &TestCluster, kind: &str, since: Instant) -> (usize, usize)
 fn status_updates_are_retried_after_conflicts(cluster: &TestCluster) {
     let interference = Interference::start(cluster);
     cluster.create_primitive("users");
-    cluster
-        .eventually("the primitive waits for its group", || cluster.primitives_have_reason("GroupNotFound"));
+    eventually_blocking("the primitive waits for its group", || {
+        cluster.primitives_have_reason("GroupNotFound")
+    });
     let began = Instant::now();
     interference.groups.store(5, Ordering::Relaxed);
     interference.primitives.store(usize::MAX, Ordering::Relaxed);
     cluster.create_group();
-    cluster.eventually("the group is ready", || {
+    eventually_blocking("the group is ready", || {
         cluster.is_group_ready_with(3) && statuses(cluster, GROUPS, began).1 >= 5
     });
     let (written, conflicts) = statuses(cluster, GROUPS, began);
     assert!(written < 40, "{written} updates, {conflicts} conflicts");
 
     // Once the primitive exists, only its status has to be written.
-    cluster.eventually("the primitive is created", || !cluster.simulation.members.take_created().is_empty());
+    eventually_blocking("the primitive is created", || !cluster.simulation.members.take_created().is_empty());
     let created = Instant::now();
-    cluster.eventually("a status update has a conflict", || statuses(cluster, PRIMITIVES, created).1 > 0);
+    eventually_blocking("a status update has a conflict", || statuses(cluster, PRIMITIVES, created).1 > 0);
     interference.primitives.store(0, Ordering::Relaxed);
-    let took = cluster.eventually("the primitive exists", || cluster.primitives_have_reason("Reconciled"));
-    assert!(took < RETRIED_WITHIN, "the primitive: {took:?}");
+    // Only a retry can do this: periodic reconciliations of a primitive are at least 30 minutes apart.
+    eventually_blocking("the primitive exists", || cluster.primitives_have_reason("Reconciled"));
     let (written, _) = statuses(cluster, PRIMITIVES, began);
-    assert!(written < 20, "{written}");
+    // Retries are at least a second apart.
+    assert!(written < 20.max(10 + began.elapsed().as_secs() as usize), "{written}");
 
     // This change of a settled group affects only its status.
     let changed = Instant::now();
-    interference.groups.store(2, Ordering::Relaxed);
+    interference.groups.store(CONFLICTS, Ordering::Relaxed);
     cluster.patch_group(json!({"spec": {"updatePolicy": {"type": "OnDelete"}}}));
-    let took = cluster.eventually("the status of the group follows", || cluster.is_group_ready_with(3));
-    assert!(statuses(cluster, GROUPS, changed).1 >= 2);
-    assert!(took < RETRIED_WITHIN, "the group: {took:?}");
+    eventually_blocking("the status of the group follows", || cluster.is_group_ready_with(3));
+    assert!(statuses(cluster, GROUPS, changed).1 >= CONFLICTS);
     cluster.assert_no_writes();
 }
 
@@ -143,7 +144,7 @@ fn operator_restores_its_fields(cluster: &TestCluster) {
         force_apply::<PodDisruptionBudget>(cluster, "sample-p0", round, &json!({"maxUnavailable": 0}));
         let other = json!({"selector": {"app.kubernetes.io/name": "other"}});
         force_apply::<Service>(cluster, "sample", round, &other);
-        cluster.eventually("the objects match the spec again", || {
+        eventually_blocking("the objects match the spec again", || {
             let set = cluster.plane.find("statefulset/sample-p0").unwrap();
             let budget = cluster.plane.find("poddisruptionbudget/sample-p0").unwrap();
             let service = cluster.plane.find("service/sample").unwrap();
@@ -157,7 +158,7 @@ fn operator_restores_its_fields(cluster: &TestCluster) {
                 && service["spec"]["selector"]["app.kubernetes.io/name"] != "other"
         });
     }
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     cluster.assert_no_writes();
     let objects = ["statefulsets", "poddisruptionbudgets", "services"];
     let is_object = |request: &RecordedRequest| {

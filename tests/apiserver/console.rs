@@ -1,38 +1,41 @@
 //! The web console of the operator, with the tokens and RBAC of a real API server.
 
 use serde_json::Value;
-use synod_tests::running::get_from_console;
+use synod_harness::eventually_blocking;
+use synod_harness::http::Request;
 
-use crate::control_plane::{ControlPlane, free_ports};
+use crate::control_plane::ControlPlane;
 
 const PAGE: &str = include_str!("../../docs/console.md");
 const SAMPLE: &str = include_str!("../../config/samples/partitiongroup.yaml");
 
 #[test]
 fn documented_token_shows_groups_but_no_data() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     plane.apply(SAMPLE);
-    let [port] = free_ports();
+    let [port] = plane.free_ports();
     let address = format!("127.0.0.1:{port}");
     let _operator = plane.start_operator_with("only", &["--console-listen", &address]);
     let commands = PAGE.lines().filter(|line| line.starts_with("kubectl create "));
     let outputs: Vec<_> = commands.map(|command| plane.shell(command).unwrap()).collect();
     let token = outputs.last().unwrap().trim();
     let get = |route: &str, token: &str| {
-        let (status, body) = get_from_console(&address, &format!("/api/{route}"), token).unwrap_or_default();
-        (status, serde_json::from_str::<Value>(&body).unwrap_or_default())
+        let request = Request::new("GET", &address, &format!("/api/{route}"));
+        let response = request.header("authorization", &format!("Bearer {token}")).send_blocking();
+        response
+            .map_or((0, Value::Null), |it| (it.status, serde_json::from_str(&it.body).unwrap_or_default()))
     };
 
     let sample = "namespace=default&group=sample";
-    plane.eventually("the console lists the group", || {
+    eventually_blocking("the console lists the group", || {
         get("groups", token).1["groups"][0]["name"] == "sample"
     });
-    plane.eventually("the group has conditions", || {
+    eventually_blocking("the group has conditions", || {
         get(&format!("group?{sample}"), token).1["status"]["conditions"][0].is_object()
     });
     // The controller service knows the group only when its status has the CA certificate.
     let read = || get(&format!("read/counter?{sample}&name=hits"), token);
-    plane.eventually("the controller service has the group", || read().0 != 404);
+    eventually_blocking("the controller service has the group", || read().0 != 404);
     let (status, body) = read();
     assert!(status == 403 && body.to_string().contains("partitiongroups.synod.dev/data"), "{status} {body}");
     // Tokens for the API server have another audience.

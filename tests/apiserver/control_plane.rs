@@ -1,21 +1,20 @@
 //! An API server with its own etcd in a temporary directory, and operators that connect to it.
 
 use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write as _;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
+use kube::config::Kubeconfig;
 use serde_json::Value;
 use synod_client::controller::ApiServer;
+use synod_harness::{check, eventually_blocking, http, ports};
 use synod_tests::running::binary;
 use tempfile::TempDir;
 
-/// Timeout for conditions, with reserve for a busy host.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::objects::Objects;
 
 /// Tokens of an administrator, of the ServiceAccount of the operator, and of a user without permissions.
 const TOKENS: &str = "admin,admin,1,system:masters
@@ -32,9 +31,7 @@ impl Process {
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
-}
 
-impl Process {
     /// Whether it exited with success. `None` if it is still running.
     pub(crate) fn exit_success(&mut self) -> Option<bool> {
         self.0.try_wait().unwrap().map(|status| status.success())
@@ -75,17 +72,19 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    pub(crate) fn is_listening(&self) -> bool {
-        TcpStream::connect(&self.health).is_ok()
+    /// Waits until it has completed this number of further reconciliations of groups.
+    pub(crate) fn wait_for_reconciliations(&self, count: usize) {
+        const SERIES: &str = "synod_operator_reconcile_seconds_count{controller=\"PartitionGroup\"}";
+        let completed = || self.metrics().get(SERIES).map_or(0, |value| *value as usize);
+        let before = completed();
+        eventually_blocking("groups are reconciled", || check(completed() - before, |done| *done >= count));
     }
 
     /// Its metrics: each series with its labels and value.
     pub(crate) fn metrics(&self) -> BTreeMap<String, f64> {
-        let mut stream = TcpStream::connect(&self.health).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: operator\r\nConnection: close\r\n\r\n").unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        let series = response.lines().filter(|line| line.starts_with("synod_operator_"));
+        let response =
+            eventually_blocking("the operator listens", || http::get_blocking(&self.health, "/metrics"));
+        let series = response.body.lines().filter(|line| line.starts_with("synod_operator_"));
         let series = series.filter_map(|line| line.rsplit_once(' '));
         series.map(|(name, value)| (name.to_owned(), value.parse().unwrap())).collect()
     }
@@ -96,9 +95,25 @@ pub(crate) struct ControlPlane {
     /// The API server is the last one.
     processes: Vec<Process>,
     dir: TempDir,
+    /// The port of the API server, which is the first of a reserved block.
     port: u16,
+    ports_taken: AtomicU16,
     /// The URLs at which the API server stores its data.
-    store: String,
+    pub(crate) store: String,
+    objects: Objects,
+    /// The requests of earlier tests.
+    earlier: Requests,
+}
+
+/// The number of requests by verb, resource and response code.
+type Requests = BTreeMap<[String; 3], f64>;
+
+impl Drop for ControlPlane {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("{}", self.log());
+        }
+    }
 }
 
 pub(crate) fn program(name: &str) -> PathBuf {
@@ -106,15 +121,6 @@ pub(crate) fn program(name: &str) -> PathBuf {
         "CLUSTER_BIN must be the directory with kube-apiserver, etcd and kubectl: run `.ci/run apiserver`",
     );
     Path::new(&bin).join(name)
-}
-
-/// Free ports below 32768, so that the kernel does not use them for outgoing connections.
-pub(crate) fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
-    static NEXT: AtomicU16 = AtomicU16::new(7_000);
-    std::array::from_fn(|_| {
-        let mut candidates = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed));
-        candidates.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
-    })
 }
 
 /// Starts etcd with the data in `dir/etcd`, and these URLs for clients and peers.
@@ -137,7 +143,7 @@ fn start_api_server(dir: &Path, port: u16, store: &str) -> Process {
         "--authorization-mode=RBAC",
     ]);
     server.arg("--cert-dir").arg(path("pki")).arg("--token-auth-file").arg(path("tokens.csv"));
-    server.arg("--service-account-key-file").arg(path("accounts.key"));
+    server.arg("--service-account-key-file").arg(path("accounts.pub"));
     server.arg("--service-account-signing-key-file").arg(path("accounts.key"));
     server.arg("--service-account-issuer=https://localhost");
     Process::start(&mut server, &path("kube-apiserver.log"))
@@ -149,23 +155,54 @@ impl ControlPlane {
         binary();
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        let [store, peers, port] = free_ports();
-        let (store, peers) = (format!("http://127.0.0.1:{store}"), format!("http://127.0.0.1:{peers}"));
+        let port = ports::reserve_for(dir.path());
+        let [store, peers] = [1, 2].map(|offset| format!("http://127.0.0.1:{}", port + offset));
         std::fs::write(path("tokens.csv"), TOKENS).unwrap();
-        generate_key(&path("accounts.key"));
+        let key = rcgen::KeyPair::generate().unwrap();
+        std::fs::write(path("accounts.key"), key.serialize_pem()).unwrap();
+        std::fs::write(path("accounts.pub"), key.public_key_pem()).unwrap();
         let processes =
             vec![start_etcd(dir.path(), &store, &peers), start_api_server(dir.path(), port, &store)];
-        let plane = Self { processes, dir, port, store };
+        let url = format!("https://127.0.0.1:{port}");
+        let objects = Objects::connect(Kubeconfig::from_yaml(&kubeconfig("admin", &url)).unwrap());
+        let plane =
+            Self { processes, dir, port, ports_taken: 0.into(), store, objects, earlier: Requests::new() };
         for user in ["admin", "operator", "alice"] {
-            plane.write_kubeconfig(user, user, &format!("https://127.0.0.1:{port}"));
+            plane.write_kubeconfig(user, user, &url);
         }
         plane.wait_until_ready();
         plane.prepare();
         plane
     }
 
+    /// Free ports from the rest of the reserved block.
+    pub(crate) fn free_ports<const COUNT: usize>(&self) -> [u16; COUNT] {
+        std::array::from_fn(|_| {
+            let mut ports =
+                (3..100).map(|_| self.port + 3 + self.ports_taken.fetch_add(1, Ordering::Relaxed) % 97);
+            ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
+        })
+    }
+
+    /// A process that stops this control plane and deletes its files when the test program ends and so closes a pipe.
+    /// Drop it before the control plane.
+    pub(crate) fn watchdog(&self) -> Process {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"read -r _; kill -KILL "$@"; rm -r "$0""#]).arg(self.dir.path());
+        shell.args(self.processes.iter().map(|process| process.0.id().to_string()));
+        Process(shell.stdin(Stdio::piped()).spawn().unwrap())
+    }
+
+    /// Empties the log of the operators, and counts requests from 0 again.
+    pub(crate) fn forget_history(&mut self) {
+        std::fs::write(self.dir.path().join("operator.log"), "").unwrap();
+        self.earlier.clear();
+        self.earlier = self.requests();
+    }
+
     fn wait_until_ready(&self) {
-        self.eventually("the API server is ready", || {
+        self.wait("service/kubernetes", Value::is_object);
+        eventually_blocking("the API server is ready", || {
             self.run(&["get", "--raw", "/readyz"], None).status.success()
         });
     }
@@ -180,9 +217,6 @@ impl ControlPlane {
 
     fn prepare(&self) {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-        self.eventually("the default namespace exists", || {
-            self.run(&["get", "namespace", "default"], None).status.success()
-        });
         self.kubectl(&["create", "namespace", "synod-system"]);
         for directory in ["crds", "config/rbac"] {
             let directory = root.join(directory);
@@ -191,7 +225,7 @@ impl ControlPlane {
         self.kubectl(&["wait", "--for=condition=Established", "--timeout=60s", "crds", "--all"]);
         // The API server serves an established CRD with a short delay.
         for kind in ["partitiongroups", "primitives"] {
-            self.eventually("the CRDs are served", || self.run(&["get", kind], None).status.success());
+            eventually_blocking("the CRDs are served", || self.run(&["get", kind], None).status.success());
         }
     }
 
@@ -251,7 +285,7 @@ impl ControlPlane {
         arguments: &[&str],
         variables: &[(&str, &str)],
     ) -> Operator {
-        let [port, health] = free_ports();
+        let [port, health] = self.free_ports();
         let (controller, health) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{health}"));
         let mut operator = Command::new(synod_tests::interface::program());
         operator.args(["operator", "--name", name]);
@@ -315,44 +349,48 @@ impl ControlPlane {
 
     /// Reads an object. Returns `None` if it does not exist.
     pub(crate) fn find(&self, what: &str) -> Option<Value> {
-        let output = self.run(&["get", what, "--output=json", "--show-managed-fields"], None);
-        output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
-    }
-
-    /// Waits until a condition holds. `what` describes it in the error message.
-    pub(crate) fn eventually(&self, what: &str, condition: impl Fn() -> bool) {
-        let started = Instant::now();
-        while !condition() {
-            assert!(started.elapsed() < TIMEOUT, "timeout after {TIMEOUT:?}: {what}\n{}", self.log());
-            sleep(Duration::from_millis(100));
-        }
+        self.objects.get("default", what).ok()
     }
 
     /// Waits until a condition holds for an object.
+    #[track_caller]
     pub(crate) fn wait(&self, what: &str, condition: impl Fn(&Value) -> bool) {
-        self.eventually(what, || self.find(what).is_some_and(|object| condition(&object)));
+        eventually_blocking(what, || {
+            let object = self.objects.get("default", what)?;
+            if condition(&object) { Ok(()) } else { Err(object["status"].to_string()) }
+        });
     }
 
-    /// The requests to the API server so far: verb, resource, response code and number.
-    fn requests(&self) -> Vec<(String, String, String, f64)> {
+    /// The requests to the API server during this test.
+    fn requests(&self) -> Requests {
         let metrics = self.kubectl(&["get", "--raw", "/metrics"]);
-        let lines = metrics.lines().filter(|line| line.starts_with("apiserver_request_total{"));
-        lines
-            .map(|line| {
-                let label = |name: &str| {
-                    let (_, rest) = line.split_once(&format!("{name}=\"")).unwrap_or_default();
-                    rest.split('"').next().unwrap_or_default().to_owned()
-                };
-                let count = line.rsplit(' ').next().unwrap().parse().unwrap();
-                (label("verb"), label("resource"), label("code"), count)
-            })
-            .collect()
+        let mut requests: Requests =
+            self.earlier.iter().map(|(labels, count)| (labels.clone(), -count)).collect();
+        for line in metrics.lines().filter(|line| line.starts_with("apiserver_request_total{")) {
+            let label = |name: &str| {
+                let (_, rest) = line.split_once(&format!("{name}=\"")).unwrap_or_default();
+                rest.split('"').next().unwrap_or_default().to_owned()
+            };
+            let count: f64 = line.rsplit(' ').next().unwrap().parse().unwrap();
+            *requests.entry(["verb", "resource", "code"].map(label)).or_default() += count;
+        }
+        requests
+    }
+
+    /// Checks that nothing is written during this number of reconciliations, and that no request was ever denied.
+    pub(crate) fn assert_no_writes(&self, operator: &Operator, reconciliations: usize) {
+        // Last updates might still be in flight.
+        operator.wait_for_reconciliations(reconciliations / 3);
+        let (before, _) = self.counts();
+        assert!(before.values().any(|count| *count > 0.0));
+        operator.wait_for_reconciliations(reconciliations);
+        assert_eq!(self.counts(), (before, 0.0), "writes, and denied requests");
     }
 
     /// The number of write requests by verb and resource, without leases, and the number of requests that were denied.
     pub(crate) fn counts(&self) -> (BTreeMap<String, f64>, f64) {
         let (mut writes, mut forbidden) = (BTreeMap::new(), 0.0);
-        for (verb, resource, code, count) in self.requests() {
+        for ([verb, resource, code], count) in self.requests() {
             if code == "403" {
                 forbidden += count;
             }
@@ -366,15 +404,9 @@ impl ControlPlane {
     /// The number of list requests for a resource.
     pub(crate) fn lists(&self, kind: &str) -> f64 {
         let requests = self.requests().into_iter();
-        let lists = requests.filter(|(verb, resource, ..)| verb == "LIST" && resource == kind);
+        let lists = requests.filter(|([verb, resource, _], _)| verb == "LIST" && resource == kind);
         lists.map(|(.., count)| count).sum()
     }
-}
-
-fn generate_key(path: &Path) {
-    let mut openssl = Command::new("openssl");
-    openssl.args(["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out"]).arg(path);
-    assert!(openssl.output().is_ok_and(|made| made.status.success()), "{openssl:?} failed");
 }
 
 fn kubeconfig(user: &str, url: &str) -> String {

@@ -1,16 +1,13 @@
 //! The shared certificate of the controller service, with the RBAC rules of the chart.
 
-use std::time::Duration;
-
 use synod_client::Credentials;
 use synod_client::controller::{Controller, ControllerCa};
-use tokio::time::{Instant, sleep};
+use synod_harness::{eventually, eventually_blocking};
 
 use crate::control_plane::{ControlPlane, Operator};
 
 const SECRETS: [&str; 2] = ["secret/synod-controller-authority", "secret/synod-controller-tls"];
 const CONFIG_MAP: &str = "configmap/synod-controller-ca";
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether RBAC allows a user to do something in the namespace of the operators.
 fn can(plane: &ControlPlane, user: &str, what: &[&str]) -> bool {
@@ -22,7 +19,7 @@ fn can(plane: &ControlPlane, user: &str, what: &[&str]) -> bool {
 
 #[test]
 fn rbac_lets_every_account_read_the_ca_and_only_operators_write_it() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let account = "system:serviceaccount:shop:till";
     assert!(can(&plane, account, &["get", CONFIG_MAP]));
     for verb in ["list", "watch", "update", "patch", "delete"] {
@@ -55,18 +52,9 @@ fn client(plane: &ControlPlane, operator: &Operator) -> Controller {
     Controller::with_ca(ca, &operator.controller, Credentials::Token(token)).unwrap()
 }
 
-/// Waits until a request of the client succeeds.
-async fn wait_for_response(plane: &ControlPlane, client: &Controller, what: &str) {
-    let started = Instant::now();
-    while let Err(error) = client.groups("default").await {
-        assert!(started.elapsed() < TIMEOUT, "{what}: {error}\n{}", plane.log());
-        sleep(Duration::from_millis(100)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_accept_the_shared_certificate_after_it_was_recreated() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     plane.kubectl(&["create", "serviceaccount", "till"]);
     let right = ["rolebinding", "till", "--clusterrole=synod-client", "--serviceaccount=default:till"];
     plane.kubectl(&[&["create"], &right[..]].concat());
@@ -82,19 +70,19 @@ async fn clients_accept_the_shared_certificate_after_it_was_recreated() {
     let operators = [plane.start_operator("first"), plane.start_operator("second")];
     let clients = operators.each_ref().map(|operator| client(&plane, operator));
     for client in &clients {
-        wait_for_response(&plane, client, "the first certificate is accepted").await;
+        eventually("the first certificate is accepted", async || client.groups("default").await).await;
     }
     let before = shared();
 
     let all = [SECRETS[0], SECRETS[1], CONFIG_MAP];
     plane.kubectl(&[&["--namespace=synod-system", "delete"], &all[..]].concat());
-    plane.eventually("all objects are recreated", is_complete);
+    eventually_blocking("all objects are recreated", is_complete);
     let after = shared();
     assert!(before.iter().zip(&after).all(|(before, after)| before != after), "{after:?}");
     // Existing connections continue, and new ones get another certificate.
     let new_clients = operators.each_ref().map(|operator| client(&plane, operator));
     for client in clients.iter().chain(&new_clients) {
-        wait_for_response(&plane, client, "the new certificate is accepted").await;
+        eventually("the new certificate is accepted", async || client.groups("default").await).await;
     }
     let (_, forbidden) = plane.counts();
     assert!(forbidden < 0.5, "an operator or client lacks permissions: {}", plane.log());

@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::proxy::Decision;
 use crate::test_cluster::TestCluster;
@@ -19,7 +20,7 @@ fn owners_of_claims(cluster: &TestCluster) -> Vec<Vec<Value>> {
 
 fn scale(cluster: &TestCluster, replicas: usize) {
     cluster.patch_group(json!({"spec": {"replicas": replicas}}));
-    cluster.eventually("the group is scaled", || {
+    eventually_blocking("the group is scaled", || {
         let set = cluster.plane.find("statefulset/sample-p0");
         cluster.is_group_ready_with(replicas) && set.is_some_and(|set| set["spec"]["replicas"] == replicas)
     });
@@ -38,18 +39,18 @@ fn bug_volumes_go_with_their_group_and_never_with_a_stateful_set() {
     cluster.plane.kubectl(&["patch", "pvc", "data-sample-p0-4", "--type=merge", "--patch", &patch]);
 
     cluster.patch_group(json!({"spec": {"storage": {"whenDeleted": "Delete", "whenScaled": "Delete"}}}));
-    cluster.eventually("the operator has seen the policies", || cluster.is_group_ready_with(3));
+    eventually_blocking("the operator has seen the policies", || cluster.is_group_ready_with(3));
     let set = cluster.plane.find("statefulset/sample-p0").unwrap();
     let policy = &set["spec"]["persistentVolumeClaimRetentionPolicy"];
     assert_eq!(policy, &json!({"whenDeleted": "Retain", "whenScaled": "Retain"}));
-    cluster.eventually("the group owns all claims, also those that were retained", || {
+    eventually_blocking("the group owns all claims, also those that were retained", || {
         owners_of_claims(&cluster) == [["PartitionGroup"]; 5]
     });
     cluster.assert_no_writes();
 
     // A paused group must not lose its data if the user has changed the policy before deleting it.
     cluster.patch_group(json!({"spec": {"paused": true, "storage": {"whenDeleted": "Retain"}}}));
-    cluster.eventually("no claim has an owner", || owners_of_claims(&cluster) == [[""; 0]; 5]);
+    eventually_blocking("no claim has an owner", || owners_of_claims(&cluster) == [[""; 0]; 5]);
 }
 
 #[test]
@@ -86,7 +87,7 @@ fn bug_primitive_that_another_object_declares_is_not_deleted() {
         cluster.plane.apply(&manifest.to_string());
     };
     let wait_for_reason = |object: &str, reason: &str| {
-        cluster.eventually(reason, || {
+        eventually_blocking(reason, || {
             cluster.plane.find(object).unwrap()["status"]["conditions"][0]["reason"] == reason
         });
     };

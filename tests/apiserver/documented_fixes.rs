@@ -1,6 +1,7 @@
 //! Runs the fixes from condition messages and from `docs/troubleshooting.md` as they are written there.
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
@@ -28,7 +29,7 @@ fn wait_for_message(cluster: &TestCluster, type_: &str, reason: &str, beginning:
         let message = condition["message"].as_str().filter(|message| message.starts_with(beginning));
         message.map(str::to_owned)
     };
-    cluster.eventually(beginning, || find().is_some());
+    eventually_blocking(beginning, || find().is_some());
     find().unwrap()
 }
 
@@ -51,7 +52,7 @@ fn recovery_command(message: &str) -> String {
 fn group_recovers_from_a_lost_majority_with_the_documented_command() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     cluster.simulation.members.lose_volumes(&["default/sample-p0-1", "default/sample-p0-2"]);
     let message = wait_for_message(&cluster, "QuorumLost", "MajorityLost", "partitions without quorum: 0; ");
     let documented = PAGE.lines().find_map(|line| line.trim_start().strip_prefix("Message:")).unwrap().trim();
@@ -67,7 +68,7 @@ fn group_recovers_from_a_lost_majority_with_the_documented_command() {
     let survivor = between(&message, "survivor \"", "\"");
     let command = command.replace(between(command, "\"survivor\": \"", "\""), survivor);
     cluster.plane.shell(&command).unwrap();
-    cluster.eventually("the group is ready with new members", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready with new members", || cluster.is_group_ready_with(3));
     let group = cluster.plane.find("partitiongroup/sample").unwrap();
     assert_eq!(group["status"]["partitions"][0]["recoveredFrom"], survivor);
 }
@@ -76,7 +77,7 @@ fn group_recovers_from_a_lost_majority_with_the_documented_command() {
 fn pods_of_a_failed_kubernetes_node_are_replaced_with_the_documented_commands() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     cluster.simulation.members.power_off("default/sample-p0-2");
     // The conditions that Kubernetes sets when a kubelet stops reporting.
     let conditions =
@@ -95,7 +96,7 @@ fn pods_of_a_failed_kubernetes_node_are_replaced_with_the_documented_commands() 
     );
     let command = PAGE.lines().find(|line| line.starts_with("kubectl taint ")).unwrap();
     assert_eq!(command, format!("kubectl taint {}", between(&message, "`kubectl taint ", "`")));
-    cluster.eventually("an event has the command, too", || {
+    eventually_blocking("an event has the command, too", || {
         cluster.plane.kubectl(&["get", "events"]).contains(command)
     });
     cluster.plane.apply(r#"{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "worker-2"}}"#);
@@ -115,5 +116,5 @@ fn pods_of_a_failed_kubernetes_node_are_replaced_with_the_documented_commands() 
         "pod sample-p0-2 cannot terminate, because Kubernetes node worker-2 is not responding: ",
     );
     cluster.plane.shell(between(&message, "or `", "`")).unwrap();
-    cluster.eventually("the pod is replaced and the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the pod is replaced and the group is ready", || cluster.is_group_ready_with(3));
 }

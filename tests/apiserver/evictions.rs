@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use serde_json::json;
+use synod_harness::eventually_blocking;
 
 use crate::proxy::RecordedRequest;
 use crate::test_cluster::TestCluster;
@@ -24,11 +25,11 @@ fn touch_stateful_set(cluster: &TestCluster, value: &str) {
 fn rolling_update_waits_for_evictions_of_other_users() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     let before = pods(&cluster);
     cluster.simulation.members.block_evictions(true);
     touch_stateful_set(&cluster, "1");
-    cluster.eventually("the budget is used up", || {
+    eventually_blocking("the budget is used up", || {
         cluster.plane.find("poddisruptionbudget/sample-p0").unwrap()["status"]["disruptionsAllowed"] == 0
     });
 
@@ -36,14 +37,14 @@ fn rolling_update_waits_for_evictions_of_other_users() {
     let is_rejected = |request: &RecordedRequest| {
         request.path.ends_with("/eviction") && request.response == Some(StatusCode::TOO_MANY_REQUESTS)
     };
-    cluster.eventually("two evictions are rejected", || {
+    eventually_blocking("two evictions are rejected", || {
         cluster.proxy.traffic().into_iter().filter(is_rejected).count() >= 2
     });
     assert_eq!(pods(&cluster), before, "no pod is replaced");
 
     cluster.simulation.members.block_evictions(false);
     touch_stateful_set(&cluster, "2");
-    cluster.eventually("all pods are replaced", || {
+    eventually_blocking("all pods are replaced", || {
         pods(&cluster).is_disjoint(&before) && cluster.is_group_ready_with(3)
     });
 }
@@ -52,20 +53,20 @@ fn rolling_update_waits_for_evictions_of_other_users() {
 fn bug_edit_of_the_stateful_set_is_reverted_without_an_eviction() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     let before = pods(&cluster);
 
     // During the pause, the StatefulSet controller observes the edit before the operator reverts it.
     cluster.patch_group(json!({"spec": {"paused": true}}));
-    cluster.eventually("the group is paused", || {
+    eventually_blocking("the group is paused", || {
         let group = cluster.plane.find("partitiongroup/sample").unwrap();
         group["status"]["observedGeneration"] == group["metadata"]["generation"]
     });
     let edit = json!({"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 1}}}}).to_string();
     cluster.plane.kubectl(&["patch", "statefulset/sample-p0", "--type=merge", "--patch", &edit]);
-    cluster.eventually("the pods differ from the template", || !cluster.is_group_ready_with(3));
+    eventually_blocking("the pods differ from the template", || !cluster.is_group_ready_with(3));
 
     cluster.patch_group(json!({"spec": {"paused": false}}));
-    cluster.eventually("the group is ready again", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready again", || cluster.is_group_ready_with(3));
     assert_eq!(pods(&cluster), before, "no pod is replaced");
 }

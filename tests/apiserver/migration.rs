@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 use synod_tests::running::{Dev, binary};
 
-use crate::control_plane::{ControlPlane, Process, free_ports, program, start_etcd};
+use crate::control_plane::{ControlPlane, Process, program, start_etcd};
 
 const GROUP: &str = "apiVersion: synod.dev/v1alpha1
 kind: PartitionGroup
@@ -92,9 +92,9 @@ async fn cluster_moves_to_synod_and_back_and_keeps_its_objects_and_resource_vers
     });
 
     let mut etcd = None;
+    let [store, peers] = plane.free_ports().map(|port| format!("http://127.0.0.1:{port}"));
     move_to(&mut plane, &path("synod.db"), 7, || {
         drop(dev);
-        let [store, peers] = free_ports().map(|port| format!("http://127.0.0.1:{port}"));
         let restore = ["snapshot", "restore", &path("synod.db"), "--data-dir", &path("etcd")];
         let cluster =
             ["--initial-advertise-peer-urls", &peers, "--initial-cluster", &format!("default={peers}")];

@@ -1,6 +1,7 @@
 //! Settings of the Services and volume claims of a running group.
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
@@ -8,7 +9,7 @@ use crate::test_cluster::TestCluster;
 fn services_and_claims_follow_the_spec_without_a_restart() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     let pods = cluster.each("pods", "/metadata/uid");
     let services = |pointer| json!(cluster.each("services", pointer)[1..]);
     let claims = |pointer| json!(cluster.each("persistentvolumeclaims", pointer));

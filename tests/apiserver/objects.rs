@@ -31,7 +31,7 @@ pub(crate) async fn client(kubeconfig: Kubeconfig) -> Client {
 }
 
 /// Blocks until a future is complete. Unlike `block_on`, this also works inside another runtime.
-fn complete<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
+pub(crate) fn complete<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
     static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
     let (sender, result) = mpsc::channel();
     RUNTIME.spawn(async move { sender.send(future.await).is_ok() });

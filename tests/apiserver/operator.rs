@@ -1,9 +1,7 @@
 //! Objects that the operator writes, and the absence of other writes.
 
-use std::thread::sleep;
-use std::time::Duration;
-
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::control_plane::{ControlPlane, Operator};
 
@@ -40,42 +38,29 @@ fn is_complete(plane: &ControlPlane) -> bool {
         && plane.find("partitiongroup/sample").is_some_and(|group| observed(&group))
 }
 
-/// Checks that the operator writes nothing for 6 s. It reconciles about twice per second during this time, because the
-/// pods never start.
-fn assert_no_writes(plane: &ControlPlane) {
-    // A last status update might still be in flight.
-    sleep(Duration::from_secs(2));
-    let (before, _) = plane.counts();
-    sleep(Duration::from_secs(6));
-    let (after, forbidden) = plane.counts();
-    assert!(!before.is_empty());
-    assert_eq!(before, after, "{}", plane.log());
-    assert!((forbidden - 0.0).abs() < 0.5, "the operator lacks permissions: {}", plane.log());
-}
-
 #[test]
 fn operator_creates_objects_once_and_restores_them_after_changes() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let first = plane.start_operator("first");
     plane.apply(GROUP);
-    plane.eventually("all objects exist", || is_complete(&plane));
+    eventually_blocking("all objects exist", || is_complete(&plane));
     assert_ownership(&plane);
-    assert_no_writes(&plane);
+    plane.assert_no_writes(&first, 12);
     assert_write_metrics(&plane, &first);
 
     plane.kubectl(&["scale", "statefulset/sample-p1", "--replicas=5"]);
     let deleted = ["service/sample-p0", "poddisruptionbudget/sample-p1", "networkpolicy/sample-p0"];
     plane.kubectl(&[&["delete"], &deleted[..]].concat());
     plane.wait("statefulset/sample-p1", |set| set["spec"]["replicas"] == 3);
-    plane.eventually("deleted objects are recreated", || is_complete(&plane));
+    eventually_blocking("deleted objects are recreated", || is_complete(&plane));
 
     drop(first);
     plane.kubectl(&["scale", "partitiongroup/sample", "--replicas=5"]);
     plane.kubectl(&["delete", "service/sample-p1"]);
-    let _second = plane.start_operator("second");
+    let second = plane.start_operator("second");
     plane.wait("statefulset/sample-p0", |set| set["spec"]["replicas"] == 5);
-    plane.eventually("the next operator restores all objects", || is_complete(&plane));
-    assert_no_writes(&plane);
+    eventually_blocking("the next operator restores all objects", || is_complete(&plane));
+    plane.assert_no_writes(&second, 12);
 }
 
 /// Compares the write metrics of the operator with those of the API server. Only the operator writes these objects.
@@ -116,7 +101,7 @@ fn assert_ownership(plane: &ControlPlane) {
 
 #[test]
 fn standby_operator_takes_over_when_the_active_one_dies() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let active = || {
         let lease = plane.run(
             &[
@@ -130,13 +115,13 @@ fn standby_operator_takes_over_when_the_active_one_dies() {
         String::from_utf8_lossy(&lease.stdout).into_owned()
     };
     let first = plane.start_operator("first");
-    plane.eventually("the first operator is active", || active() == "first");
+    eventually_blocking("the first operator is active", || active() == "first");
     let _second = plane.start_operator("second");
     plane.apply(GROUP);
-    plane.eventually("all objects exist", || is_complete(&plane));
+    eventually_blocking("all objects exist", || is_complete(&plane));
     assert_eq!(active(), "first");
     drop(first);
     plane.kubectl(&["delete", "service/sample"]);
-    plane.eventually("the second operator is active", || active() == "second");
-    plane.eventually("it restores all objects", || is_complete(&plane));
+    eventually_blocking("the second operator is active", || active() == "second");
+    eventually_blocking("it restores all objects", || is_complete(&plane));
 }

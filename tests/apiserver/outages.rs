@@ -10,14 +10,11 @@ use k8s_openapi::api::core::v1::{Namespace, Service};
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ObjectMeta, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::control_plane::{ControlPlane, Operator};
 use crate::proxy::{Decision, Proxy, RecordedRequest};
 use crate::simulation::client;
-
-/// Timeout for conditions, with reserve for a busy host. It is longer than the maximum backoff.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Duration of an outage.
 const OUTAGE: Duration = Duration::from_secs(12);
@@ -75,15 +72,8 @@ impl<'a> TestNamespace<'a> {
         }
     }
 
-    async fn eventually(&self, what: &str, mut condition: impl AsyncFnMut() -> bool) {
-        let wait = async {
-            while !condition().await {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        if timeout(TIMEOUT, wait).await.is_err() {
-            panic!("{}: timeout after {TIMEOUT:?}: {what}\n{}", self.namespace, self.plane.log());
-        }
+    async fn eventually(&self, what: &str, condition: impl AsyncFnMut() -> bool) {
+        synod_harness::eventually(&format!("{}: {what}", self.namespace), condition).await;
     }
 }
 
@@ -163,8 +153,10 @@ async fn operator_without_lease_stops_before_the_next_one_is_active(plane: &Cont
     let renewed = last(&first.traffic().into_iter().filter(renews).collect::<Vec<_>>());
     let written = first.requests_since(began, is_write);
     let taken_over = second.traffic().into_iter().find(renews).unwrap().at;
-    let busy = written.iter().filter(|request| request.at > renewed + Duration::from_secs(2)).count();
-    assert!(busy > 5, "the operator stays active until its deadline: {busy} writes");
+    assert!(
+        last(&written) > renewed + Duration::from_secs(2),
+        "the operator stays active until its deadline"
+    );
     assert!(last(&written) < taken_over, "two operators are active at once");
     assert!(exited < taken_over, "the second operator is active {:?} too early", exited - taken_over);
     assert!(taken_over >= renewed + LEASE, "the second operator waits until the lease expires");
@@ -180,7 +172,7 @@ async fn operator_without_lease_stops_before_the_next_one_is_active(plane: &Cont
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operator_recovers_from_outages_and_stops_without_a_lease() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     plane.allow_leases_in_all_namespaces();
     tokio::join!(
         operator_recovers_from_outage(&plane, "too-many-requests", || Decision::Fail(

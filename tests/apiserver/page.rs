@@ -44,7 +44,7 @@ fn fields<'a>(lines: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
 
 #[test]
 fn page_shows_the_output_of_kubectl() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let _operator = plane.start_operator("only");
     plane.apply(SAMPLE);
     // Only such a group has the condition `BackedUp`.

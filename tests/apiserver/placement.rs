@@ -1,13 +1,14 @@
 //! Replicas that share a Kubernetes node or a zone, and the rules that keep them apart.
 
 use serde_json::json;
+use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
 fn wait_for_tolerance(cluster: &TestCluster, expected: &str) {
-    cluster.eventually(expected, || cluster.group().status.is_some_and(|it| it.fault_tolerance == expected));
+    eventually_blocking(expected, || cluster.group().status.is_some_and(|it| it.fault_tolerance == expected));
 }
 
 #[test]

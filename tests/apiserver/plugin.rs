@@ -4,6 +4,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
 use rustix::process::Pid;
+use synod_harness::eventually_blocking;
 use synod_tests::running::{binary, is_running};
 
 use crate::control_plane::{ControlPlane, Operator};
@@ -47,7 +48,7 @@ fn install(dir: &Path, operator: &Operator) {
 
 #[test]
 fn plugin_has_exactly_the_permissions_of_its_user() {
-    let (plane, dir) = (ControlPlane::start(), tempfile::tempdir().unwrap());
+    let (plane, dir) = (ControlPlane::from_pool(), tempfile::tempdir().unwrap());
     plane.apply(OBJECTS);
     let running = r#"--patch={"status": {"phase": "Running"}}"#;
     plane.kubectl(&["--namespace=synod-system", "patch", "pod/operator", "--subresource=status", running]);
@@ -73,7 +74,7 @@ fn plugin_has_exactly_the_permissions_of_its_user() {
         plane.shell(&fix.replace("USER", "alice")).unwrap();
     }
     let lists = |command: &str| plugin(command).is_ok_and(|groups| groups.contains("orders"));
-    plane.eventually("she finds the group", || lists("group list -n shop"));
+    eventually_blocking("she finds the group", || lists("group list -n shop"));
     assert!(lists("-n default group list --namespace shop"));
     let elsewhere = plugin("group list").unwrap_err();
     assert!(
@@ -89,5 +90,5 @@ fn plugin_has_exactly_the_permissions_of_its_user() {
 
     let pids = std::fs::read_to_string(dir.path().join("pids")).unwrap();
     let pids: Vec<_> = pids.lines().map(|pid| Pid::from_raw(pid.parse().unwrap()).unwrap()).collect();
-    plane.eventually("port forwarding ends with its command", || !pids.iter().copied().any(is_running));
+    eventually_blocking("port forwarding ends with its command", || !pids.iter().copied().any(is_running));
 }

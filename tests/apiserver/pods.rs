@@ -1,6 +1,7 @@
 //! Pods that differ from their template, because admission has changed them or they cannot run.
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
@@ -27,17 +28,17 @@ fn resources(cluster: &TestCluster) -> Vec<Value> {
 
 fn state_limit_follows_a_limit_range(cluster: &TestCluster) {
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     assert_eq!(resources(cluster), vec![json!({"requests": {"cpu": "50m", "memory": "128Mi"}}); 3]);
     assert_eq!(state_limit(cluster), Some(2_048 * MIB));
 
     cluster.plane.apply(LIMIT_RANGE);
     cluster.trigger_reconciliation();
     let admitted = json!({"limits": {"memory": "256Mi"}, "requests": {"cpu": "50m", "memory": "200Mi"}});
-    cluster.eventually("the pods have the defaults of the namespace", || {
+    eventually_blocking("the pods have the defaults of the namespace", || {
         resources(cluster) == vec![admitted.clone(); 3] && cluster.is_group_ready_with(3)
     });
-    cluster.eventually("the state fits into the pods", || state_limit(cluster) == Some(64 * MIB));
+    eventually_blocking("the state fits into the pods", || state_limit(cluster) == Some(64 * MIB));
     cluster.simulation.members.set_state_bytes(60 * MIB);
     cluster.trigger_reconciliation();
     cluster.wait_for("StatePressure", "Above85Percent", "the 256Mi that the pods have");

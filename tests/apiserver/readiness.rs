@@ -6,6 +6,7 @@ use kube::ResourceExt as _;
 use kube::api::{WatchEvent, WatchParams};
 use serde_json::{Value, json};
 use synod_api::PartitionGroup;
+use synod_harness::eventually_blocking;
 
 use crate::proxy::Decision;
 use crate::restore::delete_group;
@@ -15,7 +16,7 @@ use crate::test_cluster::TestCluster;
 fn first_status_after(cluster: &TestCluster, spec: &Value) -> PartitionGroup {
     let before = cluster.group();
     cluster.patch_group(json!({"spec": spec}));
-    cluster.eventually("the operator has seen the change", || {
+    eventually_blocking("the operator has seen the change", || {
         cluster.group().status.is_some_and(|status| status.observed_generation > before.metadata.generation)
     });
     cluster.simulation.runtime.block_on(async {
@@ -53,9 +54,9 @@ fn spec_that_cannot_be_applied_is_not_ready(cluster: &TestCluster) {
 
 fn primitives_follow_their_group(cluster: &TestCluster) {
     cluster.create_primitive("jobs");
-    cluster.eventually("the primitive exists", || cluster.primitives_have_reason("Reconciled"));
+    eventually_blocking("the primitive exists", || cluster.primitives_have_reason("Reconciled"));
     delete_group(cluster);
-    cluster.eventually("the primitive has no group", || cluster.primitives_have_reason("GroupNotFound"));
+    eventually_blocking("the primitive has no group", || cluster.primitives_have_reason("GroupNotFound"));
     cluster.simulation.members.take_created();
     cluster.simulation.members.forget_group("default/sample");
     cluster
@@ -64,7 +65,7 @@ fn primitives_follow_their_group(cluster: &TestCluster) {
         .unwrap();
     cluster.plane.kubectl(&["delete", "pvc", "--all"]);
     cluster.create_group();
-    cluster.eventually("the primitive exists again", || cluster.primitives_have_reason("Reconciled"));
+    eventually_blocking("the primitive exists again", || cluster.primitives_have_reason("Reconciled"));
     assert!(cluster.simulation.members.take_created().contains_key("default/sample jobs"));
 }
 

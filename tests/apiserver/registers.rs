@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use futures::FutureExt as _;
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 use tokio::sync::watch;
 
 use crate::proxy::{Decision, RecordedRequest};
@@ -35,7 +36,7 @@ fn racing_writes_have_one_winner_and_a_rollback_is_revoked() {
         "spec": {"partitions": 1, "protocol": {"type": "Log"}, "security": {"tls": {"type": "PlainText"}}},
     });
     cluster.plane.apply(&group.to_string());
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     let (release, released) = watch::channel(false);
     cluster.proxy.rule(move |request| {
         let mut released = released.clone();
@@ -51,21 +52,21 @@ fn racing_writes_have_one_winner_and_a_rollback_is_revoked() {
 
     // The replicas are in a later term, so the operator replaces this.
     store(&cluster, &content(1, 0, &[1, 2]));
-    cluster.eventually("the operator starts to write", || swap().is_some());
+    eventually_blocking("the operator starts to write", || swap().is_some());
     let winner = content(5, 100, &[1]);
     store(&cluster, &winner);
     release.send(true).unwrap();
-    cluster.eventually("the write has a response", || swap().unwrap().response.is_some());
+    eventually_blocking("the write has a response", || swap().unwrap().response.is_some());
     let lost = swap().unwrap();
     assert_eq!(lost.response, Some(StatusCode::CONFLICT));
-    cluster.eventually("the operator reads the winner", || {
+    eventually_blocking("the operator reads the winner", || {
         let reads = |it: &RecordedRequest| it.path.ends_with("/partitiongroups/sample") && it.succeeded();
         !cluster.proxy.requests_since(lost.at, reads).is_empty()
     });
     cluster.patch_group(json!({"spec": {"replicas": 4}}));
-    cluster.eventually("the rest of the status changes", || cluster.is_group_ready_with(4));
+    eventually_blocking("the rest of the status changes", || cluster.is_group_ready_with(4));
     assert_eq!(stored(&cluster), winner);
 
     store(&cluster, &content(4, 100, &[1, 2]));
-    cluster.eventually("the old content is revoked", || stored(&cluster) == content(5, 100, &[]));
+    eventually_blocking("the old content is revoked", || stored(&cluster) == content(5, 100, &[]));
 }

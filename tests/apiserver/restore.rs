@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
@@ -22,7 +23,7 @@ pub(crate) fn delete_group(cluster: &TestCluster) {
         "--grace-period=0",
         "--force",
     ]);
-    cluster.eventually("all pods are gone", || {
+    eventually_blocking("all pods are gone", || {
         cluster.plane.find("pods").unwrap()["items"].as_array().unwrap().is_empty()
     });
 }
@@ -49,13 +50,13 @@ fn found_volumes(cluster: &TestCluster) -> Option<String> {
 fn deleted_group_comes_back_with_its_data() {
     let cluster = TestCluster::start();
     create_group(&cluster, &json!({}));
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     let uid = cluster.plane.find("partitiongroup/sample").unwrap()["metadata"]["uid"].clone();
     let before = members(&cluster);
     delete_group(&cluster);
 
     create_group(&cluster, &json!({}));
-    cluster.eventually("the group finds the old volumes", || found_volumes(&cluster).is_some());
+    eventually_blocking("the group finds the old volumes", || found_volumes(&cluster).is_some());
     let message = found_volumes(&cluster).unwrap();
     let fix = format!("spec.partitions: 1 and spec.storage.restoreFrom: {}", uid.as_str().unwrap());
     assert!(message.contains(&fix), "{message}");
@@ -63,7 +64,7 @@ fn deleted_group_comes_back_with_its_data() {
 
     delete_group(&cluster);
     create_group(&cluster, &json!({"restoreFrom": uid}));
-    cluster.eventually("the group is ready again", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready again", || cluster.is_group_ready_with(3));
     assert_eq!(members(&cluster), before, "the members have their data");
     assert_uses_data_of(&cluster, &uid);
 }
@@ -143,7 +144,7 @@ fn bug_group_does_not_start_empty_on_volumes_with_other_data() {
     create_group(&cluster, &json!({"whenDeleted": "Delete"}));
     let message = cluster.wait_for("Ready", "VolumesKept", &format!("restoreFrom: {UID};")).message;
     assert!(message.starts_with("data-sample-p0-1 has the data of a deleted group"), "{message}");
-    cluster.eventually("the advice to delete the group is safe, and restoreFrom can follow", || {
+    eventually_blocking("the advice to delete the group is safe, and restoreFrom can follow", || {
         let fields = ["/metadata/ownerReferences", "/metadata/annotations/synod.dev~1data-of"];
         fields.iter().all(|field| cluster.each("persistentvolumeclaims", field) == vec![Value::Null; 3])
     });

@@ -86,7 +86,7 @@ fn check(plane: &ControlPlane, kind: &str, table: &str) {
 
 #[test]
 fn api_server_enforces_every_rule() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     check(&plane, "PartitionGroup", include_str!("../../src/api/testdata/partition_group_rules.yaml"));
     check(&plane, "Primitive", include_str!("../../src/api/testdata/primitive_rules.yaml"));
 }

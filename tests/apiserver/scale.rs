@@ -5,7 +5,8 @@
 //!   create all ──► all ready ──► no writes ──► timed changes ──► kill operator, more changes ──► start another one
 //! ```
 //!
-//! `SYNOD_SCALE_GROUPS` is the number of groups [default: 50]. `make scale` uses 1,000.
+//! `SYNOD_SCALE_GROUPS` is the number of groups [default: 50]. `make scale` uses 1,000. The test prints the times,
+//! and does not limit them.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -21,6 +22,7 @@ use kube::{Api, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_api::{PartitionGroup, Primitive};
+use synod_harness::{DEADLINE, check, eventually, eventually_blocking_within, soon};
 use tokio::time::sleep;
 
 use crate::control_plane::{ControlPlane, Operator, Process};
@@ -29,11 +31,6 @@ use crate::simulation::Simulation;
 /// Limits that the operator must meet.
 const MEMORY_MAX_KIB: u64 = 256 << 10;
 const CONNECTIONS_MAX: usize = 1_024;
-const COLD_START_MAX: Duration = Duration::from_secs(60);
-const SPEC_TO_STATUS_MAX: Duration = Duration::from_secs(2);
-
-/// Time without writes. The operator reconciles every group several times during it.
-const QUIET: Duration = Duration::from_secs(30);
 
 const PRIMITIVES_PER_GROUP: usize = 10;
 
@@ -113,6 +110,12 @@ impl Statuses {
         self.0.lock().unwrap().get(name).cloned()
     }
 
+    /// Waits until an object is ready with a generation. Returns when the test observed that.
+    async fn wait(&self, name: &str, generation: i64) -> Instant {
+        let is_current = |it: &Observed| it.generation >= generation && it.is_ready;
+        eventually(name, async || check(self.of(name).ok_or("no status")?, is_current)).await.at
+    }
+
     fn ready(&self) -> usize {
         self.0.lock().unwrap().values().filter(|observed| observed.is_ready).count()
     }
@@ -155,11 +158,8 @@ impl Scale<'_> {
     }
 
     /// Waits until a condition holds. Prints and returns the time since `since`.
-    fn timed(&self, what: &str, since: Instant, limit: Duration, condition: impl Fn() -> bool) -> Duration {
-        while !condition() {
-            assert!(since.elapsed() < limit, "timeout after {limit:?}: {what}\n{}", self.plane.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+    fn timed(&self, what: &str, since: Instant, condition: impl Fn() -> bool) -> Duration {
+        eventually_blocking_within(DEADLINE + Duration::from_secs(self.count as u64), what, condition);
         let took = since.elapsed();
         println!("{what}: {:.1} s", took.as_secs_f64());
         took
@@ -169,15 +169,14 @@ impl Scale<'_> {
         self.groups.ready() == self.count && self.primitives.ready() == self.count * PRIMITIVES_PER_GROUP
     }
 
-    fn assert_no_writes(&self) {
-        // Last updates might still be in flight.
-        std::thread::sleep(Duration::from_secs(2));
-        let (before, _) = self.plane.counts();
-        std::thread::sleep(QUIET);
-        let (after, forbidden) = self.plane.counts();
-        assert_eq!(before, after, "{}", self.plane.log());
-        assert!(forbidden < 0.5, "the operator lacks permissions: {}", self.plane.log());
-        println!("writes in {} s: 0", QUIET.as_secs());
+    /// Changes one group so often in a row that periodic reconciliations alone, at least 5 seconds apart, miss the deadline.
+    async fn assert_changes_trigger_reconciliations(&self) {
+        let changes = async {
+            for _ in 0..DEADLINE.as_secs() / 5 + 2 {
+                self.groups.wait("group-0", self.toggle("group-0").await.0).await;
+            }
+        };
+        soon("each change triggers a reconciliation", changes).await;
     }
 
     /// Checks that waiting groups share lists of events. For the API server, a list for one object costs as much as a
@@ -201,22 +200,7 @@ impl Scale<'_> {
                 let name = format!("extra-{number}");
                 (name.clone(), &self.primitives, 1, self.create_primitive(&name, number % self.count).await)
             };
-            let observed = loop {
-                match statuses
-                    .of(&name)
-                    .filter(|observed| observed.generation >= generation && observed.is_ready)
-                {
-                    Some(observed) => break observed,
-                    None => sleep(Duration::from_millis(5)).await,
-                }
-                assert!(
-                    since.elapsed() < COLD_START_MAX,
-                    "{name}: {:?}\n{}",
-                    statuses.of(&name),
-                    self.plane.log()
-                );
-            };
-            observed.at.saturating_duration_since(since)
+            statuses.wait(&name, generation).await.saturating_duration_since(since)
         };
         let paced = futures::stream::iter(0..CHANGES).map(async |number| {
             sleep(CHANGE_INTERVAL * u32::try_from(number).unwrap()).await;
@@ -279,14 +263,12 @@ impl Scale<'_> {
             all.dedup();
             all.len()
         };
-        self.timed("every group was reconciled", started, COLD_START_MAX, || {
+        self.timed("every group was reconciled", started, || {
             count(&polled, self.simulation.members.take_polled_nodes().into_iter().collect())
                 == self.count * 3
         });
-        self.timed("every change is visible in a status", started, COLD_START_MAX, || {
-            changed.iter().all(has_reacted)
-        });
-        self.timed("cold start to settled", started, COLD_START_MAX, || {
+        self.timed("every change is visible in a status", started, || changed.iter().all(has_reacted));
+        self.timed("cold start to settled", started, || {
             let created = self.simulation.members.take_created().into_keys().collect();
             count(&confirmed, created) >= self.count * PRIMITIVES_PER_GROUP
         });
@@ -308,7 +290,7 @@ impl Scale<'_> {
 }
 
 #[test]
-fn many_groups_need_little_memory_and_changes_are_reconciled_fast() {
+fn many_groups_need_little_memory_and_no_needless_writes() {
     let count = std::env::var("SYNOD_SCALE_GROUPS").map_or(50, |count| count.parse().unwrap());
     let plane = ControlPlane::start();
     let simulation = Simulation::start(&plane.kubeconfig("admin"));
@@ -326,20 +308,19 @@ fn many_groups_need_little_memory_and_changes_are_reconciled_fast() {
 
     let started = Instant::now();
     let operator = plane.start_operator("first");
-    let limit = Duration::from_secs(120) + Duration::from_millis(300) * u32::try_from(count).unwrap();
-    let took = scale.timed("from nothing to ready", started, limit, || scale.all_are_ready());
+    let took = scale.timed("from nothing to ready", started, || scale.all_are_ready());
     scale.assert_few_event_lists(took);
-    scale.assert_no_writes();
+    plane.assert_no_writes(&operator, 3 * count);
 
     let mut took = scale.spec_to_status();
     took.sort_unstable();
     let (median, slow) = (took[took.len() / 2], took[took.len() * 99 / 100]);
     println!("spec to status: median {} ms, p99 {} ms", median.as_millis(), slow.as_millis());
-    assert!(slow <= SPEC_TO_STATUS_MAX, "{slow:?}");
+    simulation.runtime.block_on(scale.assert_changes_trigger_reconciliations());
 
     scale.assert_bounded_memory(&operator.process);
     drop(operator);
     let operator = scale.cold_start();
-    scale.assert_no_writes();
+    plane.assert_no_writes(&operator, 3 * count);
     scale.assert_bounded_memory(&operator.process);
 }

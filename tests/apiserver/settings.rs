@@ -1,6 +1,7 @@
 //! Limits, IP families, probes and versions of a running group.
 
 use serde_json::json;
+use synod_harness::eventually_blocking;
 use synod_proto::admin::v1::StatusRequest;
 use synod_proto::admin::v1::admin_client::AdminClient;
 
@@ -10,7 +11,7 @@ use crate::test_cluster::TestCluster;
 fn settings_reach_replicas_services_and_status() {
     let cluster = TestCluster::start();
     cluster.create_group();
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     let find = |what: &str| cluster.plane.find(what).unwrap();
     assert_eq!(find("partitiongroup/sample")["status"]["version"], "0.9.0", "the others have 0.10.0");
     assert_eq!(find("service/sample-p0-peers")["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]));
@@ -28,7 +29,7 @@ fn settings_reach_replicas_services_and_status() {
 
     let address = format!("http://{}:5681", find("pod/sample-p0-0")["status"]["podIP"].as_str().unwrap());
     cluster.patch_group(json!({"spec": {"limits": {"requestBytes": 6_291_456}}}));
-    cluster.eventually("the same pod has the new limit", || {
+    eventually_blocking("the same pod has the new limit", || {
         cluster.simulation.runtime.block_on(async {
             let mut admin = AdminClient::connect(address.clone()).await.unwrap();
             let status = admin.status(StatusRequest {}).await.unwrap().into_inner();

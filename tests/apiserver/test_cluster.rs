@@ -1,19 +1,16 @@
 //! An API server, an operator behind a proxy, and simulated replicas.
 
-use std::time::{Duration, Instant};
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use synod_api::{PartitionGroup, Primitive};
+use synod_harness::eventually_blocking;
 
 use crate::control_plane::{ControlPlane, Operator};
+use crate::pool::Pooled;
 use crate::proxy::{Proxy, RecordedRequest};
 use crate::simulation::Simulation;
-
-/// Timeout for conditions, with reserve for a busy host.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A replica that gets a status request in each reconciliation.
 const NODE: &str = "default/sample-p0-0";
@@ -23,13 +20,13 @@ pub(crate) struct TestCluster {
     _operator: Operator,
     pub(crate) proxy: Proxy,
     pub(crate) simulation: Simulation,
-    pub(crate) plane: ControlPlane,
+    pub(crate) plane: Pooled,
 }
 
 impl TestCluster {
     /// Starts a cluster without groups.
     pub(crate) fn start() -> Self {
-        let plane = ControlPlane::start();
+        let plane = ControlPlane::from_pool();
         let simulation = Simulation::start(&plane.kubeconfig("admin"));
         let proxy = simulation.runtime.block_on(Proxy::start(&plane, "first"));
         let arguments = ["--namespace=synod-system", "--controller-tls=none"];
@@ -103,8 +100,7 @@ impl TestCluster {
 
     /// Waits until a condition of the current generation has this reason and a message that contains a text.
     pub(crate) fn wait_for(&self, type_: &str, reason: &str, text: &str) -> Condition {
-        let started = Instant::now();
-        loop {
+        eventually_blocking(&format!("{type_} is {reason} with {text:?}"), || {
             let group = self.group();
             let conditions = group.status.unwrap_or_default().conditions;
             let is_expected = |it: &&Condition| {
@@ -112,16 +108,8 @@ impl TestCluster {
                     && it.message.contains(text)
                     && it.observed_generation == group.metadata.generation
             };
-            if let Some(condition) = conditions.iter().find(is_expected) {
-                return condition.clone();
-            }
-            assert!(
-                started.elapsed() < TIMEOUT,
-                "no {type_} {reason} {text:?}: {conditions:#?}\n{}",
-                self.plane.log()
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            conditions.iter().find(is_expected).cloned().ok_or(conditions)
+        })
     }
 
     /// A field of each object of a kind, in the order of their names.
@@ -145,16 +133,6 @@ impl TestCluster {
         })
     }
 
-    /// Waits until a condition holds, and returns how long that took.
-    pub(crate) fn eventually(&self, what: &str, condition: impl Fn() -> bool) -> Duration {
-        let started = Instant::now();
-        while !condition() {
-            assert!(started.elapsed() < TIMEOUT, "timeout after {TIMEOUT:?}: {what}\n{}", self.plane.log());
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        started.elapsed()
-    }
-
     /// Triggers a reconciliation of the group and waits until it has started.
     pub(crate) fn trigger_reconciliation(&self) {
         let before = self.simulation.members.status_requests(NODE);
@@ -164,7 +142,7 @@ impl TestCluster {
         let patched =
             self.simulation.runtime.block_on(sets.patch("sample-p0", &PatchParams::default(), &patch));
         assert_eq!(patched.unwrap().name_any(), "sample-p0");
-        self.eventually("the operator reconciles the group", || {
+        eventually_blocking("the operator reconciles the group", || {
             self.simulation.members.status_requests(NODE) > before
         });
     }

@@ -1,6 +1,7 @@
 //! Objects that this version of the operator cannot decode.
 
 use serde_json::{Value, json};
+use synod_harness::eventually_blocking;
 
 use crate::test_cluster::TestCluster;
 
@@ -21,7 +22,7 @@ fn group_that_cannot_be_decoded_does_not_affect_the_others() {
         "apiVersion": synod_api::API_VERSION, "kind": "PartitionGroup", "metadata": {"name": "newer"},
         "spec": {"partitions": "automatic"},
     });
-    cluster.eventually("the API server accepts the group", || {
+    eventually_blocking("the API server accepts the group", || {
         cluster.plane.run(&["apply", "-f", "-"], Some(&group.to_string())).status.success()
     });
     let rejected = || {
@@ -29,15 +30,15 @@ fn group_that_cannot_be_decoded_does_not_affect_the_others() {
         let conditions = group["status"]["conditions"].as_array()?.clone();
         conditions.into_iter().find(|it| it["type"] == "SpecRejected" && it["status"] == "True")
     };
-    cluster.eventually("the status has the problem", || rejected().is_some());
+    eventually_blocking("the status has the problem", || rejected().is_some());
     let message = rejected().map(|condition| condition["message"].clone()).unwrap_or(Value::Null);
     assert!(message.as_str().is_some_and(|message| message.contains("automatic")), "{message}");
 
     cluster.create_group();
-    cluster.eventually("the other group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the other group is ready", || cluster.is_group_ready_with(3));
     // A new list contains the unreadable group, too.
     cluster.proxy.cut_watches();
     cluster.patch_group(json!({"spec": {"replicas": 5}}));
-    cluster.eventually("the other group is still managed", || cluster.is_group_ready_with(5));
+    eventually_blocking("the other group is still managed", || cluster.is_group_ready_with(5));
     cluster.assert_no_writes();
 }

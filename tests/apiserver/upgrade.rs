@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use synod_harness::eventually_blocking;
 
 use crate::control_plane::ControlPlane;
 use crate::simulation::Simulation;
@@ -29,7 +30,7 @@ fn pods_with(plane: &ControlPlane, image: &str) -> BTreeMap<String, Value> {
 
 #[test]
 fn upgrade_stops_at_its_first_partition_if_that_fails_and_continues_with_a_good_image() {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     let _simulation = Simulation::start(&plane.kubeconfig("admin"));
     let start =
         |image: &str| plane.start_operator_with("first", &["--controller-tls=none", "--image", image]);
@@ -44,20 +45,18 @@ fn upgrade_stops_at_its_first_partition_if_that_fails_and_continues_with_a_good_
              spec: {{partitions: 2, security: {{tls: {{type: PlainText}}}}}}"
         ));
     }
-    plane.eventually("both groups are ready", || all_run("synod:1"));
+    eventually_blocking("both groups are ready", || all_run("synod:1"));
     let mut others = pods_with(&plane, "synod:1");
 
     drop(operator);
     let operator = start("synod:broken");
     plane.wait("partitiongroup/a", |group| condition(group, "Degraded")["status"] == "True");
-    plane.eventually("a pod has the new image", || !pods_with(&plane, "synod:broken").is_empty());
+    eventually_blocking("a pod has the new image", || !pods_with(&plane, "synod:broken").is_empty());
     plane.wait("partitiongroup/b", |group| condition(group, "Progressing")["reason"] == "WaitingForCanary");
     // A new operator does not try the image on the group that is still healthy.
     drop(operator);
     let operator = start("synod:broken");
-    let reconciliations = "synod_operator_reconcile_seconds_count{controller=\"PartitionGroup\"}";
-    plane.eventually("the operator listens", || operator.is_listening());
-    plane.eventually("the groups are reconciled", || operator.metrics().get(reconciliations) >= Some(&10.0));
+    operator.wait_for_reconciliations(10);
     let broken: Vec<_> = pods_with(&plane, "synod:broken").into_keys().collect();
     assert!(broken.len() == 1 && broken[0].starts_with("a-p0-"), "{broken:?}");
     others.remove(&broken[0]);
@@ -70,7 +69,7 @@ fn upgrade_stops_at_its_first_partition_if_that_fails_and_continues_with_a_good_
     drop(operator);
     let _operator = start("synod:2");
     for count in 1..=12 {
-        plane.eventually("one more pod is updated", || pods_with(&plane, "synod:2").len() >= count);
+        eventually_blocking("one more pod is updated", || pods_with(&plane, "synod:2").len() >= count);
     }
-    plane.eventually("all pods are updated", || all_run("synod:2"));
+    eventually_blocking("all pods are updated", || all_run("synod:2"));
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::json;
+use synod_harness::{check, eventually_blocking};
 use tokio::time::{Instant, sleep};
 
 use crate::proxy::{Decision, RecordedRequest};
@@ -54,10 +55,12 @@ fn watches_resume_with_the_changes_of_the_meantime(cluster: &TestCluster) {
     cluster.proxy.cut_watches();
     make_changes(cluster, 5, "Delete");
     cluster.proxy.decide(|_| Decision::Forward);
-    cluster.eventually("the operator has reacted to all changes", || has_reacted(cluster, 5, "Delete"));
-    let resumed = cluster.proxy.requests_since(cut, |request| request.watches() && request.succeeded());
-    let paths: BTreeSet<_> = resumed.iter().map(|request| &request.path).collect();
-    assert_eq!(paths.len(), KINDS, "each watch resumes: {paths:?}");
+    eventually_blocking("the operator has reacted to all changes", || has_reacted(cluster, 5, "Delete"));
+    eventually_blocking("each watch resumes", || {
+        let resumed = cluster.proxy.requests_since(cut, |request| request.watches() && request.succeeded());
+        let paths: BTreeSet<_> = resumed.into_iter().map(|request| request.path).collect();
+        check(paths, |paths| paths.len() == KINDS)
+    });
     let listed = cluster.proxy.requests_since(cut, RecordedRequest::lists);
     assert!(
         listed.is_empty(),
@@ -92,16 +95,16 @@ fn operator_lists_again_after_expired_watches(cluster: &TestCluster) {
     let is_last_page = |request: &RecordedRequest| {
         request.query.contains("continue=") && request.path.ends_with("/primitives")
     };
-    cluster.eventually("all kinds are listed", || {
+    eventually_blocking("all kinds are listed", || {
         cluster.proxy.requests_since(cut, is_last_page).len() == PRIMITIVES.len() - 1
             && cluster.proxy.requests_since(cut, RecordedRequest::lists).len() == KINDS
     });
-    cluster.eventually("all kinds are watched", || {
+    eventually_blocking("all kinds are watched", || {
         let watched = cluster.proxy.requests_since(cut, |request| request.watches() && request.succeeded());
         watched.len() == 2 * KINDS
     });
     cluster.proxy.decide(|_| Decision::Forward);
-    cluster.eventually("the operator has reacted to all changes", || has_reacted(cluster, 3, "Retain"));
+    eventually_blocking("the operator has reacted to all changes", || has_reacted(cluster, 3, "Retain"));
     cluster.assert_no_writes();
 }
 
@@ -112,8 +115,8 @@ fn operator_reacts_to_changes_during_interrupted_watches_and_writes_nothing_else
     for name in PRIMITIVES {
         cluster.create_primitive(name);
     }
-    cluster.eventually("the group is ready", || cluster.is_group_ready_with(3));
-    cluster.eventually("the primitives exist", || cluster.primitives_have_reason("Reconciled"));
+    eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
+    eventually_blocking("the primitives exist", || cluster.primitives_have_reason("Reconciled"));
     cluster.assert_no_writes();
     watches_resume_with_the_changes_of_the_meantime(&cluster);
     operator_lists_again_after_expired_watches(&cluster);

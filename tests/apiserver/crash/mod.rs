@@ -45,7 +45,7 @@ fn crashes(stride: usize) -> impl Iterator<Item = (usize, Moment)> {
 
 /// Tests a crash at each `stride`th step of a scenario, which must have at least `steps_min` steps.
 fn sweep(scenario: Scenario, steps_min: usize, stride: usize) {
-    let plane = ControlPlane::start();
+    let plane = ControlPlane::from_pool();
     plane.allow_leases_in_all_namespaces();
     let simulation = Simulation::start(&plane.kubeconfig("admin"));
     let started = Instant::now();

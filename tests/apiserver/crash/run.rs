@@ -12,16 +12,13 @@ use kube::api::{
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde_json::{Value, json};
 use synod_api::{PartitionGroup, Primitive};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::snapshot::{self, Snapshot, TRIGGER};
 use crate::control_plane::ControlPlane;
 use crate::kill_switch::{KillSwitch, Moment};
 use crate::proxy::{Decision, Proxy};
 use crate::simulation::Simulation;
-
-/// Timeout of a stage.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The scenario of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,23 +87,12 @@ impl<'a> Run<'a> {
         let (step, moment) = self.crash.unwrap_or((0, Moment::After));
         let name = step.checked_sub(1).and_then(|index| steps.get(index));
         let last = &steps[steps.len().saturating_sub(20)..];
-        format!(
-            "crash {moment:?} step {step} ({name:?}) of {}; last steps: {last:#?}\n{}",
-            steps.len(),
-            self.plane.log()
-        )
+        format!("crash {moment:?} step {step} ({name:?}) of {}; last steps: {last:#?}", steps.len(),)
     }
 
     async fn eventually<T>(&self, what: &str, check: impl AsyncFn() -> Result<T, String>) -> T {
-        let started = Instant::now();
-        loop {
-            let problem = match check().await {
-                Ok(result) => return result,
-                Err(problem) => problem,
-            };
-            assert!(started.elapsed() < TIMEOUT, "{what}: {problem}\n{}", self.context());
-            sleep(Duration::from_millis(100)).await;
-        }
+        let attempt = async || check().await.map_err(|problem| format!("{problem}\n{}", self.context()));
+        synod_harness::eventually(what, attempt).await
     }
 
     async fn run(&self, expected: Option<&[Snapshot]>) -> Vec<Snapshot> {

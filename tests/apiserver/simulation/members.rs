@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::{Stream, StreamExt as _};
+use synod_harness::eventually_blocking;
+use synod_harness::ports::unique_address;
 use synod_proto::admin::v1::admin_server::{Admin, AdminServer};
 use synod_proto::admin::v1::{
     AddLearnerRequest, AddLearnerResponse, BootstrapRequest, BootstrapResponse, ConfigureRequest,
@@ -29,9 +31,9 @@ use synod_proto::session::v1::{
 };
 use synod_proto::types::v1::{Member, MemberRole};
 use tonic::transport::Server;
+use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::incoming;
 use super::membership::{Membership, Partition, Volume};
 use super::primitives::Primitives;
 use crate::kill_switch::KillSwitch;
@@ -39,9 +41,6 @@ use crate::kill_switch::KillSwitch;
 /// Ports of replicas for clients and for the operator.
 const CLIENT_PORT: u16 = 5678;
 const ADMIN_PORT: u16 = 5681;
-
-/// Base address of pods.
-const ADDRESSES: Ipv4Addr = Ipv4Addr::new(127, 64, 0, 1);
 
 /// All simulated replicas.
 #[derive(Default)]
@@ -56,12 +55,11 @@ pub(crate) struct Members {
 #[derive(Default)]
 struct State {
     /// The node name for each address of a running pod.
-    nodes: HashMap<Ipv4Addr, String>,
+    nodes: HashMap<IpAddr, String>,
     /// The address for each node name.
-    addresses: HashMap<String, Ipv4Addr>,
+    addresses: HashMap<String, IpAddr>,
     /// The nodes whose Kubernetes node is powered off.
     powered_off: BTreeSet<String>,
-    started: u32,
     /// The content of the volume of each node.
     volumes: HashMap<String, Volume>,
     /// The replica in another directory on the volume of each node.
@@ -135,11 +133,10 @@ impl Members {
     }
 
     /// Starts a node with a new, unique address.
-    pub(crate) fn start(&self, node: &str) -> Ipv4Addr {
+    pub(crate) fn start(self: &Arc<Self>, node: &str) -> IpAddr {
+        let address = serve(self);
         let mut state = self.state();
-        state.started += 1;
         state.powered_off.remove(node);
-        let address = Ipv4Addr::from(u32::from(ADDRESSES) + state.started);
         state.stop(node);
         state.nodes.insert(address, node.to_owned());
         state.addresses.insert(node.to_owned(), address);
@@ -249,7 +246,7 @@ impl State {
 
     /// The node to which a request was sent.
     fn target<T>(&self, request: &Request<T>) -> Result<String, Status> {
-        let Some(IpAddr::V4(address)) = request.local_addr().map(|address| address.ip()) else {
+        let Some(address) = request.local_addr().map(|address| address.ip()) else {
             return Err(Status::internal("not an address of a pod"));
         };
         self.nodes.get(&address).cloned().ok_or_else(|| Status::unavailable("no replica at this address"))
@@ -262,7 +259,7 @@ impl State {
 
     /// Replaces DNS names by addresses, because this cluster has no DNS.
     fn with_address(&self, member: &Member) -> Member {
-        let address = self.addresses.get(&member.node).copied().unwrap_or(Ipv4Addr::UNSPECIFIED);
+        let address = self.addresses.get(&member.node).copied().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         Member { client_address: format!("{address}:{CLIENT_PORT}"), ..member.clone() }
     }
 
@@ -298,12 +295,18 @@ impl State {
     }
 }
 
-/// Starts the servers for all replicas.
-pub(super) async fn serve(members: Arc<Members>) {
-    let administration = Server::builder().add_service(AdminServer::new(Service(members.clone())));
-    tokio::spawn(administration.serve_with_incoming(incoming(ADMIN_PORT).await));
-    let clients = Server::builder().add_service(SessionServer::new(Service(members)));
-    tokio::spawn(clients.serve_with_incoming(incoming(CLIENT_PORT).await));
+/// Starts the servers of a pod at a free address. They run until the simulation ends, so no other pod gets the address.
+fn serve(members: &Arc<Members>) -> IpAddr {
+    let (address, admin, client) = eventually_blocking("the ports of a replica are free", || {
+        let address = unique_address();
+        let listen =
+            |port: u16| TcpIncoming::bind((address, port).into()).map(|it| it.with_nodelay(Some(true)));
+        std::io::Result::Ok((address, listen(ADMIN_PORT)?, listen(CLIENT_PORT)?))
+    });
+    let service = || Service(members.clone());
+    tokio::spawn(Server::builder().add_service(AdminServer::new(service())).serve_with_incoming(admin));
+    tokio::spawn(Server::builder().add_service(SessionServer::new(service())).serve_with_incoming(client));
+    address
 }
 
 struct Service(Arc<Members>);
