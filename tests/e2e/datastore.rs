@@ -1,7 +1,5 @@
 //! Kills replicas of the API server's datastore during every test, if the local cluster runs on Synod.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::kubectl::wait_until;
+use synod_harness::{eventually_blocking, http};
 
 /// The ports of the replicas, as in `cluster/up`.
 const PORTS: [u16; 3] = [2379, 2389, 2399];
@@ -97,25 +95,10 @@ fn run(directory: &Path, stopped: &Receiver<()>) {
 
 /// Waits until all replicas have a leader, so that a kill leaves a majority. Returns the leader.
 fn wait_until_ready() -> usize {
-    let mut leader = None;
-    wait_until("the replicas of the datastore", || {
+    let metrics = |port| http::get_blocking(format!("127.0.0.1:{port}"), "/metrics").map(|page| page.body);
+    eventually_blocking("all replicas of the datastore have a leader", || {
         let pages = PORTS.map(|port| metrics(port).unwrap_or_default());
-        leader = pages.iter().position(|page| page.contains("\netcd_server_is_leader 1"));
-        let follow = pages.map(|page| page.contains("\netcd_server_has_leader 1"));
-        if leader.is_some() && follow == [true; 3] {
-            Ok(())
-        } else {
-            Err(format!("with a leader: {follow:?}"))
-        }
-    });
-    leader.unwrap()
-}
-
-fn metrics(port: u16) -> std::io::Result<String> {
-    let mut connection = TcpStream::connect(("127.0.0.1", port))?;
-    connection.set_read_timeout(Some(Duration::from_secs(5)))?;
-    connection.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-    let mut page = String::new();
-    connection.read_to_string(&mut page)?;
-    Ok(page)
+        let leader = pages.iter().position(|page| page.contains("\netcd_server_is_leader 1"));
+        leader.filter(|_| pages.iter().all(|page| page.contains("\netcd_server_has_leader 1")))
+    })
 }

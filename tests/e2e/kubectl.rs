@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use kube::config::Kubeconfig;
 use serde_json::Value;
+use synod_harness::eventually_blocking_within;
 use synod_tests::running::protocol;
 
 use crate::datastore::{Kills, is_interruption};
@@ -229,13 +230,9 @@ impl Drop for Namespace {
 
 /// Reads an object, and again if a killed replica of the datastore has interrupted that.
 pub(crate) fn get(namespace: &str, what: &str) -> Value {
-    let mut object = Value::Null;
-    wait_until(what, || {
-        object =
-            OBJECTS.get(namespace, what).inspect_err(|error| assert!(is_interruption(error), "{error}"))?;
-        Ok(())
-    });
-    object
+    eventually_blocking_within(TIMEOUT, what, || {
+        OBJECTS.get(namespace, what).inspect_err(|error| assert!(is_interruption(error), "{error}"))
+    })
 }
 
 /// As [`Namespace::wait`], in any namespace.
@@ -264,12 +261,9 @@ fn run(arguments: &[&str], input: Option<&str>) -> String {
 }
 
 /// Waits until a check succeeds, and returns how long that took. After the timeout, this panics with its last error.
-pub(crate) fn wait_until(what: &str, mut check: impl FnMut() -> Result<(), String>) -> Duration {
+pub(crate) fn wait_until(what: &str, check: impl Fn() -> Result<(), String>) -> Duration {
     let started = Instant::now();
-    while let Err(found) = check() {
-        assert!(started.elapsed() < TIMEOUT, "timeout after {TIMEOUT:?} for {what}: {found}");
-        sleep(Duration::from_millis(200));
-    }
+    eventually_blocking_within(TIMEOUT, what, check);
     started.elapsed()
 }
 

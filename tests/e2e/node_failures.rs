@@ -158,7 +158,10 @@ fn replica_stays_available_when_its_kubelet_crashes() {
         drop(crashed);
         namespace.wait(&node, |node| has_ready_status(node, "True"));
         kubectl(&["uncordon", &node]);
-        let replaced = namespace.wait("partitiongroup/small", |group| is_ready(group) && uid() != old);
+        let replaced = namespace.wait(&format!("pod/{pod}"), |pod| {
+            pod["metadata"]["uid"] != old && condition(pod, "Ready").0 == "True"
+        });
+        namespace.wait_ready("small");
         println!("the pod was replaced {:.1} s after the restart of the kubelet", replaced.as_secs_f64());
     });
     kubectl(&["uncordon", &node]);

@@ -28,7 +28,7 @@ fn scaling_loses_no_writes() {
     let namespace = Namespace::new("scale");
     namespace.apply(ONE);
     namespace.wait_ready("one");
-    under_load(&namespace, "scaling 1, 5, 3", 90, || {
+    under_load(&namespace, "scaling 1, 3, 5, 3", || {
         for replicas in [3, 5, 3] {
             let started = Instant::now();
             let count = format!("--replicas={replicas}");

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use rcgen::{
-    CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, SanType, date_time_ymd,
-};
+use rcgen::{ExtendedKeyUsagePurpose, date_time_ymd};
 use serde_json::{Value, json};
+use synod_harness::Certificates;
 
 use crate::SMALL;
 use crate::kubectl::{Namespace, condition, wait_until};
@@ -51,29 +50,25 @@ fn certificates_are_renewed_under_load_without_restarts() {
 }
 
 /// A Secret like those of cert-manager, with a certificate that is valid until the end of `year`.
-fn secret(namespace: &str, issuer: &CertifiedIssuer<'_, KeyPair>, year: i32) -> Value {
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec![format!("*.small-p0-peers.{namespace}.svc")]).unwrap();
-    params.subject_alt_names.push(SanType::URI(format!("synod://{namespace}/small").try_into().unwrap()));
-    params.extended_key_usages =
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    params.not_after = date_time_ymd(year, 12, 31);
-    let certificate = params.signed_by(&key, issuer).unwrap();
+fn secret(namespace: &str, issuer: &Certificates, year: i32) -> Value {
+    let pair = issuer.issue_with(&[&format!("synod://{namespace}/small")], |params| {
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.not_after = date_time_ymd(year, 12, 31);
+    });
     json!({
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": "mine"},
         "type": "kubernetes.io/tls",
-        "stringData": {"tls.crt": certificate.pem(), "tls.key": key.serialize_pem(), "ca.crt": issuer.pem()},
+        "stringData": {"tls.crt": pair.certificate, "tls.key": pair.key, "ca.crt": issuer.pem()},
     })
 }
 
 #[test]
 fn certificate_of_the_user_is_used_only_if_it_is_valid() {
     let namespace = Namespace::new("secret");
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let issuer = Certificates::for_host(format!("*.small-p0-peers.{}.svc", namespace.name));
     let wait_for_rejection = |text: &str| {
         namespace.wait("partitiongroup/small", |group| {
             let (status, reason, message) = condition(group, "CertificatesReady");
