@@ -1,14 +1,14 @@
 //! Kills replicas of the API server's datastore during every test, if the local cluster runs on Synod.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use synod_harness::{eventually_blocking, http};
 
 /// The ports of the replicas, as in `cluster/up`.
 const PORTS: [u16; 3] = [2379, 2389, 2399];
@@ -16,9 +16,6 @@ const PORTS: [u16; 3] = [2379, 2389, 2399];
 /// Time from the start of a test to its first kill, and between kills.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(15);
-
-/// Maximum time until a killed replica is ready again.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of kills in all tests so far.
 static KILLS: AtomicUsize = AtomicUsize::new(0);
@@ -55,8 +52,16 @@ pub(crate) struct Kills {
 }
 
 impl Kills {
-    /// Does nothing on other datastores.
-    pub(crate) fn start() -> Self {
+    /// Does nothing on other datastores. Concurrent tests share the kills, so that only one replica is down at a time.
+    pub(crate) fn start() -> Arc<Self> {
+        static CURRENT: Mutex<Weak<Kills>> = Mutex::new(Weak::new());
+        let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let kills = current.upgrade().unwrap_or_else(|| Arc::new(Self::spawn()));
+        *current = Arc::downgrade(&kills);
+        kills
+    }
+
+    fn spawn() -> Self {
         let (stop, stopped) = channel();
         let thread = directory().map(|directory| std::thread::spawn(move || run(&directory, &stopped)));
         let is_requested = std::env::var("DATASTORE").is_ok_and(|datastore| datastore == "synod");
@@ -90,24 +95,10 @@ fn run(directory: &Path, stopped: &Receiver<()>) {
 
 /// Waits until all replicas have a leader, so that a kill leaves a majority. Returns the leader.
 fn wait_until_ready() -> usize {
-    let started = Instant::now();
-    loop {
+    let metrics = |port| http::get_blocking(format!("127.0.0.1:{port}"), "/metrics").map(|page| page.body);
+    eventually_blocking("all replicas of the datastore have a leader", || {
         let pages = PORTS.map(|port| metrics(port).unwrap_or_default());
-        if pages.iter().all(|page| page.contains("\netcd_server_has_leader 1"))
-            && let Some(leader) = pages.iter().position(|page| page.contains("\netcd_server_is_leader 1"))
-        {
-            return leader;
-        }
-        assert!(started.elapsed() < RECOVERY_TIMEOUT, "a replica of the datastore does not recover");
-        std::thread::sleep(Duration::from_millis(250));
-    }
-}
-
-fn metrics(port: u16) -> std::io::Result<String> {
-    let mut connection = TcpStream::connect(("127.0.0.1", port))?;
-    connection.set_read_timeout(Some(Duration::from_secs(5)))?;
-    connection.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-    let mut page = String::new();
-    connection.read_to_string(&mut page)?;
-    Ok(page)
+        let leader = pages.iter().position(|page| page.contains("\netcd_server_is_leader 1"));
+        leader.filter(|_| pages.iter().all(|page| page.contains("\netcd_server_has_leader 1")))
+    })
 }
