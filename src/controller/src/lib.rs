@@ -13,6 +13,8 @@
 
 pub mod backup;
 pub mod channel;
+#[doc(hidden)]
+pub mod decide;
 pub mod membership;
 pub mod message;
 pub mod service;

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use synod_api::{ProtocolType, VolumePolicy};
-use synod_controller::backup::{Restore, Restores};
+use synod_controller::backup::Restores;
+use synod_controller::decide::bootstrap;
 use synod_controller::membership::{
-    AdminChannel, BootstrapConfiguration, NewMember, Node as SeenNode, Nodes, Observation, Replica, Step,
-    can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
+    AdminChannel, Node as SeenNode, Nodes, Observation, Replica, Step, can_decommission, carry_out,
+    is_rejection, plan_up_to, register, with_limits,
 };
 use synod_controller::service::{Catalog, GroupView, PartitionView};
 use synod_node::SystemClock;
@@ -140,10 +141,10 @@ impl Group {
     async fn reconcile(&mut self, mut order: watch::Receiver<Order>) -> anyhow::Result<()> {
         let fresh = self.observe();
         self.serve_register()?;
-        self.plan(&fresh)?;
+        self.plan(&fresh);
         if !self.state.manifest.spec.paused {
             tokio::select! {
-                restored = self.restore(&fresh) => restored?,
+                stored = self.bootstrap(&fresh) => stored?,
                 _ = order.changed() => return Ok(()),
             }
             self.act(&fresh);
@@ -206,59 +207,50 @@ impl Group {
         fresh
     }
 
-    /// Plans the next steps. Bootstrap configurations are written to `state.yaml` before they are used.
-    fn plan(&mut self, fresh: &[PartitionId]) -> anyhow::Result<()> {
-        let limits = self.state.manifest.spec.limits();
-        let level_max = self.state.manifest.spec.feature_level_max();
-        let restore = self.state.restore();
-        let is_decided = restore.is_some() || self.state.manifest.spec.bootstrap.is_none();
-        let mut bootstrapped = Vec::new();
+    /// Plans the next steps.
+    fn plan(&mut self, fresh: &[PartitionId]) {
+        let spec = &self.state.manifest.spec;
         for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
             let configuration = self.state.bootstrapped.get(&partition.id.get());
-            let step = plan_up_to(&partition.observation, configuration, level_max);
+            let step = plan_up_to(&partition.observation, configuration, spec.feature_level_max());
+            let limits = spec.limits();
             partition.step = with_limits(step, &partition.observation, &limits);
-            if is_decided && let Step::Bootstrap { initial_members } = &partition.step {
-                let configuration = bootstrap_configuration(&self.state, initial_members, restore.cloned())?;
-                bootstrapped.push((partition.id, configuration));
-            }
         }
-        if bootstrapped.is_empty() || self.state.manifest.spec.paused {
-            return Ok(());
-        }
-        let ids: Vec<_> = bootstrapped.iter().map(|(id, _)| *id).collect();
-        self.update(|state| {
-            state
-                .bootstrapped
-                .extend(bootstrapped.into_iter().map(|(id, configuration)| (id.get(), configuration)))
-        })?;
-        self.plan(&ids)
     }
 
-    /// Continues a restore, and replaces the steps of its partitions by their progress. The decision what to restore is
-    /// written to `state.yaml` with the first partition.
-    async fn restore(&mut self, fresh: &[PartitionId]) -> anyhow::Result<()> {
-        let mut decided = None;
+    /// Writes the configurations of new partitions to `state.yaml` before they are used. Then continues a restore, and
+    /// replaces the steps of its partitions by their progress.
+    async fn bootstrap(&mut self, fresh: &[PartitionId]) -> anyhow::Result<()> {
+        let (spec, mut restore) = (&self.state.manifest.spec, self.state.restore().cloned());
+        let mut configurations = Vec::new();
         for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
-            let spec = &self.state.manifest.spec;
+            let Step::Bootstrap { initial_members: members } = &partition.step else { continue };
+            if let Some(from) = bootstrap::undecided(spec, restore.as_ref()) {
+                let restoring = self.restores.of(&self.label, "", partition.id, &self.admin);
+                restore = restoring.decide(from, spec.partitions, members).await;
+                let Some(restore) = &restore else {
+                    partition.step = restoring.undecided();
+                    continue;
+                };
+                let (group, id, time) = (&self.label, &restore.id, restore.time());
+                console::info(format_args!("restoring {group} from the backup {id} as of {time}"));
+            }
+            let limits = spec.limits();
+            let new =
+                bootstrap::configuration(spec, members, &limits, restore.as_ref(), SystemClock.wall_ms())?;
+            configurations.push((partition.id.get(), new));
+        }
+        if !configurations.is_empty() {
+            self.update(|state| state.bootstrapped.extend(configurations))?;
+            self.plan(fresh);
+        }
+        for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
             let restoring = self.restores.of(&self.label, "", partition.id, &self.admin);
-            if let (Step::Bootstrap { initial_members }, Some(from)) =
-                (&partition.step, spec.backup_to_restore())
-            {
-                if let Some(restore) = restoring.decide(from, spec.partitions, initial_members).await {
-                    let (group, id, time) = (&self.label, &restore.id, restore.time());
-                    console::info(format_args!("restoring {group} from the backup {id} as of {time}"));
-                    decided = Some((
-                        partition.id,
-                        bootstrap_configuration(&self.state, initial_members, Some(restore))?,
-                    ));
-                }
-                partition.step = restoring.undecided();
-            } else if let Some(step) = restoring.advance(&partition.step).await {
+            if let Some(step) = restoring.advance(&partition.step).await {
                 (partition.step, partition.observe_after) = (step, Instant::now());
             }
         }
-        let Some((id, configuration)) = decided else { return Ok(()) };
-        self.update(|state| state.bootstrapped.extend([(id.get(), configuration)]))
+        Ok(())
     }
 
     /// Starts the planned steps.
@@ -367,19 +359,4 @@ impl Group {
         self.shared.catalog.publish(group.clone());
         Ok(group)
     }
-}
-
-fn bootstrap_configuration(
-    state: &GroupState,
-    initial_members: &[NewMember],
-    restore: Option<Restore>,
-) -> anyhow::Result<BootstrapConfiguration> {
-    let spec = &state.manifest.spec;
-    let configuration = BootstrapConfiguration::new(
-        initial_members.to_vec(),
-        spec.partitions,
-        &spec.limits(),
-        SystemClock.wall_ms(),
-    )?;
-    Ok(BootstrapConfiguration { accept_quorum: spec.protocol.accept_quorum, restore, ..configuration })
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use synod_api::{Location, PartitionGroup, Problem};
+use synod_controller::decide::bootstrap;
 use synod_controller::service::GroupKey;
 use synod_node::SystemClock;
 use synod_types::Clock as _;
@@ -129,15 +130,8 @@ impl Merged {
         let key = key_of(group);
         if let Some(known) = self.state.group(&key) {
             let mut problems = group.validate_update(&known.manifest);
-            let conflict =
-                known.restore().zip(group.spec.backup_to_restore()).and_then(|(it, from)| it.conflict(from));
-            problems.extend(conflict.map(|conflict| Problem::new("spec.bootstrap.fromBackup", conflict)));
-            if known.manifest.spec.bootstrap.is_some()
-                && group.spec.bootstrap.is_none()
-                && known.restore().is_none()
-            {
-                problems.push(Problem::new("spec.bootstrap", synod_controller::backup::ABANDONED));
-            }
+            let was_requested = known.manifest.spec.bootstrap.is_some();
+            problems.extend(bootstrap::problem(&group.spec, known.restore(), was_requested));
             if !problems.is_empty() {
                 let name = format!("group {}/{} already exists", key.0, key.1);
                 let problems = problems.into_iter().map(|problem| {

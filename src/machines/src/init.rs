@@ -6,10 +6,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use synod_controller::membership::{
-    Action, BootstrapConfiguration, NewMember, Node, Observation, Replica, Running, Step, plan,
-};
-use synod_types::{Error, ErrorCode, Limits, LogIndex};
+use synod_controller::decide::bootstrap;
+use synod_controller::membership::{Action, NewMember, Node, Observation, Replica, Running, Step, plan};
+use synod_types::{Error, ErrorCode, LogIndex};
 
 use crate::file::GroupFile;
 use crate::restore::Decision;
@@ -36,7 +35,7 @@ impl Machines {
             return self.restore(file, &decision, pace).await;
         }
         check_new(&survey, file)?;
-        if let Some(from) = file.spec.backup_to_restore() {
+        if let Some(from) = bootstrap::undecided(&file.spec, None) {
             let decision = self.decide(file, from, pace).await?;
             return self.restore(file, &decision, pace).await;
         }
@@ -98,15 +97,12 @@ fn begun<'a>(survey: &Survey, observation: &'a Observation) -> Option<(&'a Runni
 }
 
 fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<Step, Error> {
-    let configuration = |members, limits: &Limits, time_ms, accept_quorum| {
-        let configuration = BootstrapConfiguration::new(members, file.spec.partitions, limits, time_ms)?;
-        Ok::<_, Error>(BootstrapConfiguration { accept_quorum, ..configuration })
-    };
     if let Some((first, members)) = begun(survey, observation) {
         let index = survey.indexes.get(&first.member).copied().unwrap_or_default();
         let limits = first.limits.clone().unwrap_or_default();
-        let accept_quorum = Some(first.accept_quorum).filter(|quorum| *quorum != 0);
-        let stored = configuration(members, &limits, index / INDEXES_PER_MS, accept_quorum)?;
+        let mut stored =
+            bootstrap::configuration(&file.spec, &members, &limits, None, index / INDEXES_PER_MS)?;
+        stored.accept_quorum = Some(first.accept_quorum).filter(|quorum| *quorum != 0);
         if observation.leader().is_none() {
             return Ok(plan(observation, Some(&stored)));
         }
@@ -120,8 +116,8 @@ fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<
         step => return Ok(step),
     };
     let nodes = initial_members.iter().take(1).map(|member| member.node.clone()).collect();
-    let new =
-        configuration(initial_members, &file.spec.limits(), now_ms(), file.spec.protocol.accept_quorum)?;
+    let limits = file.spec.limits();
+    let new = bootstrap::configuration(&file.spec, &initial_members, &limits, None, now_ms())?;
     let action = Action::Bootstrap { nodes, bootstrap_configuration: Box::new(new) };
     Ok(Step::Act { action, reason: "bootstrapping the partition".to_owned() })
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use synod_api::FromBackupSpec;
 use synod_controller::backup::{Restore, Restores, is_failure};
+use synod_controller::decide::bootstrap;
 use synod_controller::membership::{BootstrapConfiguration, Node, Observation, Replica, Step, plan};
 use synod_types::{Error, ErrorCode, PartitionId};
 use tokio::time::{Instant, sleep};
@@ -113,10 +114,14 @@ impl Machines {
             let Step::Bootstrap { initial_members } = plan(observation, None) else {
                 return Err(conflict(format!("the nodes have changed: {START_OVER}")));
             };
-            let empty =
-                BootstrapConfiguration::new(initial_members, spec.partitions, &spec.limits(), now_ms())?;
-            let restore = Some(Restore::new(from, &planned));
-            Ok(BootstrapConfiguration { accept_quorum: spec.protocol.accept_quorum, restore, ..empty })
+            let limits = spec.limits();
+            bootstrap::configuration(
+                spec,
+                &initial_members,
+                &limits,
+                Some(&Restore::new(from, &planned)),
+                now_ms(),
+            )
         };
         let decision = Decision(survey.partitions.iter().map(configuration).collect::<Result<_, _>>()?);
         let text =

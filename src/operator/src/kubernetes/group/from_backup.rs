@@ -1,14 +1,11 @@
 //! `spec.bootstrap.fromBackup`: a new group that starts with the data of a backup.
-//!
-//! The decision what to restore is part of each bootstrap configuration. Once it is stored, the restore continues whatever
-//! the spec says. Before that, a spec without the field is invalid. So no partition starts empty.
 
 use futures::future::join_all;
 use synod_api::conditions::reasons;
 use synod_api::{PartitionGroup, PartitionGroupSpec};
 use synod_controller::backup::variables::RESTORE;
-use synod_controller::backup::{ABANDONED, Restore, Restoring, is_failure};
-use synod_controller::membership::{NewMember, Step};
+use synod_controller::backup::{Restore, Restoring, is_failure};
+use synod_controller::membership::Step;
 use synod_types::PartitionId;
 
 use super::lookup::PartitionObjects;
@@ -21,18 +18,9 @@ pub(super) fn decided(objects: &[PartitionObjects]) -> Option<&Restore> {
     objects.iter().find_map(|it| it.bootstrap_configuration.as_ref().ok()?.as_ref()?.restore.as_ref())
 }
 
-/// Why the spec is invalid.
-pub(super) fn problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
-    let Some(from) = group.spec.backup_to_restore() else {
-        return is_abandoned(group, objects).then(|| format!("spec.bootstrap: {ABANDONED}"));
-    };
-    let conflict = decided(objects)?.conflict(from)?;
-    Some(format!("spec.bootstrap.fromBackup: {conflict}"))
-}
-
 /// Whether the pods were created for a restore, and no partition has started. An invalid spec does not change the
 /// StatefulSets, so this stays true.
-fn is_abandoned(group: &PartitionGroup, objects: &[PartitionObjects]) -> bool {
+pub(super) fn was_requested(group: &PartitionGroup, objects: &[PartitionObjects]) -> bool {
     let mut known = group.status.iter().flat_map(|status| &status.partitions);
     let pods = objects.iter().filter_map(|it| it.set.as_ref()?.spec.template.spec.as_ref());
     let mut variables = pods.flat_map(|pod| &pod.containers).flat_map(|it| it.env.iter().flatten());
@@ -65,20 +53,9 @@ impl<'a> FromBackup<'a> {
         Self { context, scope, group, label: scope.label() }
     }
 
-    fn of<'b>(&'b self, partition: PartitionId, observed: &'b ObservedPartition) -> Restoring<'b> {
+    pub(super) fn of<'b>(&'b self, partition: PartitionId, observed: &'b ObservedPartition) -> Restoring<'b> {
         let revision = format!("{} {}", self.scope.uid, self.group.metadata.generation.unwrap_or(0));
         self.context.restores.of(&self.label, &revision, partition, &observed.nodes)
-    }
-
-    /// Decides what to restore, if this partition can.
-    pub(super) async fn decide(
-        &self,
-        partition: PartitionId,
-        observed: &ObservedPartition,
-        members: &[NewMember],
-    ) -> Option<Restore> {
-        let spec = &self.group.spec;
-        self.of(partition, observed).decide(spec.backup_to_restore()?, spec.partitions, members).await
     }
 
     /// Continues the restore, and replaces the plans of its partitions by their progress.

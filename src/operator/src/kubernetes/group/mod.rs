@@ -72,7 +72,8 @@ use super::apply::ApplyError;
 use super::backoff::jittered;
 use super::cache::Cache;
 use synod_controller::backup::Restores;
-use synod_controller::membership::{BootstrapConfiguration, Step, register, with_limits};
+use synod_controller::decide;
+use synod_controller::membership::{Step, register, with_limits};
 
 /// Name of the container that runs Synod. Admission can add others.
 const CONTAINER: &str = "synod";
@@ -250,10 +251,12 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
 fn spec_problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
     let problems: Vec<_> = group.validate().iter().map(ToString::to_string).collect();
     let invalid = Some(problems.join("; ")).filter(|problems| !problems.is_empty());
+    let (decided, was_requested) =
+        (from_backup::decided(objects), from_backup::was_requested(group, objects));
     invalid
         .or_else(|| synod_controller::backup::check(&group.spec).map(|problem| problem.to_string()))
         .or_else(|| backup::missing_claim(&group.spec))
-        .or_else(|| from_backup::problem(group, objects))
+        .or_else(|| Some(decide::bootstrap::problem(&group.spec, decided, was_requested)?.to_string()))
 }
 
 /// Certificates also expire while a group is paused or invalid. Such a group only gets no first ones.
@@ -390,30 +393,25 @@ async fn bootstrap(
         group: &scope.name,
         owner: &owner,
     };
+    let (spec, restores) = (&group.spec, FromBackup::new(context, scope, group));
     let mut restore = from_backup::decided(objects).cloned();
     for ((partition, plan), observed) in objects.iter_mut().zip(plans).zip(observed) {
-        let initial_members = match &plan.step {
-            Step::Bootstrap { initial_members } => initial_members.clone(),
-            _ if partition.bootstrap_configuration == Ok(None) && observed.observation.leader().is_some() => {
-                Vec::new()
-            }
+        let has_leader = observed.observation.leader().is_some();
+        let members = match plan.step {
+            Step::Bootstrap { initial_members } => initial_members,
+            _ if partition.bootstrap_configuration == Ok(None) && has_leader => Vec::new(),
             _ => continue,
         };
-        if restore.is_none() && !initial_members.is_empty() && group.spec.bootstrap.is_some() {
-            restore =
-                FromBackup::new(context, scope, group).decide(partition.id, observed, &initial_members).await;
+        if !has_leader && let Some(from) = decide::bootstrap::undecided(spec, restore.as_ref()) {
+            restore = restores.of(partition.id, observed).decide(from, spec.partitions, &members).await;
             if restore.is_none() {
                 continue;
             }
         }
-        let bootstrapped_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        let limits = limits::limits(&group.spec, partition, &observed.observation);
-        let bootstrap_configuration = BootstrapConfiguration {
-            accept_quorum: group.spec.protocol.accept_quorum,
-            restore: restore.clone(),
-            ..BootstrapConfiguration::new(initial_members, group.spec.partitions, &limits, bootstrapped_ms)?
-        };
-        let stored = store.create_or_read(partition.id, &bootstrap_configuration).await?;
+        let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
+        let limits = limits::limits(spec, partition, &observed.observation);
+        let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
+        let stored = store.create_or_read(partition.id, &new).await?;
         // Another operator might have decided first.
         restore = stored.restore.clone().or(restore);
         partition.bootstrap_configuration = Ok(Some(stored));
