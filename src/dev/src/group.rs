@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use synod_api::{ProtocolType, VolumePolicy};
 use synod_controller::backup::Restores;
-use synod_controller::decide::bootstrap;
+use synod_controller::decide::{bootstrap, limits};
 use synod_controller::membership::{
     AdminChannel, Node as SeenNode, Nodes, Observation, Replica, Step, can_decommission, carry_out,
     is_rejection, plan_up_to, register, with_limits,
@@ -213,7 +213,7 @@ impl Group {
         for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
             let configuration = self.state.bootstrapped.get(&partition.id.get());
             let step = plan_up_to(&partition.observation, configuration, spec.feature_level_max());
-            let limits = spec.limits();
+            let limits = limits::of(spec, &partition.observation, &[]);
             partition.step = with_limits(step, &partition.observation, &limits);
         }
     }
@@ -235,7 +235,7 @@ impl Group {
                 let (group, id, time) = (&self.label, &restore.id, restore.time());
                 console::info(format_args!("restoring {group} from the backup {id} as of {time}"));
             }
-            let limits = spec.limits();
+            let limits = limits::of(spec, &partition.observation, &[]);
             let new =
                 bootstrap::configuration(spec, members, &limits, restore.as_ref(), SystemClock.wall_ms())?;
             configurations.push((partition.id.get(), new));

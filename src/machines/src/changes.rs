@@ -1,5 +1,6 @@
 //! Changes of an existing group: its nodes, limits and feature level.
 
+use synod_controller::decide::limits;
 use synod_controller::membership::{Node, Observation, Replica, Step, with_limits};
 use synod_types::{Error, ErrorCode, FeatureLevel, shortened};
 
@@ -44,9 +45,9 @@ impl Machines {
             let next = if stored == 0 { "remove it".to_owned() } else { format!("leave it at {stored}") };
             return Err(invalid(format!("protocol.acceptQuorum: the number cannot be changed: {next}")));
         }
-        let (limits, level_max) = (file.spec.limits(), file.spec.feature_level_max());
         let plan = |_: &Survey, observation: &Observation| {
-            Ok(with_limits(step(observation, removed, level_max)?, observation, &limits))
+            let step = step(observation, removed, file.spec.feature_level_max())?;
+            Ok(with_limits(step, observation, &limits::of(&file.spec, observation, &[])))
         };
         self.converge(pace, plan).await
     }

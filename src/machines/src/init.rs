@@ -6,7 +6,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use synod_controller::decide::bootstrap;
+use synod_controller::decide::{bootstrap, limits};
 use synod_controller::membership::{Action, NewMember, Node, Observation, Replica, Running, Step, plan};
 use synod_types::{Error, ErrorCode, LogIndex};
 
@@ -116,7 +116,7 @@ fn step(survey: &Survey, observation: &Observation, file: &GroupFile) -> Result<
         step => return Ok(step),
     };
     let nodes = initial_members.iter().take(1).map(|member| member.node.clone()).collect();
-    let limits = file.spec.limits();
+    let limits = limits::of(&file.spec, observation, &[]);
     let new = bootstrap::configuration(&file.spec, &initial_members, &limits, None, now_ms())?;
     let action = Action::Bootstrap { nodes, bootstrap_configuration: Box::new(new) };
     Ok(Step::Act { action, reason: "bootstrapping the partition".to_owned() })

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use synod_api::FromBackupSpec;
 use synod_controller::backup::{Restore, Restores, is_failure};
-use synod_controller::decide::bootstrap;
+use synod_controller::decide::{bootstrap, limits};
 use synod_controller::membership::{BootstrapConfiguration, Node, Observation, Replica, Step, plan};
 use synod_types::{Error, ErrorCode, PartitionId};
 use tokio::time::{Instant, sleep};
@@ -60,7 +60,7 @@ impl Decision {
         let fits = |it: &BootstrapConfiguration| {
             let requested = it.restore.as_ref().zip(file.spec.backup_to_restore());
             requested.is_some_and(|(restore, from)| restore.conflict(from).is_none())
-                && it.limits.clone().resolve() == file.spec.limits()
+                && it.limits.clone().resolve() == limits::of(&file.spec, &Observation::default(), &[])
         };
         self.0.iter().all(fits)
     }
@@ -114,7 +114,7 @@ impl Machines {
             let Step::Bootstrap { initial_members } = plan(observation, None) else {
                 return Err(conflict(format!("the nodes have changed: {START_OVER}")));
             };
-            let limits = spec.limits();
+            let limits = limits::of(spec, observation, &[]);
             bootstrap::configuration(
                 spec,
                 &initial_members,

@@ -82,8 +82,7 @@ impl Survey {
 
 /// The members of a partition, as its leader knows them, or else the replica that has applied most.
 pub(crate) fn members(observation: &Observation) -> &[Member] {
-    let newest = || observation.running().max_by_key(|(_, running)| running.applied);
-    observation.leader().or_else(newest).map_or(&[], |(_, running)| running.members.as_slice())
+    observation.leader_or_newest().map_or(&[], |running| running.members.as_slice())
 }
 
 impl Machines {

@@ -2,3 +2,4 @@
 //! These hosts observe, store and execute.
 
 pub mod bootstrap;
+pub mod limits;

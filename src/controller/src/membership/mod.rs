@@ -34,7 +34,7 @@ pub mod register;
 #[cfg(test)]
 mod model;
 #[cfg(test)]
-mod scenario;
+pub(crate) mod scenario;
 #[cfg(test)]
 mod tests;
 

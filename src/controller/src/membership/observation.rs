@@ -192,6 +192,13 @@ impl Observation {
         self.running().map(|(_, running)| running).max_by_key(|running| (running.applied, running.term))
     }
 
+    /// Internal: the leader, or else the replica that has applied most.
+    #[doc(hidden)]
+    pub fn leader_or_newest(&self) -> Option<&Running> {
+        let newest = || self.running().max_by_key(|(_, running)| running.applied);
+        Some(self.leader().or_else(newest)?.1)
+    }
+
     /// With protocol `Log`: the latest configuration that a replica knows.
     pub(super) fn configuration(&self) -> Option<&Configuration> {
         let known = self.running().filter_map(|(_, running)| running.configuration.as_deref());

@@ -91,7 +91,7 @@ fn replica(text: &str, members: &[Member]) -> Replica {
     })
 }
 
-pub(super) fn observation(nodes: &str, members: &str) -> Observation {
+pub(crate) fn observation(nodes: &str, members: &str) -> Observation {
     let members: Vec<_> = members.split_whitespace().map(member).collect();
     let nodes = nodes.split_whitespace().map(|text| {
         let (name, state) = text.split_once('=').unwrap();

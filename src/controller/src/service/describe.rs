@@ -66,8 +66,7 @@ impl PartitionView<'_> {
     fn describe(&self, id: u32) -> wire::Partition {
         let nodes = &self.observation.nodes;
         let leader = self.observation.leader().map(|(_, leader)| leader);
-        let newest = || self.observation.running().map(|(_, running)| running).max_by_key(|it| it.applied);
-        let members = match leader.or_else(newest) {
+        let members = match self.observation.leader_or_newest() {
             Some(replica) => replica.members.iter().map(|member| self.member(leader, member)).collect(),
             None => nodes.iter().filter(|node| node.desired).map(without_data).collect(),
         };
