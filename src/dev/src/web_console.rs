@@ -8,17 +8,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::{self, reasons};
 use synod_api::{
-    BackupStatus, MemberRole, MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase,
-    PartitionStatus, RestoredFrom,
+    BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoredFrom,
 };
 use synod_console::{Console, Source};
-use synod_controller::backup;
 use synod_controller::membership::{Observation, Replica, Step, has_quorum};
-use synod_controller::message::{Problem, summarize};
 use synod_controller::service::{Access, GroupKey, PartitionView};
+use synod_controller::{backup, decide};
 use synod_proto::admin::v1::StatusResponse;
 use synod_proto::controller::v1 as wire;
-use synod_types::{REDUCE_STATE, StatePressure};
 use tokio::net::TcpListener;
 
 use super::console;
@@ -141,28 +138,12 @@ fn partition_status(
         0 if has_quorum(observation) => PartitionPhase::Electing,
         0 => PartitionPhase::QuorumLost,
     };
-    let member = |member: &wire::Member| MemberStatus {
-        id: member.id.to_string(),
-        node: member.node.clone(),
-        role: match member.role() {
-            wire::Role::Unspecified => MemberRole::Unknown,
-            wire::Role::Leader => MemberRole::Leader,
-            wire::Role::Follower => MemberRole::Follower,
-            wire::Role::Candidate => MemberRole::Candidate,
-            wire::Role::Learner => MemberRole::Learner,
-        },
-        ready: member.ready,
-        lag: member.lag,
-        version: None,
-        endpoint: Some(member.endpoint.clone()),
-        message: Some(member.message.clone()).filter(|message| !message.is_empty()),
-    };
     PartitionStatus {
         id: partition.id,
         phase,
         leader: (partition.leader != 0).then(|| partition.leader.to_string()),
         term: partition.term,
-        members: partition.members.iter().map(member).collect(),
+        members: partition.members.iter().map(decide::status::member).collect(),
         bootstrapped_at: None,
         recovered_from: None,
     }
@@ -230,19 +211,7 @@ fn group_conditions(
 }
 
 fn state_pressure(observed: &Partitions) -> Condition {
-    let leaders = || (0..).zip(observed.iter()).filter_map(|(id, (it, _))| Some((id, it.leader()?.1)));
-    let problems = leaders().filter_map(|(partition, leader)| {
-        let problem = leader.state_pressure.warning(leader.limits.as_ref()?)?;
-        Some(Problem { partition, problem, next: Some(REDUCE_STATE.to_owned()) })
-    });
-    let reason = match leaders().map(|(_, leader)| leader.state_pressure).max().unwrap_or(StatePressure::Low)
-    {
-        StatePressure::Low => reasons::RECONCILED,
-        StatePressure::Above70Percent => reasons::ABOVE_70_PERCENT,
-        StatePressure::Above85Percent => reasons::ABOVE_85_PERCENT,
-        StatePressure::Full => reasons::FULL,
-    };
-    let message = summarize("", &problems.collect::<Vec<_>>());
+    let (reason, message) = decide::status::state_pressure(observed.iter().map(|(it, _)| (it, None)));
     condition(conditions::STATE_PRESSURE, reason != reasons::RECONCILED, reason, &message)
 }
 

@@ -44,10 +44,13 @@ pub(super) fn memory_problem(
     ))
 }
 
-/// The memory limit of the pods, as a quantity, if it is what limits the state of a partition.
-pub(super) fn limiting_memory(spec: &PartitionGroupSpec, objects: &PartitionObjects) -> Option<String> {
+/// What to do about a full partition, if the memory of its pods limits its state.
+pub(super) fn advice(spec: &PartitionGroupSpec, objects: &PartitionObjects) -> Option<String> {
     let memory = objects.replicas.iter().filter_map(|replica| resources_of(replica)?.memory).min()?;
-    limits::for_memory(spec, memory).map(|_| mebibytes(memory))
+    let memory = limits::for_memory(spec, memory).map(|_| mebibytes(memory))?;
+    Some(format!(
+        "delete data, or raise spec.pod.resources.limits.memory: this limit follows the {memory} that the pods have"
+    ))
 }
 
 /// The resources of the Synod container. While it is resized in place, the smaller ones.

@@ -36,7 +36,6 @@ pub(super) mod registers;
 mod replacement;
 mod restore;
 mod retention;
-mod state_pressure;
 mod status;
 mod verification;
 mod volumes;

@@ -6,8 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::reasons;
 use synod_api::{
-    MemberRole, MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus,
-    RecoverySpec, labels,
+    MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RecoverySpec, labels,
 };
 use synod_proto::controller::v1 as wire;
 
@@ -18,6 +17,7 @@ use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::pod_problem;
 use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement};
+use synod_controller::decide;
 use synod_controller::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
@@ -216,24 +216,15 @@ impl Report<'_> {
                 .find(|replica| self.scope.node(objects.id, replica.ordinal) == member.node);
             self.problem_of_pod(position, replica?)
         });
-        let message = Some(member.message.clone()).filter(|message| !message.is_empty());
+        let status = decide::status::member(member);
         let versions = self.observed.get(position).map(|observed| &observed.versions);
         MemberStatus {
-            id: member.id.to_string(),
             node: name.to_owned(),
-            role: match member.role() {
-                wire::Role::Unspecified => MemberRole::Unknown,
-                wire::Role::Leader => MemberRole::Leader,
-                wire::Role::Follower => MemberRole::Follower,
-                wire::Role::Candidate => MemberRole::Candidate,
-                wire::Role::Learner => MemberRole::Learner,
-            },
-            ready: member.ready,
             // A small lag changes constantly under load. Reporting it would cause a write each time.
             lag: if member.lag > CAUGHT_UP_ENTRIES { member.lag } else { 0 },
             version: versions.and_then(|versions| versions.get(&member.node)).cloned(),
-            endpoint: Some(member.endpoint.clone()).filter(|endpoint| !endpoint.is_empty()),
-            message: message.map(|message| pod_problem.unwrap_or(message)),
+            message: status.message.map(|message| pod_problem.unwrap_or(message)),
+            ..status
         }
     }
 

@@ -8,8 +8,9 @@ use super::super::access::access_controlled;
 use super::super::certificates::Certificates;
 use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
-use super::super::{limits, placement, state_pressure};
+use super::super::{limits, placement};
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
+use synod_controller::decide::status::state_pressure;
 use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::message::{Problem, join_names, summarize};
 
@@ -56,16 +57,17 @@ impl Report<'_> {
         let certificates_ready = self.certificates_ready();
         let access = access_controlled(&self.group.spec.security, self.group.spec.atomix_2019.is_some());
         let partitions_observed = self.objects.iter().zip(self.observed);
-        let state_pressure = state_pressure::condition(partitions_observed.map(|(objects, observed)| {
-            (objects.id, &observed.observation, limits::limiting_memory(&self.group.spec, objects))
-        }));
+        let (pressure, advice) = state_pressure(
+            partitions_observed
+                .map(|(objects, it)| (&it.observation, limits::advice(&self.group.spec, objects))),
+        );
         let progressing = self.progressing(partitions);
         vec![
             ready,
             progressing,
             degraded,
             quorum_lost,
-            state_pressure,
+            NewCondition::new(conditions::STATE_PRESSURE, pressure != reasons::RECONCILED, pressure, advice),
             certificates_ready,
             access,
             rejected,

@@ -1,0 +1,51 @@
+//! The parts of the status of a group that are the same on all hosts.
+
+use synod_api::conditions::reasons;
+use synod_api::{MemberRole, MemberStatus};
+use synod_proto::controller::v1 as wire;
+use synod_types::{REDUCE_STATE, StatePressure};
+
+use crate::membership::Observation;
+use crate::message::{Problem, summarize};
+
+/// The status of a member, without its version.
+pub fn member(member: &wire::Member) -> MemberStatus {
+    MemberStatus {
+        id: member.id.to_string(),
+        node: member.node.clone(),
+        role: match member.role() {
+            wire::Role::Unspecified => MemberRole::Unknown,
+            wire::Role::Leader => MemberRole::Leader,
+            wire::Role::Follower => MemberRole::Follower,
+            wire::Role::Candidate => MemberRole::Candidate,
+            wire::Role::Learner => MemberRole::Learner,
+        },
+        ready: member.ready,
+        lag: member.lag,
+        version: None,
+        endpoint: Some(member.endpoint.clone()).filter(|endpoint| !endpoint.is_empty()),
+        message: Some(member.message.clone()).filter(|message| !message.is_empty()),
+    }
+}
+
+/// The reason and the message of the condition `StatePressure`. The reason is that of the fullest partition. Each partition
+/// can come with advice that replaces the usual one.
+pub fn state_pressure<'a>(
+    partitions: impl Iterator<Item = (&'a Observation, Option<String>)>,
+) -> (&'static str, String) {
+    let (mut highest, mut problems) = (StatePressure::Low, Vec::new());
+    for (partition, (observation, advice)) in (0..).zip(partitions) {
+        let Some((_, leader)) = observation.leader() else { continue };
+        let warning = leader.limits.as_ref().and_then(|limits| leader.state_pressure.warning(limits));
+        highest = highest.max(leader.state_pressure);
+        let next = advice.or_else(|| Some(REDUCE_STATE.to_owned()));
+        problems.extend(warning.map(|problem| Problem { partition, problem, next }));
+    }
+    let reason = match highest {
+        StatePressure::Low => reasons::RECONCILED,
+        StatePressure::Above70Percent => reasons::ABOVE_70_PERCENT,
+        StatePressure::Above85Percent => reasons::ABOVE_85_PERCENT,
+        StatePressure::Full => reasons::FULL,
+    };
+    (reason, summarize("", &problems))
+}
