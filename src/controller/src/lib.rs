@@ -12,6 +12,8 @@
 //! Out of scope: how nodes are started.
 
 pub mod backup;
+#[doc(hidden)]
+pub mod certificates;
 pub mod channel;
 #[doc(hidden)]
 pub mod decide;

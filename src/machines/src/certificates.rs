@@ -10,28 +10,25 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, SanType,
-};
+use rcgen::{CertificateParams, SanType};
+use synod_controller::certificates::{Issued, Signer, generate_ca, period};
 use synod_types::{Error, ErrorCode, check_label};
 use time::OffsetDateTime;
 
 use crate::address::Address;
 use crate::file::GroupFile;
 use crate::files::{cannot, read, write};
+use crate::init::now_ms;
 use crate::invalid;
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 /// Validity of a CA, and the maximum for other certificates.
 const CA_DAYS: u32 = 3_650;
-
-/// Certificates are valid from this much earlier, because clocks differ.
-const SKEW: Duration = Duration::from_secs(3_600);
 
 const CA: &str = "ca";
 const NEXT_CA: &str = "ca-next";
@@ -86,13 +83,15 @@ impl GroupFile {
         let Some(tls_dir) = self.tls_dir() else {
             return Err(invalid("tls: the group uses no certificates: remove this field to use them"));
         };
-        if !(SKEW..=DAY * CA_DAYS).contains(&issuing.validity) {
+        if !(DAY / 24..=DAY * CA_DAYS).contains(&issuing.validity) {
             return Err(invalid(format!("invalid --valid-for: use 1h to {CA_DAYS}d")));
         }
         let clients = self.clients(&issuing.new)?;
         let mut done = Vec::from_iter(self.prepare_ca(issuing.rotates, &tls_dir)?);
-        let key = KeyPair::from_pem(&read(&self.dir.join(CA).join("ca.key"))?).map_err(failed)?;
-        let issuer = Issuer::new(ca_params(&key), key);
+        let of_ca = |name| read(&self.dir.join(CA).join(name));
+        let ca = Signer::new(&of_ca("ca.crt")?, &of_ca("ca.key")?).map_err(failed)?;
+        let period = from_now(issuing.validity);
+        let until = (OffsetDateTime::UNIX_EPOCH + time::Duration::seconds(period.end)).date();
         let cas = [CA, NEXT_CA, PREVIOUS_CA].map(|name| self.dir.join(name).join("ca.crt"));
         let trusted = cas.iter().filter(|path| path.exists()).map(|path| read(path));
         let trusted: String = trusted.collect::<Result<_, _>>()?;
@@ -101,14 +100,9 @@ impl GroupFile {
         for (dir, holder, name) in
             [(tls_dir, Holder::Administrator, "admin".to_owned())].into_iter().chain(others)
         {
-            let key = KeyPair::generate().map_err(failed)?;
-            let params = self.params(holder, &name, issuing.validity).map_err(failed)?;
-            let certificate = params.signed_by(&key, &issuer).map_err(failed)?.pem();
-            write(
-                &dir,
-                &[("ca.crt", &trusted), ("tls.key", &key.serialize_pem()), ("tls.crt", &certificate)],
-            )?;
-            done.push(format!("{}: valid until {}", dir.display(), params.not_after.date()));
+            let (certificate, key) = self.issue(&ca, holder, &name, period.clone()).map_err(failed)?;
+            write(&dir, &[("ca.crt", &trusted), ("tls.key", &key), ("tls.crt", &certificate)])?;
+            done.push(format!("{}: valid until {until}", dir.display()));
         }
         Ok(done)
     }
@@ -159,47 +153,31 @@ impl GroupFile {
     }
 
     /// The certificate of a node is also valid for a server at its host.
-    fn params(
+    fn issue(
         &self,
+        ca: &Signer,
         holder: Holder,
         name: &str,
-        validity: Duration,
-    ) -> Result<CertificateParams, rcgen::Error> {
+        period: Range<i64>,
+    ) -> Result<Issued, rcgen::Error> {
         let host = self.nodes.get(name).filter(|_| holder == Holder::Node).map(Address::host);
         let scope = if holder == Holder::EtcdClient { "/etcd" } else { "" };
-        let mut params =
-            named(CertificateParams::new(Vec::from_iter(host.map(str::to_owned)))?, name, validity);
-        params.subject_alt_names.push(SanType::URI(format!("synod://{}{scope}", self.group()).try_into()?));
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        params.extended_key_usages.extend(host.map(|_| ExtendedKeyUsagePurpose::ServerAuth));
-        params.use_authority_key_identifier_extension = true;
-        Ok(params)
+        let mut names = CertificateParams::new(Vec::from_iter(host.map(str::to_owned)))?.subject_alt_names;
+        names.push(SanType::URI(format!("synod://{}{scope}", self.group()).try_into()?));
+        ca.issue(name, names, host.is_some(), period)
     }
 }
 
-fn named(mut params: CertificateParams, common_name: &str, validity: Duration) -> CertificateParams {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, common_name);
-    params.not_before = OffsetDateTime::UNIX_EPOCH + now - SKEW;
-    params.not_after = OffsetDateTime::UNIX_EPOCH + now + validity;
-    params
+fn from_now(validity: Duration) -> Range<i64> {
+    period((now_ms() / 1_000).cast_signed(), validity.as_secs().cast_signed())
 }
 
-/// The name of a CA follows from its key, so the key is enough to sign.
-fn ca_params(key: &KeyPair) -> CertificateParams {
-    let id = key.public_key_raw().last_chunk().copied().map_or(0, u64::from_be_bytes);
-    let mut params = named(CertificateParams::default(), &format!("synod CA {id:016x}"), DAY * CA_DAYS);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    params
-}
-
+/// PERSISTED: release `feb2c603` derives the name of a CA from its key when it signs.
 fn create_ca(dir: &Path) -> Result<(), Error> {
-    let key = KeyPair::generate().map_err(failed)?;
-    let certificate = ca_params(&key).self_signed(&key).map_err(failed)?.pem();
-    write(dir, &[("ca.key", &key.serialize_pem()), ("ca.crt", &certificate)])
+    let name =
+        |key: &[u8]| format!("synod CA {:016x}", key.last_chunk().copied().map_or(0, u64::from_be_bytes));
+    let (certificate, key) = generate_ca(name, from_now(DAY * CA_DAYS)).map_err(failed)?;
+    write(dir, &[("ca.key", &key), ("ca.crt", &certificate)])
 }
 
 fn failed(error: rcgen::Error) -> Error {

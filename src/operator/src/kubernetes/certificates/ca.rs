@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, SanType,
-};
-use time::OffsetDateTime;
+use rcgen::SanType;
+use synod_controller::certificates::{Signer, generate_ca, period};
 
 use super::Subject;
 use super::credentials::{CA, TlsCredentials, Validity};
@@ -25,13 +22,10 @@ const CA_SECONDS: i64 = 365 * DAY_SECONDS;
 /// Validity of a server certificate. It is renewed after two thirds of this time.
 const CERTIFICATE_SECONDS: i64 = 90 * DAY_SECONDS;
 
-/// Certificates are valid from this much earlier, because clocks differ.
-const SKEW_SECONDS: i64 = 3_600;
-
 /// Validity of a certificate for a caller of the controller. Not renewed.
 const CALLER_SECONDS: i64 = 3_600;
 
-/// Like [`SKEW_SECONDS`], for callers of the controller.
+/// The certificate of a caller is valid from this much earlier, because clocks differ.
 const CALLER_SKEW_SECONDS: i64 = 300;
 
 /// A CA certificate with its private key, in PEM format.
@@ -44,18 +38,15 @@ pub(in super::super) struct CertificateAuthority {
 impl CertificateAuthority {
     /// Generates a CA with the common name `synod {owner}`.
     pub(in super::super) fn generate(owner: &str, now: i64) -> Result<Self, rcgen::Error> {
-        let key = KeyPair::generate()?;
-        let mut params = params(&format!("synod {owner}"), now - SKEW_SECONDS, now + CA_SECONDS);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Ok(Self { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
+        let (certificate, key) = generate_ca(|_| format!("synod {owner}"), period(now, CA_SECONDS))?;
+        Ok(Self { certificate, key })
     }
 
     /// Reads a CA from a Secret. Returns `None` if the content is invalid.
     pub(in super::super) fn read(secret: &Secret) -> Option<Self> {
         let text = |key: &str| String::from_utf8(secret.data.as_ref()?.get(key)?.0.clone()).ok();
         let ca = Self { certificate: text(CA)?, key: text(CA_KEY)? };
-        ca.issuer().ok()?;
+        ca.signer().ok()?;
         Some(ca)
     }
 
@@ -76,16 +67,12 @@ impl CertificateAuthority {
         subject: &(impl Subject + ?Sized),
         now: i64,
     ) -> Result<TlsCredentials, rcgen::Error> {
-        let mut params = params("synod", now - SKEW_SECONDS, now + CERTIFICATE_SECONDS);
-        for name in subject.dns() {
-            params.subject_alt_names.push(SanType::DnsName(name.try_into()?));
-        }
-        for uri in subject.uris() {
-            params.subject_alt_names.push(SanType::URI(uri.try_into()?));
-        }
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(params)
+        let dns = subject.dns().into_iter().map(|name| name.try_into().map(SanType::DnsName));
+        let uris = subject.uris().into_iter().map(|uri| uri.try_into().map(SanType::URI));
+        let names = dns.chain(uris).collect::<Result<_, _>>()?;
+        let (certificate, key) =
+            self.signer()?.issue("synod", names, true, period(now, CERTIFICATE_SECONDS))?;
+        Ok(TlsCredentials { certificate, key, ca: self.certificate.clone() })
     }
 
     /// Issues a client certificate with this URI and a new private key for a caller of the controller. It is valid for
@@ -95,34 +82,13 @@ impl CertificateAuthority {
         uri: &str,
         now: i64,
     ) -> Result<TlsCredentials, rcgen::Error> {
-        let mut params = params("synod", now - CALLER_SKEW_SECONDS, now + CALLER_SECONDS);
-        params.subject_alt_names.push(SanType::URI(uri.try_into()?));
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(params)
+        let period = now - CALLER_SKEW_SECONDS..now + CALLER_SECONDS;
+        let (certificate, key) =
+            self.signer()?.issue("synod", vec![SanType::URI(uri.try_into()?)], false, period)?;
+        Ok(TlsCredentials { certificate, key, ca: self.certificate.clone() })
     }
 
-    /// Signs a certificate with a new private key.
-    fn sign(&self, mut params: CertificateParams) -> Result<TlsCredentials, rcgen::Error> {
-        let key = KeyPair::generate()?;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&key, &self.issuer()?)?.pem();
-        Ok(TlsCredentials { certificate, key: key.serialize_pem(), ca: self.certificate.clone() })
+    fn signer(&self) -> Result<Signer, rcgen::Error> {
+        Signer::new(&self.certificate, &self.key)
     }
-
-    fn issuer(&self) -> Result<Issuer<'static, KeyPair>, rcgen::Error> {
-        Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)
-    }
-}
-
-/// The name and the validity period of a certificate, in seconds since 1970.
-fn params(common_name: &str, not_before: i64, not_after: i64) -> CertificateParams {
-    let at = |second| OffsetDateTime::from_unix_timestamp(second).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let mut name = DistinguishedName::new();
-    name.push(DnType::CommonName, common_name);
-    let mut params = CertificateParams::default();
-    params.distinguished_name = name;
-    params.not_before = at(not_before);
-    params.not_after = at(not_after);
-    params
 }
