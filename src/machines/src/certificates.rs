@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use rcgen::{CertificateParams, SanType};
 use synod_controller::certificates::{Issued, Signer, generate_ca, period};
+use synod_controller::decide::rotation::{self, Current, Step};
 use synod_types::{Error, ErrorCode, check_label};
 use time::OffsetDateTime;
 
@@ -124,30 +125,43 @@ impl GroupFile {
         let exists = |dir: &PathBuf| dir.join("ca.crt").exists();
         let rename =
             |from: &Path, to: &Path| fs::rename(from, to).map_err(|error| cannot("move", from, &error));
-        let done = if exists(&next) && (rotates || !exists(&current)) {
-            // Without a current CA, this step was interrupted.
-            if exists(&current) {
-                rename(&current, &previous)?;
+        let begins = rotates && !exists(&next) && !exists(&previous);
+        // By requesting a step, the user confirms that all machines have the files of the last one.
+        let state = exists(&current).then(|| Current {
+            is_target: !begins && !exists(&next),
+            trusts_target: !begins,
+            trusts_others: exists(&previous),
+            has_propagated: rotates,
+        });
+        let Some(step) = rotation::next(state) else { return Ok(None) };
+        let done = match step {
+            Step::Start if !exists(&next) => {
+                if tls_dir.exists() {
+                    return Err(invalid(format!(
+                        "\"{}\" has certificates, but \"{}\" has no CA: run this command where the CA is",
+                        tls_dir.display(),
+                        current.display()
+                    )));
+                }
+                create_ca(&current)?;
+                format!("{}: a new CA; keep it off the nodes, and back it up", current.display())
             }
-            rename(&next, &current)?;
-            "step 2 of 3: the new CA signs, and the old one is still trusted".to_owned()
-        } else if !exists(&current) && tls_dir.exists() {
-            return Err(invalid(format!(
-                "\"{}\" has certificates, but \"{}\" has no CA: run this command where the CA is",
-                tls_dir.display(),
-                current.display()
-            )));
-        } else if !exists(&current) {
-            create_ca(&current)?;
-            format!("{}: a new CA; keep it off the nodes, and back it up", current.display())
-        } else if !rotates {
-            return Ok(None);
-        } else if exists(&previous) {
-            fs::remove_dir_all(&previous).map_err(|error| cannot("delete", &previous, &error))?;
-            "step 3 of 3: the old CA is no longer trusted".to_owned()
-        } else {
-            create_ca(&next)?;
-            "step 1 of 3: a new CA is trusted, and the old one still signs".to_owned()
+            Step::Trust => {
+                create_ca(&next)?;
+                "step 1 of 3: a new CA is trusted, and the old one still signs".to_owned()
+            }
+            // Without a current CA, this step was interrupted.
+            Step::Switch | Step::Start => {
+                if exists(&current) {
+                    rename(&current, &previous)?;
+                }
+                rename(&next, &current)?;
+                "step 2 of 3: the new CA signs, and the old one is still trusted".to_owned()
+            }
+            Step::Retire => {
+                fs::remove_dir_all(&previous).map_err(|error| cannot("delete", &previous, &error))?;
+                "step 3 of 3: the old CA is no longer trusted".to_owned()
+            }
         };
         Ok(Some(done))
     }

@@ -3,4 +3,5 @@
 
 pub mod bootstrap;
 pub mod limits;
+pub mod rotation;
 pub mod status;

@@ -2,15 +2,15 @@
 //!
 //! ```text
 //!   CA of the operator ──────┐
-//!                            ├──► source: target certificate ──► rotation: next version to write
+//!                            ├──► source: target certificate ──► next version to write
 //!   certificate of the user ─┘
 //! ```
 //!
 //! This module does not know what the certificates are for or where they are stored.
 
 mod ca;
+mod ca_bundle;
 mod credentials;
-mod rotation;
 mod source;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -18,10 +18,10 @@ use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 
 pub(super) use self::ca::CertificateAuthority;
+pub(super) use self::ca_bundle::CaBundle;
 pub(super) use self::credentials::TlsCredentials;
-pub(super) use self::rotation::CaBundle;
 #[cfg(test)]
-pub(super) use self::rotation::PROPAGATION_SECONDS;
+pub(super) use self::source::PROPAGATION_SECONDS;
 pub(super) use self::source::Source;
 
 /// Annotation of a certificate Secret with the time of its last change, in seconds since 1970.

@@ -1,9 +1,14 @@
 //! Source of a certificate, and the next version to write. Pure.
 
+use synod_controller::decide::rotation::{Current, Step, next};
+
 use super::Subject;
 use super::ca::CertificateAuthority;
+use super::ca_bundle::CaBundle;
 use super::credentials::TlsCredentials;
-use super::rotation::{CaBundle, Current, Next, next};
+
+/// Maximum time until all servers and clients have read a change.
+pub(in super::super) const PROPAGATION_SECONDS: i64 = 600;
 
 /// Source of a certificate.
 pub(in super::super) enum Source {
@@ -39,26 +44,30 @@ impl Source {
         subject: &(impl Subject + ?Sized),
         now: i64,
     ) -> Result<Option<TlsCredentials>, rcgen::Error> {
-        let ca = match self {
-            Self::Issued(ca) => ca.certificate.clone(),
-            Self::IssuedForClient(ca, of_servers) => CaBundle::of(&ca.certificate).with(of_servers).pem(),
-            Self::Provided(provided) => provided.ca.clone(),
+        let target = match self {
+            Self::Issued(ca) => CaBundle::of(&ca.certificate),
+            Self::IssuedForClient(ca, of_servers) => CaBundle::of(&ca.certificate).with(of_servers),
+            Self::Provided(provided) => CaBundle::of(&provided.ca),
         };
-        let state = current.map(|current| {
-            let is_target = self.is_origin_of(current, subject, now);
-            let is_valid = is_target || current.check(subject, now).is_ok();
-            Current { ca: &current.ca, since, is_valid, is_target }
+        let trusted = current.map(|current| CaBundle::of(&current.ca)).unwrap_or_default();
+        let is_target = current.is_some_and(|current| self.is_origin_of(current, subject, now));
+        let state = current.filter(|it| is_target || it.check(subject, now).is_ok()).map(|_| Current {
+            is_target,
+            trusts_target: trusted.contains(&target),
+            trusts_others: !target.contains(&trusted),
+            has_propagated: now >= since.saturating_add(PROPAGATION_SECONDS),
         });
-        match (next(state.as_ref(), &ca, now), current) {
-            (Next::Keep, _) => Ok(None),
-            (Next::Trust(ca), Some(current)) => Ok(Some(TlsCredentials { ca, ..current.clone() })),
-            (Next::Trust(ca) | Next::Switch(ca), _) => {
-                let issued = match self {
-                    Self::Issued(ca) | Self::IssuedForClient(ca, _) => ca.issue(subject, now)?,
-                    Self::Provided(provided) => provided.clone(),
-                };
-                Ok(Some(TlsCredentials { ca, ..issued }))
-            }
-        }
+        let (ca, kept) = match next(state) {
+            None => return Ok(None),
+            Some(Step::Start) => (target, None),
+            Some(Step::Trust) => (trusted.with(&target), current),
+            Some(Step::Switch) => (trusted, None),
+            Some(Step::Retire) => (target, current),
+        };
+        let credentials = match (kept, self) {
+            (Some(credentials), _) | (None, Self::Provided(credentials)) => credentials.clone(),
+            (None, Self::Issued(ca) | Self::IssuedForClient(ca, _)) => ca.issue(subject, now)?,
+        };
+        Ok(Some(TlsCredentials { ca: ca.pem(), ..credentials }))
     }
 }
