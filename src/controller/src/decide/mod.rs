@@ -5,3 +5,4 @@ pub mod bootstrap;
 pub mod limits;
 pub mod rotation;
 pub mod status;
+pub mod verification;

@@ -2,7 +2,8 @@
 
 use synod_api::conditions::{BACKED_UP, reasons};
 use synod_api::{PartitionGroupSpec, PartitionGroupStatus, RestoredFrom, StoreSpec, Verification};
-use synod_controller::backup::status::{self, starting};
+use synod_controller::backup::status;
+use synod_controller::decide::verification::can_start;
 use synod_proto::admin::v1 as wire;
 
 use super::super::condition::{NewCondition, merge};
@@ -35,7 +36,7 @@ pub(super) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
         return status;
     }
     let leaders: Vec<_> = report.observed.iter().map(of_leader).collect();
-    let can_start = !group.spec.paused && report.rejected.is_none() && starting(&leaders).is_empty();
+    let can_start = report.rejected.is_none() && can_start(&group.spec, &leaders);
     let job = verification::schedule(context, scope, group, can_start, now).await;
     let earlier = before.and_then(|before| before.backup.as_ref());
     // A Job that is killed, or cannot reach the store, records nothing there.

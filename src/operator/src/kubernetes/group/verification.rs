@@ -9,13 +9,11 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use synod_api::{PartitionGroup, names};
+use synod_controller::decide::verification;
 
 use super::super::apply::api_message;
 use super::lookup::belongs_to;
 use super::{Context, Scope, build, owner};
-
-/// Maximum time until a failed verification is repeated.
-const RETRY: Duration = Duration::from_secs(3_600);
 
 /// A Job that has ended.
 #[derive(Debug, PartialEq, Eq)]
@@ -84,8 +82,8 @@ fn outcome(job: &Job) -> Option<Outcome> {
 /// Whether the next verification is due.
 fn is_due(job: &Job, interval: Duration, now: Timestamp) -> bool {
     outcome(job).is_some_and(|Outcome { started, problem }| {
-        let interval = if problem.is_some() { interval.min(RETRY) } else { interval };
-        Duration::try_from(now.duration_since(started)).is_ok_and(|age| age >= interval)
+        let age = Duration::try_from(now.duration_since(started));
+        age.is_ok_and(|age| verification::is_due(interval, age, problem.is_some()))
     })
 }
 
