@@ -197,3 +197,25 @@ fn create_ca(dir: &Path) -> Result<(), Error> {
 fn failed(error: rcgen::Error) -> Error {
     Error::new(ErrorCode::Internal, format!("cannot issue a certificate: {error}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rotation_takes_one_step_per_request_and_finishes_an_interrupted_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = GroupFile::parse("{group: main, nodes: {a: a}}", dir.path().to_owned()).unwrap();
+        let issue = |rotates| {
+            file.issue_certificates(&Issuing::new(DAY, Vec::new(), Vec::new(), rotates)).unwrap();
+            read(&file.dir.join("nodes/a/ca.crt")).unwrap()
+        };
+        // The CA that signs comes first.
+        let [old, trusted, same, switched, new] = [false, true, false, true, true].map(issue);
+        assert_ne!(old, new);
+        assert_eq!([&trusted, &same, &switched], [&format!("{old}{new}"), &trusted, &format!("{new}{old}")]);
+        let third = issue(true).replace(&new, "");
+        fs::rename(file.dir.join(CA), file.dir.join(PREVIOUS_CA)).unwrap();
+        assert_eq!(issue(false), format!("{third}{new}"));
+    }
+}
