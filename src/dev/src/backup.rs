@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 
-use synod_controller::backup::status;
 use synod_controller::backup::variables::{self, BACKUP, Paths, RESTORE};
+use synod_controller::decide::verification::{can_start, is_due};
 use synod_node::SystemClock;
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Clock as _, fnv1a32};
@@ -96,11 +97,10 @@ impl Backups {
         };
         self.verification.try_join_next();
         let all: Vec<_> = (0..spec.partitions).map(|partition| leaders.get(&partition)).collect();
-        let is_restorable = status::of(&id(group), &all, None, None).restorable_from.is_some();
         let last_ms = leaders.values().map(|leader| leader.verified_ms).fold(self.started_ms, u64::max);
         let now_ms = SystemClock.wall_ms();
-        let is_due = u128::from(now_ms.saturating_sub(last_ms)) >= interval.as_millis();
-        if is_due && !spec.paused && self.verification.is_empty() && is_restorable {
+        let age = Duration::from_millis(now_ms.saturating_sub(last_ms));
+        if self.verification.is_empty() && is_due(interval, age, false) && can_start(spec, &all) {
             self.started_ms = now_ms;
             let variables = variables::of_verification(backup, &id(group), settings);
             self.verification.spawn(verify(command(&settings.executable, &variables), label));

@@ -9,9 +9,9 @@ use crate::backup::status::{self, Leaders};
 /// Maximum time until a failed verification is repeated.
 const RETRY: Duration = Duration::from_secs(3_600);
 
-/// Whether a verification can start.
+/// Whether a verification can start. It would fail until all partitions can be restored to the same time.
 pub fn can_start(spec: &PartitionGroupSpec, leaders: &Leaders<'_>) -> bool {
-    !spec.paused && status::starting(leaders).is_empty()
+    !spec.paused && status::of("", leaders, None, None).restorable_from.is_some()
 }
 
 /// Whether the next verification is due, `age` after the start of the last one. `is_retry`: it repeats a failed one.
