@@ -7,6 +7,8 @@
 
 mod commit;
 mod finish;
+#[doc(hidden)]
+pub mod lock_order;
 mod locks;
 mod read;
 mod transfer;

@@ -77,8 +77,8 @@ impl Acquire {
     }
 
     /// The position of the lock in the order in which all clients acquire several locks.
-    pub(super) fn place(&self) -> (PartitionId, &str) {
-        (self.handle.name_partition(), self.handle.name())
+    pub(super) fn place(&self) -> (u32, &str) {
+        (self.handle.name_partition().get(), self.handle.name())
     }
 
     pub(crate) const fn limit(&self) -> u64 {

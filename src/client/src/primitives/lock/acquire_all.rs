@@ -3,13 +3,13 @@
 //! Every client acquires them one after the other in the same order: by partition, then by name. So two clients never wait
 //! for each other. If a lock is lost before the last one is granted, the client releases all, and starts again after a delay.
 
-use std::collections::BTreeMap;
 use std::ops::Index;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, select_all};
+use synod_transactions::lock_order;
 use synod_types::{ErrorCode, Monotonic};
 use tokio::task::JoinHandle;
 
@@ -22,7 +22,7 @@ use crate::error::{Error, Result};
 use crate::ownership::{Loss, Ownership};
 
 /// Maximum number of locks that [`Group::lock_all`](crate::Group::lock_all) acquires.
-pub const LOCKS_MAX: usize = 64;
+pub const LOCKS_MAX: usize = lock_order::LOCKS_MAX;
 
 /// First and maximum delay after a lock was lost while others were pending.
 const RETRY: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
@@ -42,19 +42,7 @@ pub struct AcquireAll {
 
 impl AcquireAll {
     pub(crate) fn new(locks: impl Iterator<Item = Acquire>) -> Self {
-        let place = |lock: &Acquire| {
-            let (partition, name) = lock.place();
-            (partition, name.to_owned())
-        };
-        // One more than allowed, so that the request is rejected.
-        let mut ordered = BTreeMap::new();
-        for lock in locks {
-            ordered.insert(place(&lock), lock);
-            if ordered.len() > LOCKS_MAX {
-                break;
-            }
-        }
-        Self { locks: ordered.into_values().collect(), wait: None, keeps_others: false }
+        Self { locks: lock_order::ordered(locks, Acquire::place), wait: None, keeps_others: false }
     }
 
     /// Sets the maximum time to wait for all locks together, up to 10 years [default: no limit]. Then the request fails with

@@ -1,9 +1,7 @@
 //! Acquires several locks: all or none.
 //!
-//! As the Rust client does, the node acquires them in the order of their partitions, then of their names. So two callers never wait
-//! for each other. It renews the leases of those that it has while it waits for the next.
+//! The node renews the leases of those that it has while it waits for the next.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -11,6 +9,7 @@ use synod_proto::group::v1::{AcquireAllRequest, AcquireAllResponse};
 use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::primitive::v1::PrimitiveReference;
 use synod_proto::primitive::v1::command::Operation;
+use synod_transactions::lock_order::{self, LOCKS_MAX};
 use synod_types::PrimitiveKind;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Status};
@@ -18,9 +17,6 @@ use tonic::{Request, Status};
 use super::{Whole as _, invalid};
 use crate::service::unary::UnaryService;
 use crate::service::unary::lock::{Waiter, new_call};
-
-/// Maximum number of locks in a call.
-const LOCKS_MAX: usize = 64;
 
 /// A lock that the call has. Dropping it releases the lock.
 struct Held {
@@ -36,14 +32,15 @@ pub(super) async fn acquire_all(
 ) -> Result<AcquireAllResponse, Status> {
     let AcquireAllRequest { primitive, locks, request_id, max_wait_ms, lease_ms, metadata, lock_delay_ms } =
         request.get_ref().clone();
-    let mut ordered = BTreeMap::new();
+    let mut targets = Vec::new();
     for (place, lock) in locks.iter().enumerate().take(LOCKS_MAX) {
         let reference =
             PrimitiveReference { name: lock.name.clone(), ..primitive.clone().unwrap_or_default() };
         let target = request.target(service, PrimitiveKind::Lock, Some(reference))?;
         let mode = if lock.mode == 0 { Mode::Write.into() } else { lock.mode };
-        ordered.insert((target.partition, &lock.name), (place, mode, target));
+        targets.push((place, mode, target, lock.name.as_str()));
     }
+    let ordered = lock_order::ordered(targets, |(_, _, target, name)| (target.partition, *name));
     if ordered.is_empty() || ordered.len() != locks.len() {
         return Err(invalid(format!("acquire 1 to {LOCKS_MAX} locks at once, each name once")));
     }
@@ -58,7 +55,7 @@ pub(super) async fn acquire_all(
     };
     let (began, mut held) = (Instant::now(), Vec::new());
     let mut renewed = began;
-    for (place, mode, target) in ordered.into_values() {
+    for (place, mode, target, _) in ordered {
         let waited_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let acquire = AcquireRequest {
             mode,
