@@ -12,7 +12,11 @@
 //! Out of scope: how nodes are started.
 
 pub mod backup;
+#[doc(hidden)]
+pub mod certificates;
 pub mod channel;
+#[doc(hidden)]
+pub mod decide;
 pub mod membership;
 pub mod message;
 pub mod service;

@@ -1,0 +1,8 @@
+//! Internal: the decisions that the operator, `synod dev` and the commands for plain machines share, as pure functions.
+//! These hosts observe, store and execute.
+
+pub mod bootstrap;
+pub mod limits;
+pub mod rotation;
+pub mod status;
+pub mod verification;
