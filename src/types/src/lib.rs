@@ -10,6 +10,7 @@
 mod access;
 mod controller;
 mod error;
+mod feature;
 mod ids;
 mod kind;
 mod limits;
@@ -27,6 +28,8 @@ pub use controller::{
     CONTROLLER_CA_CONFIG_MAP, CONTROLLER_CA_KEY, CONTROLLER_SERVICE, CONTROLLER_TOKEN_AUDIENCE,
 };
 pub use error::{Error, ErrorCode, Result};
+#[doc(hidden)]
+pub use feature::Feature;
 pub use ids::{MemberId, PartitionId, PrimitiveId, Sequence, SessionId};
 pub use kind::PrimitiveKind;
 pub use limits::{Limits, REQUEST_BYTES_MAX};

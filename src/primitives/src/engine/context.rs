@@ -8,8 +8,8 @@ use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence,
-    SessionId, SlotTable, Version,
+    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
+    Sequence, SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -103,7 +103,14 @@ pub struct Environment<'a> {
 }
 
 impl Environment<'_> {
+    /// Internal: whether the feature level of the partition has a feature.
+    #[doc(hidden)]
+    pub const fn has(&self, feature: Feature) -> bool {
+        self.level.has(feature)
+    }
+
     /// Whether commands and timers must have the results that they have in release `2179b389`.
+    #[deprecated(note = "compare `level` with `FeatureLevel::FIRST`")]
     pub const fn is_first_level(&self) -> bool {
         self.level.get() <= FeatureLevel::FIRST.get()
     }

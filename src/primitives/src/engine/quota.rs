@@ -17,7 +17,7 @@ use prost::Message as _;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_storage::state::StateRead;
-use synod_types::{Error, ErrorCode, Limits, REDUCE_STATE, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Limits, REDUCE_STATE, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
@@ -40,7 +40,8 @@ pub fn message_bytes_max(limits: &Limits) -> u64 {
 
 /// Whether a timer can add records. Otherwise, it must try again later.
 pub(crate) fn has_reserve(view: &View<'_>) -> bool {
-    view.environment.is_first_level() || view.store.bytes() < state_bytes_with_reserve(view.limits())
+    !view.environment.has(Feature::QuotaByEffect)
+        || view.store.bytes() < state_bytes_with_reserve(view.limits())
 }
 
 /// What a running command can add to the state.
@@ -60,7 +61,7 @@ impl Quota {
     ) -> Outcome<Self> {
         let limits = environment.limits;
         let ceiling = match &command.operation {
-            Some(operation) if environment.is_first_level() => {
+            Some(operation) if !environment.has(Feature::QuotaByEffect) => {
                 if adds_data(operation) || matches!(operation, Operation::MapPrepare(_)) {
                     check_space(store, environment, || command.encoded_len())?;
                 }
@@ -96,7 +97,7 @@ impl Quota {
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
             && self.before >= state_bytes_with_reserve(limits)
             && after + stored > self.before + SMALL_RESULT_BYTES;
-        if environment.is_first_level() || !(exceeds_ceiling || exceeds_reserve) {
+        if !environment.has(Feature::QuotaByEffect) || !(exceeds_ceiling || exceeds_reserve) {
             return Ok(());
         }
         let added = if exceeds_ceiling { after } else { after + stored } - self.before;
@@ -122,7 +123,7 @@ pub(crate) fn check_space(
     environment: &Environment<'_>,
     added_bytes: impl FnOnce() -> usize,
 ) -> Result<(), Error> {
-    if !environment.is_first_level() {
+    if environment.has(Feature::QuotaByEffect) {
         environment.meter.note_added_data();
         return Ok(());
     }

@@ -6,7 +6,7 @@
 //! Records: `Queue`, the requests by place; `Request`, the place of each by its ID.
 
 use synod_proto::primitive::v1::FenceGuard;
-use synod_types::{ErrorCode, SessionId};
+use synod_types::{ErrorCode, Feature, SessionId};
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -85,7 +85,7 @@ pub(crate) fn is_repeated(context: &Context<'_>, request_id: &str) -> Outcome<bo
 
 /// Rejects a request with `ResourceExhausted` if too many wait already, or at the first level if the partition is full.
 pub(crate) fn check(context: &Context<'_>, waiting: u64) -> Outcome<()> {
-    if context.environment.is_first_level() {
+    if !context.environment.has(Feature::QuotaByEffect) {
         context.check_space(WAITER_BYTES)?;
     }
     let most = context.limits().waiters;

@@ -9,7 +9,7 @@ use synod_proto::lock::v1::{AcquireRequest, Mode};
 use synod_proto::primitive::v1::command::Operation as Command;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
-use synod_types::{AccessLevel, ErrorCode};
+use synod_types::{AccessLevel, ErrorCode, Feature};
 
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
@@ -85,7 +85,11 @@ impl StateMachine for Semaphore {
     fn configure(&self, context: &mut Context<'_>, _: Option<&Options>, options: &Options) -> Outcome<()> {
         let Options::Semaphore(options) = options else { return Err(not_supported()) };
         bounds::number("limit", options.limit, 0, PERMITS_MAX)?;
-        if context.environment.is_first_level() { Ok(()) } else { lock::apply_limit(context, options.limit) }
+        if context.environment.has(Feature::SemaphoreLimitForWaiters) {
+            lock::apply_limit(context, options.limit)
+        } else {
+            Ok(())
+        }
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {

@@ -10,7 +10,7 @@
 //! An index is never equal to the ID of a primitive, whose highest bit is set.
 
 use synod_storage::state::{Fault, KeyRange, StateStore, Table};
-use synod_types::{Limits, PrimitiveId};
+use synod_types::{Feature, Limits, PrimitiveId};
 
 use crate::engine::context::Environment;
 use crate::engine::timers::{self, Due};
@@ -55,10 +55,10 @@ pub(crate) fn mark_unused(
     environment: &Environment<'_>,
     prefix: &[u8],
 ) -> Result<(), Fault> {
-    if environment.is_first_level() {
-        Ok(())
-    } else {
+    if environment.has(Feature::ReclaimableChunks) {
         store.put(Table::Data, &unused(prefix), &[1]).map(drop)
+    } else {
+        Ok(())
     }
 }
 
@@ -119,7 +119,11 @@ pub(crate) fn discard_payloads(
     environment: &Environment<'_>,
     prefix: Vec<u8>,
 ) -> Result<(), Fault> {
-    if environment.is_first_level() { Ok(()) } else { step(store, environment, &PAYLOADS, prefix) }
+    if environment.has(Feature::PayloadsOnDisk) {
+        step(store, environment, &PAYLOADS, prefix)
+    } else {
+        Ok(())
+    }
 }
 
 /// Continues a removal if `timer` belongs to one. Returns whether it does.

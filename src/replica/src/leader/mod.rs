@@ -14,7 +14,7 @@ use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{CloseSession, Proposal};
 use synod_protocol::Protocol;
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, LogTime, MemberId, Monotonic, Term};
+use synod_types::{Error, ErrorCode, Feature, LogIndex, LogTime, MemberId, Monotonic, Term};
 
 use crate::leader::eviction::{Eviction, Uses};
 use crate::leader::expiry::{ActiveClock, Expiry};
@@ -132,7 +132,7 @@ impl Leading {
         let uncounted =
             if self.announced { clock.paused().saturating_sub(self.paused) } else { Duration::MAX };
         let correction = wall
-            .filter(|_| machine.configuration().feature_level > FeatureLevel::FIRST)
+            .filter(|_| machine.configuration().feature_level.has(Feature::WallTime))
             .and_then(|wall| wall.correct(counted, self.wall_offset_ms, uncounted));
         let time = correction.map_or(counted, |correction| correction.time);
         let ticks = self.tick.is_none() && machine.next_deadline().is_some_and(|due| due <= time);

@@ -43,9 +43,7 @@ use synod_proto::set::v1::AddResponse;
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
 use synod_transactions::locks_of_command;
-use synod_types::{
-    Error, ErrorCode, FeatureLevel, Position, PrimitiveId, PrimitiveKind, Sequence, SessionId,
-};
+use synod_types::{Error, ErrorCode, Feature, Position, PrimitiveId, PrimitiveKind, Sequence, SessionId};
 
 use self::ids::Alias;
 use crate::event::ClientId;
@@ -135,7 +133,7 @@ impl LegacyClients {
                 if is_set_add {
                     command.expected_version = Some(0);
                 }
-                if machine.configuration().feature_level > FeatureLevel::FIRST {
+                if machine.configuration().feature_level.has(Feature::EqualWritesChangeVersion) {
                     skip_equal_values(&mut command);
                 }
                 propose.command = command.encode_to_vec().into();

@@ -11,7 +11,9 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, FeatureLevel, Index, LogTime, PrimitiveId, Sequence, SessionId};
+use synod_types::{
+    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Sequence, SessionId,
+};
 
 use super::chosen_sessions::{self, Name};
 use super::sessions::{self, Admission};
@@ -71,7 +73,7 @@ impl Machine {
 
     /// Whether the current entry has done less than this work, or is not limited.
     fn has_work_left(&self, max: u64) -> bool {
-        self.context.meter.since(self.entry_start) < max || self.query_environment().is_first_level()
+        self.context.meter.since(self.entry_start) < max || !self.query_environment().has(Feature::WorkBudget)
     }
 
     /// Fires at most `max` of the timers that are due at `until`. The others stay due, and the leader proposes another
@@ -157,7 +159,7 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<SessionId, Error>, Fault> {
-        if !self.query_environment().is_first_level() {
+        if self.query_environment().has(Feature::UniqueSessionIds) {
             let (placement, index) =
                 (&self.context.configuration.placement, self.context.applied.index.get());
             let (here, partitions) =
@@ -259,7 +261,9 @@ impl Machine {
             }
             Admission::Replay(outcome) => Ok(outcome),
             Admission::Reject(mut error) => {
-                if error.code() == ErrorCode::SessionNotFound && !self.query_environment().is_first_level() {
+                if error.code() == ErrorCode::SessionNotFound
+                    && self.query_environment().has(Feature::UniqueSessionIds)
+                {
                     error = sessions::not_found_here(session, &self.context.configuration.placement)
                         .unwrap_or(error);
                 }

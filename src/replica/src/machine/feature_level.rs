@@ -8,8 +8,8 @@
 //! - A replica that does not know an entry or a snapshot completely stops. It has lost no data, and continues after an
 //!   update.
 //!
-//! To add a command, a field or an enum value to the log, list it in [`ADDED`] with the next level. A new result of an
-//! existing command needs a level, too: see `Environment::level`.
+//! Each change is a `Feature` of the next level, in the table of `src/types/src/feature.rs`. List a new command, field or
+//! enum value of the log in [`ADDED`]. Make a new result of an existing command depend on `Environment::has`.
 //! A new field of `Limits` must not be set below its level.
 //!
 //! Levels do not protect new fields in the requests of unary calls: a node decodes the request and encodes it again, so an
@@ -26,7 +26,7 @@ use synod_proto::primitive::v1::eviction::Policy;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{Command, Eviction};
 use synod_proto::stream::v1::{Acknowledgment, ConsumerOptions, Retention, Start, consumer_options};
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, PrimitiveKind, Term};
+use synod_types::{Error, ErrorCode, Feature, FeatureLevel, LogIndex, PrimitiveKind, Term};
 
 use super::Machine;
 
@@ -34,23 +34,23 @@ use super::Machine;
 pub const FIRST_LEVEL: FeatureLevel = FeatureLevel::FIRST;
 
 /// What each level after the first one added, in the order of the levels.
-const ADDED: &[Feature] = &[
-    Feature { level: FeatureLevel(2), name: "a session with a UUID", path: &[11], value: None },
-    Feature { level: FeatureLevel(2), name: "a move to another partition", path: &[4, 920], value: None },
-    Feature { level: FeatureLevel(2), name: "a move to another partition", path: &[4, 1120], value: None },
-    Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 301, 6], value: None },
-    Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 306, 2, 1, 6], value: None },
-    Feature { level: FeatureLevel(2), name: "skip_if_equal", path: &[4, 308, 2, 1, 6], value: None },
-    Feature { level: FeatureLevel(2), name: "session_id in a withdrawal", path: &[4, 1109, 3], value: None },
-    Feature { level: FeatureLevel(2), name: "session_id in a withdrawal", path: &[4, 1407, 3], value: None },
-    Feature { level: FeatureLevel(2), name: "redriving one dead letter", path: &[4, 1111], value: None },
-    Feature { level: FeatureLevel(2), name: "redriving a failed message", path: &[4, 1411], value: None },
-    Feature { level: FeatureLevel(2), name: "an import into a keyspace", path: &[4, 1315], value: None },
+const ADDED: &[Addition] = &[
+    Addition::field(Feature::ChosenSessions, "a session with a UUID", &[11]),
+    Addition::field(Feature::Transfers, "a move to another partition", &[4, 920]),
+    Addition::field(Feature::Transfers, "a move to another partition", &[4, 1120]),
+    Addition::field(Feature::EqualWritesChangeVersion, "skip_if_equal", &[4, 301, 6]),
+    Addition::field(Feature::EqualWritesChangeVersion, "skip_if_equal", &[4, 306, 2, 1, 6]),
+    Addition::field(Feature::EqualWritesChangeVersion, "skip_if_equal", &[4, 308, 2, 1, 6]),
+    Addition::field(Feature::WithdrawalBySession, "session_id in a withdrawal", &[4, 1109, 3]),
+    Addition::field(Feature::WithdrawalBySession, "session_id in a withdrawal", &[4, 1407, 3]),
+    Addition::field(Feature::RedriveOne, "redriving one dead letter", &[4, 1111]),
+    Addition::field(Feature::RedriveOne, "redriving a failed message", &[4, 1411]),
+    Addition::field(Feature::KeyspaceImport, "an import into a keyspace", &[4, 1315]),
 ];
 
 /// Something that a feature level added to the log.
 #[derive(Debug, PartialEq, Eq)]
-struct Feature {
+struct Addition {
     level: FeatureLevel,
     /// The name in errors.
     name: &'static str,
@@ -60,12 +60,18 @@ struct Feature {
     value: Option<u64>,
 }
 
+impl Addition {
+    const fn field(feature: Feature, name: &'static str, path: &'static [u32]) -> Self {
+        Self { level: feature.level(), name, path, value: None }
+    }
+}
+
 /// The features that a version of Synod knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Features {
     supported: FeatureLevel,
     /// What a simulated version has in addition to [`ADDED`].
-    simulated: &'static [Feature],
+    simulated: &'static [Addition],
 }
 
 impl Default for Features {
@@ -78,7 +84,7 @@ impl Features {
     /// The features of a simulated version, for tests of upgrades: the latest level also adds the command that decrements
     /// a counter. `is_new` is whether the simulated version supports this level.
     pub fn simulated(is_new: bool) -> Self {
-        const SIMULATED: &[Feature] = &[Feature {
+        const SIMULATED: &[Addition] = &[Addition {
             level: FeatureLevel::LATEST,
             name: "decrementing a counter",
             path: &[4, 104],
@@ -195,7 +201,7 @@ impl Features {
 
     /// The first feature in a proposal that was added after `level`. Costs nothing if there are no later levels, which is
     /// the case except during an upgrade.
-    fn first_above(&self, level: FeatureLevel, proposal: &Proposal) -> Option<&'static Feature> {
+    fn first_above(&self, level: FeatureLevel, proposal: &Proposal) -> Option<&'static Addition> {
         let mut later = ADDED.iter().chain(self.simulated).filter(|feature| feature.level > level).peekable();
         later.peek()?;
         let encoded = proposal.encode_to_vec();

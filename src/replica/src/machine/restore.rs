@@ -5,15 +5,12 @@ use prost::Message as _;
 use synod_primitives::{self as primitives, TransactionStep};
 use synod_protocol::{EntryKind, Membership};
 use synod_storage::state::StateHash;
-use synod_types::{Error, ErrorCode, FeatureLevel, Index, Position, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Index, Position, SessionId};
 
 use super::meta::NUMBERS_PER_MS;
 use super::{
     Applied, BootstrapConfiguration, Configuration, Effects, GAP, History, Machine, chosen_sessions,
 };
-
-/// The feature level from which new primitives start at the floor of the partition.
-const FLOOR_LEVEL: FeatureLevel = FeatureLevel(2);
 
 /// An entry that was applied. Its replay does not depend on the replication protocol.
 #[derive(Clone, Debug)]
@@ -55,7 +52,10 @@ impl Machine {
         self.check_fits(&bootstrap.configuration)?;
         let (now, old_start) =
             (bootstrap.configuration.bootstrapped_at, self.configuration().bootstrapped_at);
-        let level = self.configuration().feature_level.max(FLOOR_LEVEL.min(self.features.supported()));
+        let level = self
+            .configuration()
+            .feature_level
+            .max(Feature::NumberFloor.level().min(self.features.supported()));
         self.context.configuration =
             Configuration { feature_level: level, ..bootstrap.configuration.clone() };
         self.context.configuration.save(&mut *self.store)?;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_protocol::{Protocol, SnapshotMetadata};
-use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, Monotonic};
+use synod_types::{Error, ErrorCode, Feature, LogIndex, Monotonic};
 
 use crate::Effect;
 use crate::event::{DamagedFile, Options, SnapshotJob};
@@ -61,7 +61,7 @@ impl Snapshots {
     /// Whether the free space is needed for the log of two snapshots, and for one more snapshot. Never at the first feature level.
     pub(crate) fn is_volume_full(&self, options: &Options, machine: &Machine) -> bool {
         let reserve = || options.snapshot_log_bytes.saturating_mul(2).saturating_add(machine.store().bytes());
-        machine.configuration().feature_level > FeatureLevel::FIRST
+        machine.configuration().feature_level.has(Feature::VolumeReserve)
             && self.free_bytes.is_some_and(|free| free < reserve())
     }
 

@@ -1,6 +1,6 @@
 //! Tests of the changes of the register, in the notation of [scenarios](crate::membership::scenario).
 
-use synod_types::{LogIndex, MemberId, Term};
+use synod_types::{FeatureLevel, LogIndex, MemberId, Term};
 
 use super::*;
 use crate::membership::scenario::{configuration, observation, summary};

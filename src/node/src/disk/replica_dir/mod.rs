@@ -22,9 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use synod_protocol::{HardState, SnapshotMetadata, Start};
 use synod_replica::machine::{Machine, feature_level_of, migration};
-use synod_replica::{
-    BootstrapConfiguration, FIRST_LEVEL, Features, History, PersistedState, SnapshotJob, recover,
-};
+use synod_replica::{BootstrapConfiguration, Features, History, PersistedState, SnapshotJob, recover};
 use synod_storage::disk::{Disk, DiskError, DiskErrorKind, Operation};
 use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
@@ -32,7 +30,7 @@ use synod_storage::snapshot::{
 };
 use synod_storage::state::{ChunkDir, Fault, FileThresholds, MemoryStore, StateSnapshot, StateStore as _};
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
-use synod_types::{Error, ErrorCode, LogIndex, MemberId, Random};
+use synod_types::{Error, ErrorCode, Feature, LogIndex, MemberId, Random};
 
 use self::damage::Findings;
 use crate::disk::log::from_record;
@@ -395,7 +393,7 @@ impl ReplicaDir {
         let meta = SnapshotMeta { id, header: bytes::Bytes::new() };
         // Until the level is raised, the previous release must be able to read the snapshot.
         let mut writer = match feature_level_of(&*state)? {
-            Some(level) if level > FIRST_LEVEL => store.writer_with_files(&meta, state)?,
+            Some(level) if level.has(Feature::SnapshotsWithFiles) => store.writer_with_files(&meta, state)?,
             _ => store.writer(&meta, state)?,
         };
         for (key, value) in history.records() {

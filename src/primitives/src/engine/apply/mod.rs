@@ -5,7 +5,7 @@ use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, Create, DeleteResponse, FenceGuard, MoveRequest};
 use synod_storage::state::{Fault, StateStore};
-use synod_types::{Error, ErrorCode, LogTime, PrimitiveId, PrimitiveKind, SessionId};
+use synod_types::{Error, ErrorCode, Feature, LogTime, PrimitiveId, PrimitiveKind, SessionId};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::metered::Metered;
@@ -53,7 +53,7 @@ pub fn apply(
     command: Command,
     changes: &mut Vec<Change>,
 ) -> Result<Result<Bytes, Error>, Fault> {
-    let (meter, is_limited, seen) = (environment.meter, !environment.is_first_level(), changes.len());
+    let (meter, is_limited, seen) = (environment.meter, environment.has(Feature::WorkBudget), changes.len());
     meter.begin(is_limited, true);
     let mut store = if is_limited { Metered::with_journal(store, meter) } else { Metered::new(store, meter) };
     let outcome = Quota::admit(&store, &environment, &command).and_then(|quota| {
@@ -90,7 +90,7 @@ fn dispatch(
     }
     let response = match operation.ok_or_else(not_supported)? {
         // With `first_use`, the permission for any application would allow it.
-        operation if primitive == TRANSFERS && first_use.is_none() && !environment.is_first_level() => {
+        operation if primitive == TRANSFERS && first_use.is_none() && environment.has(Feature::Transfers) => {
             Transfers { store, environment, changes }.finish(operation)
         }
         Operation::ListTransfer(request) => {
@@ -265,7 +265,7 @@ pub fn fire_timer(
     unfinished: &mut Vec<UnfinishedTransaction>,
 ) -> Result<bool, Fault> {
     let Some(due) = timers::take_due(store, until)? else { return Ok(false) };
-    environment.meter.begin(!environment.is_first_level(), false);
+    environment.meter.begin(environment.has(Feature::WorkBudget), false);
     let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(fire(store, environment, due, changes, unfinished))?;
     Ok(true)
@@ -325,7 +325,7 @@ pub fn session_ended(
     session: SessionId,
     changes: &mut Vec<Change>,
 ) -> Result<(), Fault> {
-    environment.meter.begin(!environment.is_first_level(), false);
+    environment.meter.begin(environment.has(Feature::WorkBudget), false);
     let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(end_session(store, environment, session, PRIMITIVES_AT_ONCE, changes))
 }
@@ -339,7 +339,7 @@ pub fn end_session_later(
     environment: Environment<'_>,
     session: SessionId,
 ) -> Result<(), Fault> {
-    environment.meter.begin(!environment.is_first_level(), false);
+    environment.meter.begin(environment.has(Feature::WorkBudget), false);
     let store = &mut Metered::new(store, environment.meter);
     expect_no_rejection(end_session(store, environment, session, 0, &mut Vec::new()))
 }
@@ -353,7 +353,7 @@ fn end_session(
     changes: &mut Vec<Change>,
 ) -> Outcome<()> {
     for _ in 0..max {
-        let most = if environment.is_first_level() { usize::MAX } else { OWNED_AT_ONCE };
+        let most = if environment.has(Feature::WorkBudget) { OWNED_AT_ONCE } else { usize::MAX };
         let Some((primitive, owned)) = ownership::take_next(store, session, most)? else { return Ok(()) };
         end_session_in(store, environment, primitive, owned, changes)?;
         if environment.meter.is_exhausted() {

@@ -5,7 +5,7 @@
 //! ones start above the *floor* of the partition, which grows with each recovery.
 
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{PrimitiveId, PrimitiveKind};
+use synod_types::{Feature, PrimitiveId, PrimitiveKind};
 
 use crate::engine::apply::expect_no_rejection;
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
@@ -103,7 +103,7 @@ fn skip(kind: PrimitiveKind, context: &mut Context<'_>, gap: Gap) -> Outcome<()>
 
 /// The value of a counter before its first use. 0 if the partition was never recovered, and at the first feature level.
 pub(crate) fn floor(view: &View<'_>) -> Outcome<u64> {
-    if view.environment.is_first_level() { Ok(0) } else { stored_floor(view.store) }
+    if view.environment.has(Feature::NumberFloor) { stored_floor(view.store) } else { Ok(0) }
 }
 
 fn stored_floor(store: &dyn StateRead) -> Outcome<u64> {

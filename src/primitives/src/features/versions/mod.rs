@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{VersionRequest, VersionResponse};
-use synod_types::{ErrorCode, PrimitiveKind};
+use synod_types::{ErrorCode, Feature, PrimitiveKind};
 
 use crate::engine::context::{Context, Failure, Outcome, View};
 use crate::engine::registry;
@@ -35,16 +35,13 @@ pub(crate) fn check(view: &View<'_>, command: &Operation, expected: u64) -> Outc
     // The ID of a missing primitive can be any number, so it is read as contents 0, which have no records.
     let records = if registry::exists(view.store, view.primitive, kind)? { view.primitive.get() } else { 0 };
     let (of_type, view) = (state_machine(kind), view.within(records));
-    let (key, is_first_level) = (of_type.key_of(command), view.environment.is_first_level());
+    let key = of_type.key_of(command);
     let found = of_type.version(&view, &key)?;
     if found == expected {
-        return Ok((found != 0 && !is_first_level).then(|| Expected {
-            kind,
-            key: key.into_owned(),
-            version: found,
-        }));
+        return Ok((found != 0 && view.environment.has(Feature::EqualWritesChangeVersion))
+            .then(|| Expected { kind, key: key.into_owned(), version: found }));
     }
-    if !is_first_level && of_type.is_retry(&view, command)? {
+    if view.environment.has(Feature::RetriesWithoutConflict) && of_type.is_retry(&view, command)? {
         return Ok(None);
     }
     Err(Failure::rejected(

@@ -11,7 +11,7 @@ use synod_proto::keyspace::v1::{
     record,
 };
 use synod_storage::state::Blob;
-use synod_types::{ErrorCode, LogTime};
+use synod_types::{ErrorCode, Feature, LogTime};
 
 use super::budget::Budget;
 use super::history;
@@ -75,7 +75,7 @@ impl Apply for GrantLeaseRequest {
         let chosen = context.environment.index.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
         let mut id = if self.id == 0 { i64::try_from(chosen).unwrap_or_default().max(1) } else { self.id };
         // Another group can have chosen the same IDs for leases that were imported.
-        let tries_next = self.id == 0 && !context.environment.is_first_level();
+        let tries_next = self.id == 0 && context.environment.has(Feature::KeyspaceImport);
         let mut writer = Writer::start(context)?;
         Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         while writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {

@@ -1,6 +1,7 @@
 //! `map put`: creates or replaces an entry, optionally only if it has an expected version.
 
 use synod_proto::map::v1::{PutRequest, PutResponse};
+use synod_types::Feature;
 
 use super::{Plan, Step, Write};
 use crate::engine::apply::Apply;
@@ -17,7 +18,7 @@ pub(super) fn plan(request: PutRequest, view: &View<'_>) -> Outcome<Plan> {
     let found = super::read(view, &request.key)?;
     Item::expect_version(found.as_ref(), request.expected_version)?;
     let PutRequest { key, value, ttl_ms, skip_if_equal, .. } = request;
-    let can_skip = skip_if_equal || view.environment.is_first_level();
+    let can_skip = skip_if_equal || !view.environment.has(Feature::EqualWritesChangeVersion);
     let ttl_ms = view.ttl_ms(ttl_ms);
     let is_same = |item: &Item| item.value == value && item.deadline.is_none() && ttl_ms.is_none();
     let step = if can_skip && found.as_ref().is_some_and(is_same) {

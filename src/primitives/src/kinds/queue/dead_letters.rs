@@ -4,6 +4,7 @@
 
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::queue::v1::event::{DeadLettered, Event as EventKind};
+use synod_types::Feature;
 
 use super::record::{Header, Stored};
 use super::transition::Transition;
@@ -20,7 +21,7 @@ const AT_ONCE: usize = 100;
 impl Transition<'_, '_> {
     /// Adds a message that is no longer hidden: to the dead letters if it was delivered too often, otherwise to the queue.
     pub(super) fn put_back(&mut self, message: Stored, delay_ms: u64) -> Outcome<()> {
-        if !self.context.environment.is_first_level()
+        if self.context.environment.has(Feature::PromptDeadLetters)
             && self.is_exhausted(&message, message.max_deliveries)?
         {
             self.add_dead(message)
@@ -71,7 +72,8 @@ pub(super) fn configure(
         Some(Options::Queue(options)) if options.max_deliveries > 0 => options.max_deliveries,
         _ => u32::MAX,
     };
-    let is_lower = limit(Some(options)) < limit(previous) && !context.environment.is_first_level();
+    let is_lower =
+        limit(Some(options)) < limit(previous) && context.environment.has(Feature::PromptDeadLetters);
     if is_lower && Header::read(&context.view())?.ready > 0 {
         check_later(context, &[0; 9])?;
     }

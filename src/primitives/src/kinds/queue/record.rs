@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use synod_proto::queue::v1::Message;
 use synod_storage::state::Table;
+use synod_types::Feature;
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -105,7 +106,7 @@ impl Header {
 impl Stored {
     /// A new message. Stores a large value, until the message is [forgotten](Stored::forget).
     pub(super) fn new(contents: &mut Context<'_>, value: Bytes, order: u64) -> Outcome<Self> {
-        if value.len() <= INLINE_BYTES_MAX || contents.environment.is_first_level() {
+        if value.len() <= INLINE_BYTES_MAX || !contents.environment.has(Feature::PayloadsOnDisk) {
             return Ok(Self { value, order, ..Self::default() });
         }
         contents.in_table(Table::Payloads).put(Record::Item, &order.to_be_bytes(), &value)?;

@@ -4,7 +4,7 @@ use synod_proto::primitive::v1::event::Event as AnyEvent;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::queue::v1::event::{Cleared, DeadLettered, Delivered, Event as EventKind, Expired, GaveUp};
 use synod_proto::queue::v1::{Event, Message};
-use synod_types::LogTime;
+use synod_types::{Feature, LogTime};
 
 use super::record::{Header, Stored};
 use crate::engine::context::{Context, Failure, Outcome};
@@ -196,7 +196,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 continue;
             }
             message.deliveries = message.deliveries.saturating_add(1);
-            if !self.context.environment.is_first_level() {
+            if self.context.environment.has(Feature::PromptDeadLetters) {
                 message.max_deliveries = max_deliveries;
             }
             let bytes = value.len();

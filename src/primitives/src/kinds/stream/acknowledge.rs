@@ -5,6 +5,7 @@ use synod_proto::stream::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
     RejectResponse,
 };
+use synod_types::Feature;
 
 use super::record::{Consumer, Receipt};
 use super::transition::Transition;
@@ -44,7 +45,9 @@ impl Apply for RejectRequest {
         let deadline = context.now().plus_ms(self.delay_ms.unwrap_or(0));
         change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
             let Some(receipt) = receipt else { return Ok(0) };
-            if consumer.is_last(receipt.deliveries) && !transition.context.environment.is_first_level() {
+            if consumer.is_last(receipt.deliveries)
+                && transition.context.environment.has(Feature::PromptDeadLetters)
+            {
                 transition.fail(consumer, &receipt)?;
             } else {
                 transition.delete_pending(consumer, &receipt)?;

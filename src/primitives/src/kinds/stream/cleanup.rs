@@ -6,7 +6,7 @@
 //! Records in the contents: `Delivered`, the pending messages by sequence number; `Removed` and `Retired`, the causes.
 
 use synod_proto::stream::v1::Acknowledgment;
-use synod_types::LogTime;
+use synod_types::{Feature, LogTime};
 
 use super::record::{self, Consumer, Receipt};
 use super::transition::Transition;
@@ -36,7 +36,7 @@ fn subkey(sequence: u64, consumer: u64) -> [u8; 16] {
 impl Transition<'_, '_> {
     /// Lets the removal of a message find its delivery.
     pub(super) fn track(&mut self, consumer: &Consumer, receipt: &Receipt) -> Outcome<()> {
-        if !self.context.environment.is_first_level() {
+        if self.context.environment.has(Feature::TrackedDeliveries) {
             let delivered =
                 Delivered { deadline_ms: receipt.deadline.get(), consumer: consumer.name.clone() };
             self.contents().write(
@@ -65,7 +65,7 @@ impl Transition<'_, '_> {
     /// Removes the pending messages of a deleted consumer, however many there are.
     pub(super) fn retire(&mut self, consumer: &Consumer) -> Outcome<()> {
         let number = consumer.number.to_be_bytes();
-        if self.context.environment.is_first_level() {
+        if !self.context.environment.has(Feature::TrackedDeliveries) {
             self.contents().discard(Record::Holder, &number)?;
         } else if consumer.pending > 0 {
             self.contents().put(Record::Retired, &number, &[1])?;

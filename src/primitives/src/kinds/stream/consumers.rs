@@ -5,7 +5,7 @@ use synod_proto::stream::v1::{
     Acknowledgment, ConsumerOptions, CreateConsumerRequest, CreateConsumerResponse, DeleteConsumerRequest,
     DeleteConsumerResponse, Retention, Start,
 };
-use synod_types::{ErrorCode, LogTime};
+use synod_types::{ErrorCode, Feature, LogTime};
 
 use super::limits::{self, LONGEST_MS, or};
 use super::record::{self, Consumer};
@@ -226,7 +226,7 @@ impl Transition<'_, '_> {
         let Some(inactive_ms) = consumer.options.inactive_ms else { return Ok(None) };
         let unused =
             LogTime(consumer.used_ms).max(self.context.environment.leader_since).plus_ms(inactive_ms);
-        if consumer.pending == 0 || self.context.environment.is_first_level() {
+        if consumer.pending == 0 || !self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
             return Ok(Some(unused));
         }
         let last = self.view().last_before(Record::Holder, &(consumer.number + 1).to_be_bytes())?;

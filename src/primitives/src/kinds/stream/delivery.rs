@@ -5,7 +5,7 @@
 
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
 use synod_proto::stream::v1::{Acknowledgment, Delivery, Message};
-use synod_types::LogTime;
+use synod_types::{Feature, LogTime};
 
 use super::limits::or;
 use super::record::{self, Consumer, Pending, Receipt};
@@ -151,7 +151,7 @@ impl Transition<'_, '_> {
         for receipt in removed {
             if !includes_earlier || receipt.sequence < first_stored {
                 self.delete_pending(consumer, &receipt)?;
-            } else if !self.context.environment.is_first_level() {
+            } else if self.context.environment.has(Feature::TrackedDeliveries) {
                 consumer.keeps_removed = true;
                 self.untrack(consumer.number, receipt.sequence)?;
             }
@@ -305,10 +305,12 @@ impl Transition<'_, '_> {
         let next = if consumer.waiting > 0 { self.next_delivery(&consumer)? } else { None };
         let subkey = timer_of(DELIVERY, &consumer.name);
         consumer.delivery = self.reset_timer(consumer.delivery, next, &subkey)?;
-        if !self.context.environment.is_first_level() {
+        if self.context.environment.has(Feature::PromptDeadLetters) {
             let next = self.next_check(&consumer)?.map(|(end, _)| end);
             consumer.failure =
                 self.reset_timer(consumer.failure, next, &timer_of(FAILURE, &consumer.name))?;
+        }
+        if self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
             self.advance_expiry(&mut consumer)?;
         }
         if let Some(interests) = &mut self.interests

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
 use synod_storage::state::{Blob, Fault, KeyRange, Table};
-use synod_types::LogTime;
+use synod_types::{Feature, LogTime};
 
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -221,13 +221,14 @@ pub(super) fn message(subkey: &[u8], stored: Blob) -> Outcome<Message> {
 
 /// The tables with the messages, the older ones first. The first feature level has only `Data`, and its messages stay there.
 fn tables<'a>(contents: &View<'a>) -> impl DoubleEndedIterator<Item = View<'a>> + use<'a> {
-    let payloads = (!contents.environment.is_first_level()).then(|| contents.in_table(Table::Payloads));
+    let payloads =
+        contents.environment.has(Feature::PayloadsOnDisk).then(|| contents.in_table(Table::Payloads));
     std::iter::once(contents.in_table(Table::Data)).chain(payloads)
 }
 
 /// The table of new messages.
 pub(super) const fn newest_table(contents: &View<'_>) -> Table {
-    if contents.environment.is_first_level() { Table::Data } else { Table::Payloads }
+    if contents.environment.has(Feature::PayloadsOnDisk) { Table::Payloads } else { Table::Data }
 }
 
 /// The table with the records of a stored message.

@@ -6,7 +6,7 @@
 use synod_proto::stream::v1::{
     Delivery, ListFailedRequest, ListFailedResponse, RedriveRequest, RedriveResponse,
 };
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, Feature};
 
 use super::consumers;
 use super::record::{self, Consumer, Header, Receipt};
@@ -34,7 +34,7 @@ fn subkey(consumer: &Consumer, sequence: u64) -> [u8; 16] {
 impl Transition<'_, '_> {
     /// Adds a message to the failed ones. At the limit, the consumer forgets the one that is first in the stream.
     pub(super) fn remember_failure(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
-        if self.context.environment.is_first_level() {
+        if !self.context.environment.has(Feature::RedriveOne) {
             return Ok(());
         }
         if consumer.failed < FAILED_MAX {

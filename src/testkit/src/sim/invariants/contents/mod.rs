@@ -35,7 +35,7 @@ use synod_proto::primitive::v1::{
     Command, MoveRequest, MoveResponse, Query, VersionRequest, VersionResponse,
 };
 use synod_storage::state::StateRead;
-use synod_types::{FeatureLevel, Index, PrimitiveId, PrimitiveKind};
+use synod_types::{Feature, FeatureLevel, Index, PrimitiveId, PrimitiveKind};
 
 use super::{Check, Violation};
 use crate::sim::committed_log::{Committed, CommittedLog};
@@ -248,8 +248,8 @@ impl Contents {
         {
             same("accepted version", accepted, current).map_err(about)?;
         }
-        let outdates =
-            expected_version.is_some_and(|version| version > 0) && self.level != Some(FeatureLevel::FIRST);
+        let outdates = expected_version.is_some_and(|version| version > 0)
+            && self.level.is_none_or(|level| level.has(Feature::EqualWritesChangeVersion));
         if outdates {
             model.renew_version(&key, done.index);
         }

@@ -1,0 +1,101 @@
+//! Internal: the features that depend on the feature level of a partition, and the level of each.
+
+use crate::FeatureLevel;
+
+macro_rules! features {
+    ($($level:literal => { $($(#[$doc:meta])* $name:ident,)* })*) => {
+        /// Internal: a command or a behavior that a feature level added.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $($($(#[$doc])* $name,)*)*
+        }
+
+        impl Feature {
+            #[cfg(test)]
+            const ALL: &[Self] = &[$($(Self::$name,)*)*];
+
+            /// The first level that has this feature.
+            #[inline]
+            pub const fn level(self) -> FeatureLevel {
+                match self {
+                    $($(Self::$name)|* => FeatureLevel($level),)*
+                }
+            }
+        }
+    };
+}
+
+// The features of a released level never change.
+features! {
+    2 => {
+        /// Commands and log entries have a budget of work. A rejected command is undone.
+        WorkBudget,
+        /// The limit of the state counts what a command adds, instead of the size of its request.
+        QuotaByEffect,
+        /// New messages of streams and queues are in the table `Payloads`.
+        PayloadsOnDisk,
+        /// Snapshots can refer to files instead of copying them.
+        SnapshotsWithFiles,
+        /// The leader rejects new messages and objects when its volume is nearly full.
+        VolumeReserve,
+        /// Log time follows wall time.
+        WallTime,
+        /// After a recovery or a restore, the numbers of new primitives start at the floor of the partition.
+        NumberFloor,
+        /// A client can choose the UUID of its session.
+        ChosenSessions,
+        /// The ID of a session is unique in the group.
+        UniqueSessionIds,
+        /// A withdrawal can name the session whose request waits.
+        WithdrawalBySession,
+        /// Lists and queues can move items to another partition.
+        Transfers,
+        /// A write of equal bytes gives a new version, unless it has `skip_if_equal`.
+        EqualWritesChangeVersion,
+        /// A retry of a publish or an upload does not conflict with its first attempt.
+        RetriesWithoutConflict,
+        /// A cache rejects an entry that alone exceeds its limit.
+        CacheEntryLimit,
+        /// The limit in the options of a semaphore also applies to waiting requests.
+        SemaphoreLimitForWaiters,
+        /// A lock stores the length of its lock delay.
+        StoredLockDelay,
+        /// A message fails when its last delivery ends, instead of at the next access.
+        PromptDeadLetters,
+        /// Streams remember failed messages. Streams and queues can redrive a single one.
+        RedriveOne,
+        /// The removal of a message from a stream ends its deliveries.
+        TrackedDeliveries,
+        /// An idle consumer does not expire before the waits of its pending messages end.
+        ConsumerExpiryAfterDeliveries,
+        /// An upload can take the space of replaced objects.
+        ReclaimableChunks,
+        /// A keyspace can import data of etcd. New leases skip the IDs that exist.
+        KeyspaceImport,
+        /// A backup of the protocol `Log` does not propose to lead without the primary after a restart.
+        /// This depends on the level that the replica supports.
+        NoTakeoverAfterRestart,
+    }
+}
+
+impl FeatureLevel {
+    /// Internal: whether this level has a feature.
+    #[doc(hidden)]
+    #[inline]
+    pub const fn has(self, feature: Feature) -> bool {
+        self.0 >= feature.level().0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_level_has_no_feature_and_latest_has_all() {
+        for &feature in Feature::ALL {
+            assert!(!FeatureLevel::FIRST.has(feature) && FeatureLevel::LATEST.has(feature), "{feature:?}");
+        }
+    }
+}
