@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_api::FromBackupSpec;
-use synod_api::conditions::restore::{FAILED, PROGRESS};
+use synod_api::conditions::restore::State;
 use synod_proto::admin::v1::RestoreResponse;
 use synod_types::{Error, PartitionId};
 use tokio::time::Instant;
@@ -69,7 +69,7 @@ impl Restores {
 
 /// Whether a step reports a failed restore.
 pub fn is_failure(step: &Step) -> bool {
-    matches!(step, Step::Stuck { problem, .. } if problem.starts_with(FAILED))
+    matches!(step, Step::Stuck { problem, .. } if matches!(State::decode(problem), Some(State::Failed(_))))
 }
 
 impl Restoring<'_> {
@@ -111,7 +111,7 @@ impl Restoring<'_> {
             self.fail(node, error);
         }
         let percent = responses.iter().flatten().map(percent).min().unwrap_or(0);
-        Some(self.stuck().unwrap_or_else(|| Step::Wait(format!("{PROGRESS}{percent}%"))))
+        Some(self.stuck().unwrap_or_else(|| Step::Wait(State::Loading(percent).encode())))
     }
 
     fn is_due(&self) -> bool {
@@ -122,7 +122,7 @@ impl Restoring<'_> {
         let mut failures = self.restores.failures();
         failures.retain(|_, failure| failure.at.elapsed() < FAILURE_LIFETIME);
         let delay = failures.get(&self.key).map_or(RETRY_MIN, |earlier| RETRY_MAX.min(earlier.delay * 2));
-        let problem = format!("{FAILED}{node}: {}", error.message());
+        let problem = State::Failed(&format!("{node}: {}", error.message())).encode();
         failures.insert(self.key.clone(), Failure { problem, at: Instant::now(), delay });
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use synod_api::conditions::restore::{FAILED, PROGRESS};
+use synod_api::conditions::restore::State;
 use synod_api::manifest::{self, Severity};
 use synod_api::{API_VERSION, LATEST, PARTITIONS_MAX};
 use synod_backup::{Credentials, Repository, format_time};
@@ -202,33 +202,19 @@ async fn wait_until_ready(target: &Target) -> Result<Group, Failure> {
                 return Err(Failure { exit: Exit::AMBIGUOUS, ..failure }.hint(hint));
             }
         };
-        if message.contains(FAILED) {
-            return Err(Failure::new(Exit::FAULT, message).hint("the group exists: to give up, delete it"));
-        }
-        match percent(&message) {
-            Some(percent) => bar.set_position(percent),
-            None if noticed.elapsed() >= NOTICE_INTERVAL => {
+        match State::decode(&message) {
+            Some(State::Failed(_)) => {
+                return Err(
+                    Failure::new(Exit::FAULT, message).hint("the group exists: to give up, delete it")
+                );
+            }
+            Some(State::Loading(percent)) => bar.set_position(percent),
+            _ if noticed.elapsed() >= NOTICE_INTERVAL => {
                 bar.suspend(|| progress::notice(&message));
                 noticed = Instant::now();
             }
-            None => bar.tick(),
+            _ => bar.tick(),
         }
         sleep(INTERVAL).await;
-    }
-}
-
-/// The progress of the slowest partition in the message of a group.
-fn percent(message: &str) -> Option<u64> {
-    message.split(PROGRESS).skip(1).filter_map(|rest| rest.split_once('%')?.0.parse().ok()).min()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn progress_is_that_of_the_slowest_partition() {
-        assert_eq!(percent(&format!("partition 0: {PROGRESS}70%; partition 2: {PROGRESS}8%")), Some(8));
-        assert_eq!(percent("partition 0: electing a leader"), None);
     }
 }
