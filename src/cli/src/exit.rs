@@ -128,7 +128,7 @@ impl From<synod_client::Error> for Failure {
         let exit = Exit::of(&error);
         // Messages about denied permissions already say what to do.
         let hint = error.hint().filter(|_| exit != Exit::FORBIDDEN).map(str::to_owned);
-        Self { exit, message: field_names::replace(error.message()), hint }
+        Self { exit, message: field_names::replace(&error.into()), hint }
     }
 }
 

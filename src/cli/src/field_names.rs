@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use synod_types::{Error, OutOfRange};
+
 use crate::output;
 
 /// The fields whose option has another name. For others, `max_age_ms` becomes `--max-age`.
@@ -14,23 +16,25 @@ const NAMES: [(&str, &str); 6] = [
     ("timeout_ms", "the timeout"),
 ];
 
-/// Returns the message with options instead of fields, and with units instead of milliseconds. Quoted text stays as it is.
-pub(crate) fn replace(message: &str) -> String {
-    // Names and keys are quoted, and can contain quotes.
-    let (quoted, rest) = message.split_at(message.rfind('"').map_or(0, |last| last + 1));
-    let mut is_duration = false;
-    let words = rest.split_inclusive([' ', ':', ',']).map(|word| {
-        let (name, end) = word.split_at(word.trim_end_matches([' ', ':', ',']).len());
-        if let Some(option) = option_of(name) {
-            is_duration = name.ends_with("_ms") && rest.contains(" to ");
-            return option + end;
+/// Returns the message with options instead of the fields of the error, and with units instead of milliseconds.
+pub(crate) fn replace(error: &Error) -> String {
+    let mut message = error.message().to_owned();
+    for field in error.fields() {
+        let Some(option) = option_of(&field.name) else { continue };
+        replace_last(&mut message, &field.name, &option);
+        if let Some(range) = field.range.filter(|_| field.name.ends_with("_ms")) {
+            let [value, min, max] = [range.value, range.min, range.max].map(duration);
+            replace_last(&mut message, &range.to_string(), &OutOfRange { value, min, max }.to_string());
         }
-        match name.parse() {
-            Ok(ms) if is_duration => duration(ms) + end,
-            _ => word.to_owned(),
-        }
-    });
-    words.fold(quoted.to_owned(), |message, word| message + &word)
+    }
+    message
+}
+
+/// The context at the start of a message has names and keys, which can contain the same text.
+fn replace_last(message: &mut String, from: &str, to: &str) {
+    if let Some(start) = message.rfind(from) {
+        message.replace_range(start..start + from.len(), to);
+    }
 }
 
 fn option_of(field: &str) -> Option<String> {
@@ -51,10 +55,13 @@ fn duration(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::types::v1::Error as WireError;
+    use synod_types::ErrorCode;
+
     use super::*;
 
     #[test]
-    fn fields_become_options_with_units() {
+    fn fields_in_messages_of_older_nodes_become_options_with_units() {
         for (message, expected) in [
             ("ttl_ms is 0: use 1 to 315360000000", "the time to live is 0s: use 1ms to 3650d"),
             ("visibility_ms is 172800000: use 100 to 86400000", "--visibility is 2d: use 100ms to 24h"),
@@ -67,8 +74,22 @@ mod tests {
                 "the request has 65 values of --backoff: use at most 64",
             ),
             ("key \"ttl_ms 5\" not found", "key \"ttl_ms 5\" not found"),
+            (
+                "backoff_ms or inactive_ms is 1: use 100 to 86400000",
+                "--backoff or --expires-after is 1ms: use 100ms to 24h",
+            ),
         ] {
-            assert_eq!(replace(message), expected);
+            let sent = WireError::from(Error::new(ErrorCode::Invalid, message));
+            assert_eq!(replace(&sent.into()), expected);
         }
+    }
+
+    #[test]
+    fn only_the_fields_of_the_error_become_options() {
+        let range = OutOfRange { value: 0, min: 1, max: 100 };
+        let error = Error::new(ErrorCode::Invalid, format!("lease_ms {range}")).context("lock \"lease_ms\"");
+        assert_eq!(replace(&error), error.message());
+        let error = error.with_field("lease_ms", Some(range));
+        assert_eq!(replace(&error), "lock \"lease_ms\": --lease is 0s: use 1ms to 100ms");
     }
 }

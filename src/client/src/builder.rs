@@ -289,7 +289,7 @@ fn check_duration(field: &str, given: Duration, (min, max): (Duration, Duration)
         return Ok(());
     }
     let message = format!("{field} is {given:?}: use {min:?} to {max:?}");
-    Err(Error::new(ErrorCode::Invalid, message))
+    Err(synod_types::Error::new(ErrorCode::Invalid, message).with_field(field, None).into())
 }
 
 /// # Errors

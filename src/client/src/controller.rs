@@ -250,6 +250,5 @@ fn write_error(status: Status) -> Error {
 
 /// A failed read never leaves a write in doubt.
 fn read_error(status: Status) -> Error {
-    let error = write_error(status);
-    Error::new(error.code(), error.message())
+    write_error(status).into_unambiguous()
 }

@@ -50,7 +50,12 @@ impl Error {
 
     /// The same error, for a write that might have been executed.
     pub(crate) fn into_ambiguous(self) -> Self {
-        Self::ambiguous(self.code(), self.0.message())
+        Self(self.0.with_ambiguity(true))
+    }
+
+    /// The same error, for an operation that has written nothing.
+    pub(crate) fn into_unambiguous(self) -> Self {
+        Self(self.0.with_ambiguity(false))
     }
 
     /// The program has closed the client.

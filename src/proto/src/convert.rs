@@ -1,6 +1,6 @@
 //! Conversions between protobuf messages and the types of `synod-types`.
 
-use synod_types::{Error, ErrorCode, Limits};
+use synod_types::{Error, ErrorCode, Limits, OutOfRange, Reason};
 
 use crate::stream::v1::Retention;
 use crate::types::v1 as wire;
@@ -27,6 +27,10 @@ impl crate::admin::v1::Phase {
 
 impl From<Error> for wire::Error {
     fn from(error: Error) -> Self {
+        let fields = error.fields().iter().map(|field| wire::InvalidField {
+            name: field.name.clone(),
+            range: field.range.map(|OutOfRange { value, min, max }| wire::OutOfRange { value, min, max }),
+        });
         Self {
             code: error.code().number(),
             message: error.message().to_owned(),
@@ -34,6 +38,8 @@ impl From<Error> for wire::Error {
             leader: None,
             is_final: false,
             min_session_time_ms: 0,
+            reason: error.reason().map_or(0, Reason::number),
+            fields: fields.collect(),
         }
     }
 }
@@ -41,11 +47,15 @@ impl From<Error> for wire::Error {
 impl From<wire::Error> for Error {
     fn from(error: wire::Error) -> Self {
         let code = ErrorCode::from_number(error.code);
-        if error.may_have_happened {
-            Self::ambiguous(code, error.message)
-        } else {
-            Self::new(code, error.message)
+        let plain = Self::new(code, error.message).with_ambiguity(error.may_have_happened);
+        if error.reason == 0 && error.fields.is_empty() {
+            return crate::older_errors::complete(plain);
         }
+        error.fields.into_iter().fold(plain.with_reason(Reason::from_number(error.reason)), |error, field| {
+            let range =
+                field.range.map(|wire::OutOfRange { value, min, max }| OutOfRange { value, min, max });
+            error.with_field(field.name, range)
+        })
     }
 }
 
@@ -207,5 +217,17 @@ mod tests {
         let limits = Limits { waiters: 7, ..Limits::default() };
         assert_eq!(Limits::from(&wire::Limits::from(&limits)), limits);
         assert_eq!(Limits::from(&wire::Limits::default()), Limits::default());
+    }
+
+    #[test]
+    fn reason_and_fields_round_trip_with_any_message() {
+        let range = Some(OutOfRange { value: 0, min: 1, max: 2 });
+        for &reason in Reason::ALL {
+            let sent = Error::new(reason.code(), "why").with_reason(Some(reason)).with_field("a", range);
+            let received = Error::from(wire::Error::from(sent.clone()));
+            assert_eq!((received.reason(), received.fields()), (Some(reason), sent.fields()));
+        }
+        let newer = wire::Error { reason: 999, ..Reason::EmptyKey.error("").into() };
+        assert_eq!(Error::from(newer).reason(), None);
     }
 }

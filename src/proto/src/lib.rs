@@ -23,6 +23,7 @@ mod kind;
 #[cfg(feature = "grpc")]
 mod known_fields;
 mod limited;
+mod older_errors;
 mod options;
 #[cfg(feature = "samples")]
 pub mod samples;

@@ -52,7 +52,7 @@ pub async fn commit(
             Err(error) => {
                 abort(partitions, transaction, &prepared).await;
                 // The operations that were prepared have no effect, even if this one was.
-                return Err(Error::new(error.code(), error.message()));
+                return Err(error.with_ambiguity(false));
             }
         }
     }

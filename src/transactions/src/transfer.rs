@@ -43,7 +43,7 @@ pub async fn transfer(
     request: &MoveRequest,
 ) -> Result<Option<Bytes>, Error> {
     // Only the step that adds the value can have an effect that lasts.
-    let without_effect = |error: Error| Error::new(error.code(), error.message());
+    let without_effect = |error: Error| error.with_ambiguity(false);
     let begin = TransferRequest { transaction: None, step: Some(Step::Begin(Begin {})) };
     let transaction = sides.step(DESTINATION, begin).await.map_err(without_effect)?.transaction;
     let step = |step| TransferRequest { transaction, step: Some(step) };

@@ -7,6 +7,8 @@
 
 use std::fmt;
 
+use crate::{InvalidField, OutOfRange, Reason};
+
 /// A result whose error is [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -151,23 +153,42 @@ impl fmt::Display for ErrorCode {
 ///
 /// The message is lower case, and names the failed operation and the allowed values. It contains nothing that differs
 /// between replicas, because it can be part of a stored result.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     code: ErrorCode,
     message: String,
     ambiguous: bool,
+    // These two repeat parts of the message as data. So `PartialEq` and `Debug` omit them.
+    reason: Option<Reason>,
+    fields: Box<[InvalidField]>,
+}
+
+impl PartialEq for Error {
+    fn eq(&self, other: &Self) -> bool {
+        (self.code, &self.message, self.ambiguous) == (other.code, &other.message, other.ambiguous)
+    }
+}
+
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Error")
+            .field("code", &self.code)
+            .field("message", &self.message)
+            .field("ambiguous", &self.ambiguous)
+            .finish()
+    }
 }
 
 impl Error {
     /// An error that guarantees that nothing was written.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), ambiguous: false }
+        Self { code, message: message.into(), ambiguous: false, reason: None, fields: Box::default() }
     }
 
     /// An error with an unknown outcome: the write might have been executed, or might still be executed.
     pub fn ambiguous(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), ambiguous: true }
+        Self::new(code, message).with_ambiguity(true)
     }
 
     /// The category of the error.
@@ -197,6 +218,40 @@ impl Error {
         self.message = format!("{context}: {}", self.message);
         self
     }
+
+    /// Internal: the cause, if code must distinguish it from others with the same code.
+    #[doc(hidden)]
+    pub const fn reason(&self) -> Option<Reason> {
+        self.reason
+    }
+
+    /// Internal: the fields of the request that the message names.
+    #[doc(hidden)]
+    pub fn fields(&self) -> &[InvalidField] {
+        &self.fields
+    }
+
+    /// Internal: the same error with this reason.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_reason(self, reason: Option<Reason>) -> Self {
+        Self { reason, ..self }
+    }
+
+    /// Internal: the same error with one more field.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_field(self, name: impl Into<String>, range: Option<OutOfRange>) -> Self {
+        let field = InvalidField { name: name.into(), range };
+        Self { fields: self.fields.into_iter().chain([field]).collect(), ..self }
+    }
+
+    /// Internal: the same error with this result of [`Error::may_have_happened`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_ambiguity(self, ambiguous: bool) -> Self {
+        Self { ambiguous, ..self }
+    }
 }
 
 #[cfg(test)]
@@ -216,5 +271,12 @@ mod tests {
         let error = Error::new(ErrorCode::NotLeader, "member 2 leads");
         assert!(error.is_retryable() && !error.may_have_happened());
         assert!(Error::ambiguous(ErrorCode::Timeout, "no answer").may_have_happened());
+    }
+
+    #[test]
+    fn reason_and_fields_survive_context_and_do_not_affect_equality() {
+        let error = Reason::EmptyKey.error("").with_field("key", None).context("put").with_ambiguity(true);
+        assert_eq!((error.reason(), &*error.fields()[0].name), (Some(Reason::EmptyKey), "key"));
+        assert_eq!(error, Error::ambiguous(ErrorCode::Invalid, "put: key is not provided"));
     }
 }

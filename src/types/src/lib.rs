@@ -12,6 +12,7 @@ mod controller;
 mod error;
 mod feature;
 mod ids;
+mod invalid_field;
 mod kind;
 mod limits;
 mod listen;
@@ -19,6 +20,7 @@ mod name;
 mod order;
 mod purpose;
 mod quorums;
+mod reason;
 mod slots;
 mod state_pressure;
 mod time;
@@ -31,6 +33,8 @@ pub use error::{Error, ErrorCode, Result};
 #[doc(hidden)]
 pub use feature::Feature;
 pub use ids::{MemberId, PartitionId, PrimitiveId, Sequence, SessionId};
+#[doc(hidden)]
+pub use invalid_field::{InvalidField, OutOfRange};
 pub use kind::PrimitiveKind;
 pub use limits::{Limits, REQUEST_BYTES_MAX};
 pub use listen::without_ipv6;
@@ -38,6 +42,8 @@ pub use name::{Application, DEFAULT_APPLICATION, DEFAULT_NAMESPACE, PrimitiveNam
 pub use order::{FeatureLevel, Fence, Index, LogIndex, Position, Term, Version};
 pub use purpose::Purpose;
 pub use quorums::Quorums;
+#[doc(hidden)]
+pub use reason::Reason;
 pub use slots::{Slot, SlotTable, fnv1a32, partition_of_new_group, slot_count, slot_of};
 pub use state_pressure::{REDUCE_STATE, StatePressure};
 pub use time::{Clock, LogTime, Monotonic, Random};

@@ -47,7 +47,7 @@ impl Chunks {
     }
 
     async fn receive(&mut self) -> Result<(), Failed> {
-        let broken = |error| Failed::Broken(definite(error));
+        let broken = |error: Error| Failed::Broken(error.into_unambiguous());
         let frame = self.stream.receive().await.map_err(broken)?;
         for reply in frame.replies {
             self.seen.fetch_max(reply.index, Ordering::AcqRel);
@@ -133,7 +133,7 @@ async fn attempt(
 ) -> Result<Chunks, Failed> {
     let LinkContext { identity, connections, topology, grants, seen, .. } = context.clone();
     let trust = topology.borrow().trust.clone();
-    let broken = |error| Failed::Broken(definite(error));
+    let broken = |error: Error| Failed::Broken(error.into_unambiguous());
     let stream =
         ReplicaStream::open(&connections, address, &trust, identity, grants).await.map_err(broken)?;
     let consistency = wire::Consistency::from(consistency) as i32;
@@ -144,9 +144,4 @@ async fn attempt(
     let mut chunks = Chunks { stream, seen, received: VecDeque::new(), is_complete: false };
     chunks.receive().await?;
     Ok(chunks)
-}
-
-/// A failed read has changed nothing.
-fn definite(error: Error) -> Error {
-    Error::new(error.code(), error.message())
 }

@@ -133,7 +133,7 @@ impl Follower {
                 // Another feed can start after all errors, but the changes of a deleted keyspace are gone.
                 let is_deleted = error.code() == ErrorCode::UnknownPrimitive;
                 let code = if is_deleted { error.code() } else { ErrorCode::Unavailable };
-                let error = Error::new(code, error.message());
+                let error = Error::new(code, error.message()).with_reason(error.reason());
                 self.progress.send_modify(|progress| progress.error = Some(error));
             }
             () = self.progress.closed() => {}

@@ -7,7 +7,7 @@ use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, requ
 use synod_protocol::{Leadership, Message, Role};
 use synod_replica::ClientId;
 use synod_storage::identity::Identity;
-use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, SlotTable};
+use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, Reason, SlotTable};
 use tokio::sync::watch;
 
 use crate::clock::SystemClock;
@@ -258,7 +258,7 @@ impl Running {
         let factor = if requests.iter().all(is_keep_alive) { PEER_FACTOR } else { 1 };
         if self.is_overloaded(factor) {
             let message = "the replica is overloaded: try again later";
-            return Err(Error::new(ErrorCode::ResourceExhausted, message));
+            return Err(Reason::TooManyRequests.error(message));
         }
         let bytes = requests.iter().map(Request::encoded_len).sum();
         if self.driver.inbox.push_sized(Mail::Requests(client, requests, bytes, SystemClock.now()), bytes) {

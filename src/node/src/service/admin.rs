@@ -291,7 +291,7 @@ fn bootstrap_configuration(request: BootstrapRequest) -> Result<BootstrapConfigu
     }
     if bootstrapped_ms > BOOTSTRAPPED_MS_MAX {
         let message = format!("bootstrapped_ms is {bootstrapped_ms}: use at most {BOOTSTRAPPED_MS_MAX}");
-        return Err(Error::new(ErrorCode::Invalid, message));
+        return Err(Error::new(ErrorCode::Invalid, message).with_field("bootstrapped_ms", None));
     }
     members.sort_unstable_by_key(|member| member.id);
     let twice = members.windows(2).any(|pair| matches!(pair, [a, b] if a.id == b.id));

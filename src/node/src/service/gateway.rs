@@ -14,7 +14,7 @@ use synod_proto::primitive::v1::{PrimitiveReference, Query, command, query};
 use synod_proto::session::v1::session_server::Session;
 use synod_proto::session::v1::{Consistency, Query as SessionQuery, Reply, reply, request};
 use synod_proto::types::v1::{Error as WireError, Member};
-use synod_types::{Error, ErrorCode, Index, PrimitiveKind, PrimitiveName, SessionId};
+use synod_types::{Error, ErrorCode, Index, PrimitiveKind, PrimitiveName, Reason, SessionId};
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
@@ -160,7 +160,7 @@ impl Primitives {
 
 fn no_memory() -> Error {
     let message = "no memory for the response: clients have too many unread responses";
-    Error::new(ErrorCode::ResourceExhausted, message)
+    Reason::TooManyRequests.error(message)
 }
 
 /// The common name in the client certificate of the connection that a call came from, if there is one.

@@ -1,6 +1,6 @@
 //! Validation of request fields. Every error names the field, the received value and the allowed values.
 
-use synod_types::{Error, ErrorCode, Limits};
+use synod_types::{Error, ErrorCode, Limits, OutOfRange};
 
 use crate::Environment;
 
@@ -70,11 +70,17 @@ pub(crate) fn duration(field: &str, sent_ms: u64, min_ms: u64, max_ms: u64) -> R
 
 /// Checks a number. Both bounds are allowed.
 pub(crate) fn number(field: &str, sent: u64, min: u64, max: u64) -> Result<(), Error> {
+    number_in_any(&[field], sent, min, max)
+}
+
+/// Checks a number that comes from one of several fields.
+pub(crate) fn number_in_any(fields: &[&str], sent: u64, min: u64, max: u64) -> Result<(), Error> {
     if (min..=max).contains(&sent) {
         return Ok(());
     }
-    let message = format!("{field} is {sent}: use {min} to {max}");
-    Err(Error::new(ErrorCode::Invalid, message))
+    let range = OutOfRange { value: sent, min, max };
+    let error = Error::new(ErrorCode::Invalid, format!("{} {range}", fields.join(" or ")));
+    Err(fields.iter().fold(error, |error, field| error.with_field(*field, Some(range))))
 }
 
 pub(crate) fn length(field: &str, bytes: usize, min: u64, max: u64) -> Result<(), Error> {
@@ -118,5 +124,14 @@ mod tests {
             text("metadata", "four", 3).unwrap_err().message(),
             "the metadata has 4 bytes: use at most 3"
         );
+    }
+
+    #[test]
+    fn number_out_of_range_carries_its_fields_and_bounds() {
+        let error = number_in_any(&["a_ms", "b_ms"], 0, 1, 2).unwrap_err();
+        let range = Some(OutOfRange { value: 0, min: 1, max: 2 });
+        let fields: Vec<_> = error.fields().iter().map(|field| (&*field.name, field.range)).collect();
+        assert_eq!(fields, [("a_ms", range), ("b_ms", range)]);
+        assert_eq!(error.message(), "a_ms or b_ms is 0: use 1 to 2");
     }
 }

@@ -9,7 +9,7 @@ use synod_proto::primitive::v1::options::OfType as Options;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{
     Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
-    Sequence, SessionId, SlotTable, Version,
+    Reason, Sequence, SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -50,6 +50,16 @@ impl Failure {
     /// A rejection.
     pub(crate) fn rejected(code: ErrorCode, message: impl Into<String>) -> Self {
         Self::Rejected(Error::new(code, message))
+    }
+
+    /// A rejection with a reason. Its message starts with the title of the reason.
+    pub(crate) fn because(reason: Reason, detail: impl Into<String>) -> Self {
+        Self::Rejected(reason.error(detail))
+    }
+
+    /// A rejection with `Invalid`, whose message names a field.
+    pub(crate) fn invalid_field(field: &str, message: impl Into<String>) -> Self {
+        Self::Rejected(Error::new(ErrorCode::Invalid, message).with_field(field, None))
     }
 
     /// Stored data cannot be decoded: a newer version of Synod wrote it, or it is damaged.

@@ -17,7 +17,7 @@ use prost::Message as _;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_storage::state::StateRead;
-use synod_types::{Error, ErrorCode, Feature, Limits, REDUCE_STATE, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Limits, REDUCE_STATE, Reason, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
@@ -87,11 +87,11 @@ impl Quota {
         let (messages, max) = (self.messages_before, message_bytes_max(limits));
         if ceiling != u64::MAX && store.payload_bytes() > messages.max(max) {
             let message = format!(
-                "the partition is full: its streams and queues have {messages} bytes, and {} more exceed the limit of {max}: \
+                "its streams and queues have {messages} bytes, and {} more exceed the limit of {max}: \
                  consume or purge messages, or raise spec.limits.objectBytes",
                 store.payload_bytes() - messages
             );
-            return Err(Error::new(ErrorCode::ResourceExhausted, message));
+            return Err(Reason::PartitionFull.error(message));
         }
         let exceeds_ceiling = after > self.before.max(ceiling);
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
@@ -107,10 +107,10 @@ impl Quota {
 
 fn full(bytes: u64, added_bytes: u64, limits: &Limits) -> Error {
     let message = format!(
-        "the partition is full: its state has {bytes} bytes, and {added_bytes} more exceed the limit of {}: {REDUCE_STATE}",
+        "its state has {bytes} bytes, and {added_bytes} more exceed the limit of {}: {REDUCE_STATE}",
         limits.state_bytes
     );
-    Error::new(ErrorCode::ResourceExhausted, message)
+    Reason::PartitionFull.error(message)
 }
 
 /// Makes the limit the ceiling of a command that is about to add data, such as a waiter or a fencing token. It can still free as

@@ -15,7 +15,7 @@
 use prost::Message as _;
 use synod_proto::primitive::v1::FenceGuard;
 use synod_storage::state::{StateRead, StateStore, Table};
-use synod_types::{ErrorCode, PrimitiveId};
+use synod_types::{ErrorCode, PrimitiveId, Reason};
 
 use crate::engine::context::{Context, Environment, Failure, Outcome, View};
 use crate::engine::quota;
@@ -60,7 +60,7 @@ pub(crate) fn check(
     }
     let message =
         format!("fencing token {} is outdated: the lock was granted again with token {seen}", guard.fence);
-    Err(Failure::rejected(ErrorCode::NotHeld, message))
+    Err(Failure::because(Reason::OutdatedFence, message))
 }
 
 /// Whether the token of a waiting request is smaller than that of the running command or an earlier one.

@@ -12,7 +12,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::types::v1 as wire;
 use synod_storage::state::Fault;
 use synod_types::{
-    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Sequence, SessionId,
+    Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Reason, Sequence, SessionId,
 };
 
 use super::chosen_sessions::{self, Name};
@@ -281,8 +281,8 @@ impl Machine {
     ) -> Result<Result<Bytes, Error>, Fault> {
         let limit = self.context.configuration.limits.request_bytes;
         if bytes as u64 > limit {
-            let message = format!("request too large: {bytes} bytes, at most {limit} are allowed");
-            return Ok(Err(Error::new(ErrorCode::Invalid, message)));
+            let message = format!("{bytes} bytes, at most {limit} are allowed");
+            return Ok(Err(Reason::RequestTooLarge.error(message)));
         }
         if let Some(restriction) = restriction {
             let group = &self.context.configuration.group;

@@ -76,7 +76,7 @@ impl Results {
     ) -> Result<(), Fault> {
         let stored = match &outcome.result {
             Ok(result) => StoredOutcome::Result(result.clone()),
-            // Without its message: another version of Synod can have another one, but all replicas must have the same state.
+            // Only its code: the rest can differ between versions of Synod, but all replicas must have the same state.
             Err(error) => StoredOutcome::Error(Error::new(error.code(), "").into()),
         };
         let record = ResultRecord {
@@ -137,4 +137,26 @@ impl Results {
 
 fn key(session: SessionId, sequence: Sequence) -> [u8; 16] {
     (u128::from(session.get()) << 64 | u128::from(sequence.get())).to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use synod_storage::state::MemoryStore;
+    use synod_types::{Index, Reason};
+
+    use super::*;
+
+    #[test]
+    fn stored_error_has_only_its_code() {
+        let mut store = MemoryStore::default();
+        let slot = ResultSlot { session: SessionId(1), sequence: Sequence(1), command_hash: 0 };
+        let result = Err(Reason::EmptyKey.error("why").with_field("key", None));
+        Results::default()
+            .save(&mut store, &slot, &Outcome { index: Index(0), result, is_final: true })
+            .unwrap();
+        let record = Results::get(&store, slot.session, slot.sequence).unwrap().unwrap();
+        // Field 4 with 2 bytes: field 1 with the number of `Invalid`.
+        assert_eq!(record.encode_to_vec(), [0x22, 2, 0x08, 1]);
+    }
 }

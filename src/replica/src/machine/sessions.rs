@@ -16,7 +16,7 @@ use synod_primitives::Placement;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{OpenSession, ResultRecord, SessionRecord};
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::{Error, ErrorCode, Index, Limits, Sequence, SessionId};
+use synod_types::{Error, ErrorCode, Index, Limits, Reason, Sequence, SessionId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Outcome;
@@ -134,7 +134,7 @@ impl OpenSessions {
         } else {
             return Ok(());
         };
-        Err(Error::new(ErrorCode::ResourceExhausted, message))
+        Err(Reason::TooManyRequests.error(message))
     }
 }
 

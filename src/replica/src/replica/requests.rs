@@ -12,7 +12,7 @@ use synod_proto::types::v1::{ChosenSession, Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, SessionId, Term};
+use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, Reason, SessionId, Term};
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
@@ -169,7 +169,7 @@ impl Replica {
         }
         if self.replies.is_exceeded(client) {
             let message = "this client has too many unread replies: read them, then try again";
-            return Err(Error::new(ErrorCode::ResourceExhausted, message));
+            return Err(Reason::TooManyRequests.error(message));
         }
         self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
         self.proposals.push(self.callers.authorize(client, proposal, &self.machine)?, waiter);
@@ -298,7 +298,7 @@ impl Replica {
     pub(super) fn end_overdue_reads(&mut self) {
         for Waiting { client, tag, .. } in self.reads.take_stalled() {
             let message = "too many replies are unread: read those of this client, then try again";
-            self.reject_request(client, tag, &Error::new(ErrorCode::ResourceExhausted, message));
+            self.reject_request(client, tag, &Reason::TooManyRequests.error(message));
         }
         let applied = self.machine.applied().index;
         for (seen, Waiting { client, tag, .. }) in self.reads.take_overdue() {
@@ -469,8 +469,5 @@ fn check_length(what: &str, bytes: usize, max: u64) -> Result<(), Error> {
 }
 
 fn exhausted(what: &str, limit: usize) -> Error {
-    Error::new(
-        ErrorCode::ResourceExhausted,
-        format!("too many {what} in flight: the limit is {limit}, try again later"),
-    )
+    Reason::TooManyRequests.error(format!("too many {what} in flight: the limit is {limit}, try again later"))
 }

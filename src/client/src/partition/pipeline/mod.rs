@@ -43,7 +43,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use synod_proto::types::v1::LeaderHint;
-use synod_types::{ErrorCode, Monotonic, REQUEST_BYTES_MAX, SessionId};
+use synod_types::{ErrorCode, Monotonic, REQUEST_BYTES_MAX, Reason, SessionId};
 use tokio::sync::oneshot;
 
 use self::session::{Open, Session};
@@ -220,16 +220,13 @@ impl Pipeline {
         }
         if self.pending.len() >= PENDING_MAX {
             let message = format!("too many pending requests to this partition: at most {PENDING_MAX}");
-            return Err(Error::new(ErrorCode::ResourceExhausted, message));
+            return Err(Reason::TooManyRequests.error(message).into());
         }
         let (Work::Write { command: payload, .. } | Work::Read { query: payload, .. }) = work;
         // A larger payload would break the stream for all other requests.
         if payload.len() as u64 > REQUEST_BYTES_MAX {
-            let message = format!(
-                "request too large: {} bytes, at most {REQUEST_BYTES_MAX} are allowed",
-                payload.len()
-            );
-            return Err(Error::new(ErrorCode::Invalid, message));
+            let message = format!("{} bytes, at most {REQUEST_BYTES_MAX} are allowed", payload.len());
+            return Err(Reason::RequestTooLarge.error(message).into());
         }
         let Work::Write { scope, .. } = work else { return Ok(()) };
         let current = self.session.open().map(|open| open.liveness.session());

@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use synod_proto::keyspace::v1 as wire;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, Reason};
 
 use super::{Change, Keys, Keyspace};
 use crate::error::{Error, Result};
@@ -86,7 +86,7 @@ impl Watch {
     async fn read(&mut self) -> Result<bool> {
         // On the wire, this would select all keys.
         if self.keys.key.is_empty() && self.keys.range_end.is_empty() {
-            return Err(Error::new(ErrorCode::Invalid, "key is not provided: use at least one byte"));
+            return Err(Reason::EmptyKey.error("use at least one byte").into());
         }
         let after_revision = self.after.unwrap_or(i64::MAX);
         let (key, range_end) = (self.keys.key.clone(), self.keys.range_end.clone());

@@ -217,7 +217,7 @@ async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing),
 
 /// The error of a stream whose replica has stopped. Such a stream never changes anything, so the error is unambiguous.
 pub(super) fn interrupted(error: Error) -> Status {
-    status(Error::new(error.code(), error.message()))
+    status(error.with_ambiguity(false))
 }
 
 /// A chunk of a list, and whether it is the last one.

@@ -50,7 +50,7 @@ use synod_proto::session::v1::{Reply, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_proto::{ByName as _, EncodedCall};
 use synod_transactions::{locks_of_command, locks_of_query};
-use synod_types::{Error, ErrorCode, Index, PrimitiveKind};
+use synod_types::{Error, ErrorCode, Index, PrimitiveKind, Reason};
 use tokio::time::timeout_at;
 use tonic::server::NamedService;
 use tonic::service::RoutesBuilder;
@@ -285,7 +285,7 @@ impl UnaryService {
         let unread = self.host.responses.reserve_more(result.len()).ok_or_else(|| {
             let message = "the write was executed, but there is no memory for its response: too many responses are \
                            unread";
-            status(Error::ambiguous(ErrorCode::ResourceExhausted, message))
+            status(Reason::TooManyRequests.error(message).with_ambiguity(true))
         })?;
         Ok(respond(result, unread))
     }
@@ -335,7 +335,7 @@ impl UnaryService {
     async fn until_space(&self, target: &Target) -> Result<(), Status> {
         timeout_at(target.client.deadline(), self.host.responses.has_space()).await.map_err(|_| {
             let message = "no memory for the response: clients have too many unread responses";
-            status(Error::new(ErrorCode::ResourceExhausted, message))
+            status(Reason::TooManyRequests.error(message))
         })
     }
 

@@ -25,7 +25,7 @@ pub(crate) use stats::stats;
 use prost::Message as _;
 use synod_proto::primitive::v1::Eviction;
 use synod_storage::state::{Blob, Fault, StateRead, StateStore, Table};
-use synod_types::{ErrorCode, Feature, PrimitiveId};
+use synod_types::{Feature, PrimitiveId};
 
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -118,7 +118,7 @@ pub(crate) fn check_fit(view: &View<'_>, entry_bytes: u64) -> Outcome<()> {
         "the entry would have {entry_bytes} bytes, but the cache holds at most {max} on each partition: store less under \
          this key, or raise max_bytes"
     );
-    Err(Failure::rejected(ErrorCode::Invalid, message))
+    Err(Failure::invalid_field("max_bytes", message))
 }
 
 impl Cache {

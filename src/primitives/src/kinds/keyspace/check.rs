@@ -5,18 +5,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-use synod_types::ErrorCode;
+use synod_types::Reason;
 
 use super::interval::{Interval, Intervals};
 use super::sort::Sorting;
 use crate::engine::context::{Failure, Outcome};
 
-fn invalid(message: impl Into<String>) -> Failure {
-    Failure::rejected(ErrorCode::Invalid, message)
-}
-
 pub(super) fn key(key: &[u8]) -> Outcome<()> {
-    if key.is_empty() { Err(invalid("key is not provided: use at least one byte")) } else { Ok(()) }
+    if key.is_empty() { Err(Failure::because(Reason::EmptyKey, "use at least one byte")) } else { Ok(()) }
 }
 
 /// Validates a transaction. Nested ones share the maximum number of operations.
@@ -34,8 +30,8 @@ fn operations(transaction: &TxnRequest, max: u64) -> Outcome<()> {
     let TxnRequest { compare, success, failure } = transaction;
     let count = compare.len().max(success.len()).max(failure.len()) as u64;
     let Some(left) = max.checked_sub(count) else {
-        let message = format!("too many operations in txn request: {count}, use at most {max}");
-        return Err(invalid(message));
+        let message = format!("{count}, use at most {max}");
+        return Err(Failure::because(Reason::TooManyOperations, message));
     };
     compare.iter().try_for_each(|compare| key(&compare.key))?;
     success.iter().chain(failure).try_for_each(|operation| match &operation.request {
@@ -46,17 +42,17 @@ fn operations(transaction: &TxnRequest, max: u64) -> Outcome<()> {
         Some(Request::RequestPut(put)) => check_put(put),
         Some(Request::RequestDeleteRange(delete)) => key(&delete.key),
         Some(Request::RequestTxn(nested)) => operations(nested, left),
-        None => Err(invalid("key not found: an operation of the transaction is empty")),
+        None => Err(Failure::because(Reason::KeyNotFound, "an operation of the transaction is empty")),
     })
 }
 
 fn check_put(put: &PutRequest) -> Outcome<()> {
     key(&put.key)?;
     if put.ignore_value && !put.value.is_empty() {
-        return Err(invalid("value is provided: remove it, or ignore_value"));
+        return Err(Failure::because(Reason::ValueProvided, "remove it, or ignore_value"));
     }
     if put.ignore_lease && put.lease != 0 {
-        return Err(invalid("lease is provided: remove it, or ignore_lease"));
+        return Err(Failure::because(Reason::LeaseProvided, "remove it, or ignore_lease"));
     }
     Ok(())
 }
@@ -114,5 +110,5 @@ impl Changes {
 
 fn changed_twice(key: &Bytes) -> Failure {
     let shown = key.escape_ascii();
-    invalid(format!("duplicate key given in txn request: \"{shown}\" is changed twice, use two transactions"))
+    Failure::because(Reason::DuplicateKey, format!("\"{shown}\" is changed twice, use two transactions"))
 }

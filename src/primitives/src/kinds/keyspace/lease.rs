@@ -11,7 +11,7 @@ use synod_proto::keyspace::v1::{
     record,
 };
 use synod_storage::state::Blob;
-use synod_types::{ErrorCode, Feature, LogTime};
+use synod_types::{Feature, LogTime, Reason};
 
 use super::budget::Budget;
 use super::history;
@@ -45,8 +45,8 @@ const WORK_AT_ONCE: u64 = 4 * Meter::SHARE;
 pub(super) fn find(view: &View<'_>, id: i64) -> Outcome<Lease> {
     let found: Option<Lease> = view.read(Record::Holder, &id.to_be_bytes(), "lease")?;
     found.filter(|lease| !lease.has_ended).ok_or_else(|| {
-        let message = format!("requested lease not found: {id}, it has ended or never existed");
-        Failure::rejected(ErrorCode::NotFound, message)
+        let message = format!("{id}, it has ended or never existed");
+        Failure::because(Reason::LeaseNotFound, message)
     })
 }
 
@@ -80,8 +80,8 @@ impl Apply for GrantLeaseRequest {
         Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         while writer.view().get(Record::Holder, &id.to_be_bytes())?.is_some() {
             if !tries_next {
-                let message = format!("lease already exists: {id}, use another ID");
-                return Err(Failure::rejected(ErrorCode::AlreadyExists, message));
+                let message = format!("{id}, use another ID");
+                return Err(Failure::because(Reason::LeaseExists, message));
             }
             id = id % i64::MAX + 1;
         }

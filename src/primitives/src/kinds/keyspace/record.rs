@@ -2,7 +2,7 @@
 
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_storage::state::Blob;
-use synod_types::{ErrorCode, LogTime};
+use synod_types::{LogTime, Reason};
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -97,16 +97,13 @@ impl Header {
 }
 
 pub(super) fn future(requested: i64, current: i64) -> Failure {
-    let message = format!(
-        "mvcc: required revision is a future revision: {requested}, but the current one is {current}"
-    );
-    Failure::rejected(ErrorCode::Invalid, message)
+    let message = format!("{requested}, but the current one is {current}");
+    Failure::because(Reason::FutureRevision, message)
 }
 
 pub(super) fn compacted(requested: i64, oldest: i64) -> Failure {
-    let message =
-        format!("mvcc: required revision has been compacted: {requested}, but the oldest one is {oldest}");
-    Failure::rejected(ErrorCode::Compacted, message)
+    let message = format!("{requested}, but the oldest one is {oldest}");
+    Failure::because(Reason::CompactedRevision, message)
 }
 
 impl Lease {

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use synod_proto::etcd::etcdserverpb::RangeRequest;
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::mvccpb::KeyValue;
-use synod_types::ErrorCode;
+use synod_types::Reason;
 
 use crate::engine::context::{Failure, Outcome, View};
 use crate::engine::metered;
@@ -27,10 +27,10 @@ impl<'a> Sorting<'a> {
             (SortOrder::try_from(request.sort_order), SortTarget::try_from(request.sort_target));
         let (Ok(order), Ok(target)) = (order, target) else {
             let message = format!(
-                "invalid sort option: order {} and target {}, use 0 to 2 and 0 to 4",
+                "order {} and target {}, use 0 to 2 and 0 to 4",
                 request.sort_order, request.sort_target
             );
-            return Err(Failure::rejected(ErrorCode::Invalid, message));
+            return Err(Failure::because(Reason::InvalidSortOption, message));
         };
         Ok(Self { request, target, order })
     }

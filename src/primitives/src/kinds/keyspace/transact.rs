@@ -15,7 +15,7 @@ use synod_proto::etcd::etcdserverpb::{
 };
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::{TransactRequest, TransactResponse};
-use synod_types::ErrorCode;
+use synod_types::Reason;
 
 use super::budget::Budget;
 use super::interval::Interval;
@@ -172,11 +172,9 @@ impl Precheck<'_, '_, '_> {
         }
         let previous = history::current(&view, &put.key)?;
         if (put.ignore_value || put.ignore_lease) && previous.is_none() {
-            let message = format!(
-                "key not found: \"{}\" does not exist, so it has no value or lease to keep",
-                put.key.escape_ascii()
-            );
-            return Err(Failure::rejected(ErrorCode::Invalid, message));
+            let message =
+                format!("\"{}\" does not exist, so it has no value or lease to keep", put.key.escape_ascii());
+            return Err(Failure::because(Reason::KeyNotFound, message));
         }
         if put.prev_kv {
             self.budget.return_bytes(previous.as_ref().map_or(0, KeyValue::encoded_len))?;

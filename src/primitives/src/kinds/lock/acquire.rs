@@ -2,7 +2,7 @@
 
 use synod_proto::lock::v1::acquire_response::{Granted, Outcome as AcquireOutcome, Queued};
 use synod_proto::lock::v1::{AcquireRequest, AcquireResponse, Mode};
-use synod_types::{ErrorCode, Fence, SessionId};
+use synod_types::{ErrorCode, Fence, Reason, SessionId};
 
 use super::record::{Holder, Request, State, Waiter};
 use super::recover;
@@ -74,7 +74,8 @@ fn validate(request: AcquireRequest, session: SessionId, user: u64) -> Outcome<W
     let has_session = session != SessionId::default();
     if !has_session {
         if request.lease_ms.is_none() {
-            return invalid("the request has neither a lease nor a session: set lease_ms, or open a session");
+            let message = "the request has neither a lease nor a session: set lease_ms, or open a session";
+            return Err(Failure::invalid_field("lease_ms", message));
         }
         if request.reentrant {
             return invalid("a reentrant request needs a session: open a session");
@@ -133,7 +134,7 @@ fn share(context: &mut Context<'_>, fence: Fence, holder: Holder, claim: Waiter)
     }
     if holder.shares.len() as u64 >= most {
         let message = format!("too many reentrant requests: at most {most} can share a grant");
-        return Err(Failure::rejected(ErrorCode::ResourceExhausted, message));
+        return Err(Failure::because(Reason::TooManyRequests, message));
     }
     let lease_ms = claim.lease_ms;
     admit(transition.context, &claim)?;

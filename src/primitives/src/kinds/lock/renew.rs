@@ -2,7 +2,7 @@
 
 use synod_proto::lock::v1::event::{Event as EventKind, Renewed};
 use synod_proto::lock::v1::{RenewRequest, RenewResponse};
-use synod_types::{ErrorCode, Fence};
+use synod_types::Fence;
 
 use super::record::{Holder, Lease};
 use super::timer::Purpose;
@@ -25,7 +25,7 @@ impl Apply for RenewRequest {
         let length_ms = self.lease_ms.or(share.lease.map(|lease| lease.length_ms));
         let Some(lease_ms) = length_ms else {
             let message = "the lock is held without a lease: set lease_ms to add one";
-            return Err(Failure::rejected(ErrorCode::Invalid, message));
+            return Err(Failure::invalid_field("lease_ms", message));
         };
         let purpose = Purpose::Lease(&self.request_id).encode();
         if let Some(lease) = share.lease {
@@ -42,6 +42,8 @@ impl Apply for RenewRequest {
 
 #[cfg(test)]
 mod tests {
+    use synod_types::ErrorCode;
+
     use synod_proto::lock::v1::AcquireRequest;
 
     use super::super::tests::{Lock, write};

@@ -26,10 +26,11 @@ const EXAMINED_MAX: usize = 100_000;
 
 fn check(options: &ConsumerOptions) -> Outcome<()> {
     limits::check_filters(&options.filters)?;
-    bounds::count("values of backoff_ms", options.backoff_ms.len(), BACKOFF_MAX)?;
+    bounds::count("values of backoff_ms", options.backoff_ms.len(), BACKOFF_MAX)
+        .map_err(|error| error.with_field("backoff_ms", None))?;
     bounds::duration("acknowledgment_wait_ms", or(options.acknowledgment_wait_ms, 100), 100, LONGEST_MS)?;
     for wait_ms in options.backoff_ms.iter().chain(&options.inactive_ms) {
-        bounds::duration("backoff_ms or inactive_ms", *wait_ms, 100, LONGEST_MS)?;
+        bounds::number_in_any(&["backoff_ms", "inactive_ms"], *wait_ms, 100, LONGEST_MS)?;
     }
     let is_known = |start: Option<StartAt>| match start {
         Some(StartAt::StartAt(start)) => Start::try_from(start).is_ok(),

@@ -13,7 +13,7 @@ use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::{Command, FenceGuard, MoveResponse};
-use synod_types::{Error, ErrorCode, Index, PrimitiveId, PrimitiveKind};
+use synod_types::{Error, Index, PrimitiveId, PrimitiveKind, Reason};
 
 use super::state_limit::is_full;
 use super::{Check, Violation};
@@ -22,7 +22,7 @@ use crate::sim::workload::APPLICATION;
 
 /// Whether a fence guard has rejected a write. Locks, elections and queues use the same code for errors of their own.
 pub(in crate::sim) fn is_outdated(error: &Error) -> bool {
-    error.code() == ErrorCode::NotHeld && error.message().contains("is outdated")
+    error.reason() == Some(Reason::OutdatedFence)
 }
 
 /// The fencing tokens that the primitives have accepted.
@@ -70,7 +70,7 @@ impl Fences {
                 return if is_right { Ok(()) } else { Err("current token rejected") };
             }
             // The size is checked before the guard.
-            Err(error) if error.message().starts_with("request too large") => return Ok(()),
+            Err(error) if error.reason() == Some(Reason::RequestTooLarge) => return Ok(()),
             // At the first feature level, so is the space.
             Err(error) if is_full(error) => return Ok(()),
             Err(_) if has_greater(source) => return Err("outdated token not reported"),
@@ -111,8 +111,8 @@ mod tests {
     fn only_tokens_below_an_accepted_one_are_outdated() {
         let write = |lock, fence| Command { guard: Some(FenceGuard { lock, fence }), ..Default::default() };
         let accepted: Result<Bytes, Error> = Ok(Bytes::new());
-        let outdated = Err(Error::new(ErrorCode::NotHeld, "fencing token 4 is outdated"));
-        let conflict = Err(Error::new(ErrorCode::Conflict, ""));
+        let outdated = Err(Reason::OutdatedFence.error("fencing token 4 is outdated"));
+        let conflict = Err(Error::new(synod_types::ErrorCode::Conflict, ""));
         let delete = Command { operation: Some(Operation::Delete(Default::default())), ..Default::default() };
         let mut fences = Fences::default();
         for (command, result, expected) in [

@@ -10,7 +10,7 @@ use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_replica::machine::{Machine, Outcome};
 use synod_storage::state::{Fault, KeyRange, MemoryStore, StateRead, StateStore as _, Table};
-use synod_types::{Error, ErrorCode, Index, Limits, PrimitiveKind, Sequence, SessionId};
+use synod_types::{Error, Index, Limits, PrimitiveKind, Reason, Sequence, SessionId};
 
 use super::super::committed_log::Committed;
 use super::{Check, Violation};
@@ -20,7 +20,7 @@ const RESPONSE_BYTES_MAX: usize = 1_024;
 
 /// Whether a command was rejected because the state has no space for it.
 pub(in crate::sim) fn is_full(error: &Error) -> bool {
-    error.code() == ErrorCode::ResourceExhausted && error.message().starts_with("the partition is full")
+    error.reason() == Some(Reason::PartitionFull)
 }
 
 /// Whether the state can reach its limit during a run.

@@ -117,7 +117,7 @@ impl Caller {
                     Err(error) if error.code() == ErrorCode::Locked && self.pause(0).await => {
                         let unblocked = unblock(self, partition, locks_of_command(&command)).await;
                         // The command itself was not executed.
-                        unblocked.map_err(|error| Error::new(error.code(), error.message()))?;
+                        unblocked.map_err(|error| error.with_ambiguity(false))?;
                     }
                     result => return result,
                 }

@@ -79,7 +79,7 @@ pub(crate) fn serve(
         running_bytes: 0,
         cancellations: BTreeMap::new(),
         // The error ends all calls that have no result yet, whatever has become of them.
-        interruption: interruption.map(|error| Error::ambiguous(error.code(), error.message())).boxed(),
+        interruption: interruption.map(|error| error.with_ambiguity(true)).boxed(),
         end: None,
         unread: Vec::new(),
     };

@@ -6,7 +6,7 @@ use synod_proto::etcd::authpb::Permission;
 use synod_proto::etcd::etcdserverpb::*;
 use synod_proto::keyspace::v1::change_users_request::Change;
 use synod_proto::keyspace::v1::{ChangeUsersRequest, ChangeUsersResponse};
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, Reason};
 
 use super::{
     Access, ROOT, Role, Settings, User, UserRole, find_role, find_user, role_id, role_not_found,
@@ -31,12 +31,8 @@ pub(super) const ROLES_MAX: u64 = 100;
 /// Maximum size of the permissions of a role. They are read with each request of its users.
 pub(super) const ROLE_BYTES_MAX: usize = 64 << 10;
 
-fn rejected(code: ErrorCode, message: &str) -> Failure {
-    Failure::rejected(code, message)
-}
-
 fn forbidden_change(why: &str) -> Failure {
-    Failure::rejected(ErrorCode::Invalid, format!("invalid auth management: {why}"))
+    Failure::because(Reason::InvalidAuthManagement, why)
 }
 
 impl Apply for ChangeUsersRequest {
@@ -94,14 +90,11 @@ fn enable(writer: &mut Writer<'_, '_>, token_key: Bytes) -> Outcome<bool> {
 pub(crate) fn set_token_key(contents: &mut Context<'_>, token_key: Bytes) -> Outcome<()> {
     bounds::number("length of the key", token_key.len() as u64, 1, 64)?;
     let root = find_user(&contents.view(), ROOT)?.ok_or_else(|| {
-        rejected(
-            ErrorCode::Conflict,
-            "root user does not exist: add the user \"root\" with the role \"root\"",
-        )
+        Failure::because(Reason::NoRootUser, "add the user \"root\" with the role \"root\"")
     })?;
     if !root.current_roles(&contents.view())?.iter().any(|role| role.name == ROOT) {
-        let message = "root user does not have root role: grant the role \"root\" to the user \"root\"";
-        return Err(rejected(ErrorCode::Conflict, message));
+        let message = "grant the role \"root\" to the user \"root\"";
+        return Err(Failure::because(Reason::NoRootRole, message));
     }
     let settings = Settings { token_key, ..Settings::read(&contents.view())? };
     Ok(contents.write(Record::User, Settings::SUBKEY, &settings)?)
@@ -138,15 +131,12 @@ fn existing_role(writer: &Writer<'_, '_>, name: &str) -> Outcome<Role> {
 fn add_user(writer: &mut Writer<'_, '_>, request: AuthUserAddRequest) -> Outcome<bool> {
     let AuthUserAddRequest { name, hashed_password, options, .. } = request;
     if name.is_empty() {
-        return Err(rejected(ErrorCode::Invalid, "user name is empty"));
+        return Err(Failure::because(Reason::EmptyUser, ""));
     }
     bounds::text("name", &name, NAME_BYTES_MAX)?;
     bounds::text("hash of the password", &hashed_password, HASH_BYTES_MAX)?;
     if find_user(&writer.view(), &name)?.is_some() {
-        return Err(Failure::rejected(
-            ErrorCode::AlreadyExists,
-            format!("user name already exists: \"{name}\""),
-        ));
+        return Err(Failure::because(Reason::UserExists, format!("\"{name}\"")));
     }
     let has_password = !options.unwrap_or_default().no_password;
     let password = if has_password { hashed_password } else { String::new() };
@@ -199,22 +189,19 @@ fn revoke_role(writer: &mut Writer<'_, '_>, request: &AuthUserRevokeRoleRequest)
     let count = user.roles.len();
     user.roles.retain(|other| other.name != *role);
     if user.roles.len() == count {
-        let message = format!("role is not granted to the user: \"{name}\" does not have \"{role}\"");
-        return Err(Failure::rejected(ErrorCode::Conflict, message));
+        let message = format!("\"{name}\" does not have \"{role}\"");
+        return Err(Failure::because(Reason::RoleNotGranted, message));
     }
     save_user(writer, name, &user)
 }
 
 fn add_role(writer: &mut Writer<'_, '_>, name: &str) -> Outcome<bool> {
     if name.is_empty() {
-        return Err(rejected(ErrorCode::Invalid, "role name is empty"));
+        return Err(Failure::because(Reason::EmptyRole, ""));
     }
     bounds::text("name", name, NAME_BYTES_MAX)?;
     if find_role(&writer.view(), name)?.is_some() {
-        return Err(Failure::rejected(
-            ErrorCode::AlreadyExists,
-            format!("role name already exists: \"{name}\""),
-        ));
+        return Err(Failure::because(Reason::RoleExists, format!("\"{name}\"")));
     }
     save_role(writer, name, &Role { id: writer.index(), permissions: Vec::new() })
 }
@@ -234,7 +221,7 @@ fn delete_role(writer: &mut Writer<'_, '_>, name: &str) -> Outcome<bool> {
 
 fn grant_permission(writer: &mut Writer<'_, '_>, request: AuthRoleGrantPermissionRequest) -> Outcome<bool> {
     let AuthRoleGrantPermissionRequest { name, perm } = request;
-    let permission = perm.ok_or_else(|| rejected(ErrorCode::Invalid, "permission not given"))?;
+    let permission = perm.ok_or_else(|| Failure::because(Reason::PermissionNotGiven, ""))?;
     let Permission { key, range_end, .. } = &permission;
     let is_valid = matches!(&**range_end, [] | [0]) || key < range_end;
     if key.is_empty() || !is_valid {
@@ -267,8 +254,8 @@ fn revoke_permission(
     let count = role.permissions.len();
     role.permissions.retain(|other| (&other.key, &other.range_end) != (key, range_end));
     if role.permissions.len() == count {
-        let message = format!("permission is not granted to the role: \"{name}\" does not have this range");
-        return Err(Failure::rejected(ErrorCode::Conflict, message));
+        let message = format!("\"{name}\" does not have this range");
+        return Err(Failure::because(Reason::PermissionNotGranted, message));
     }
     save_role(writer, name, &role)
 }

@@ -13,7 +13,7 @@ mod tests;
 
 use bytes::Bytes;
 use synod_proto::etcd::authpb::Permission;
-use synod_types::ErrorCode;
+use synod_types::Reason;
 
 pub(super) use self::change::set_token_key;
 pub(super) use self::permissions::Access;
@@ -109,9 +109,9 @@ impl User {
 }
 
 fn user_not_found(name: &str) -> Failure {
-    Failure::rejected(ErrorCode::NotFound, format!("user name not found: \"{name}\""))
+    Failure::because(Reason::UserNotFound, format!("\"{name}\""))
 }
 
 fn role_not_found(name: &str) -> Failure {
-    Failure::rejected(ErrorCode::NotFound, format!("role name not found: \"{name}\""))
+    Failure::because(Reason::RoleNotFound, format!("\"{name}\""))
 }

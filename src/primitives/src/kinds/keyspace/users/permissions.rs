@@ -5,7 +5,7 @@ use synod_proto::etcd::authpb::permission::Type;
 use synod_proto::etcd::etcdserverpb::TxnRequest;
 use synod_proto::etcd::etcdserverpb::request_op::Request;
 use synod_proto::keyspace::v1::Identity;
-use synod_types::ErrorCode;
+use synod_types::Reason;
 
 use super::{ROOT, find_role, find_user};
 use crate::engine::context::{Failure, Outcome, View};
@@ -29,8 +29,8 @@ struct Restriction {
 type Check = fn(&Access, &Bytes, &Bytes) -> Outcome<()>;
 
 fn denied(user: &str) -> Failure {
-    let message = format!("permission denied: grant user \"{user}\" a role with this permission");
-    Failure::rejected(ErrorCode::Forbidden, message)
+    let message = format!("grant user \"{user}\" a role with this permission");
+    Failure::because(Reason::PermissionDenied, message)
 }
 
 impl Access {
@@ -42,18 +42,14 @@ impl Access {
     ) -> Outcome<Self> {
         let Some(identity) = identity.filter(|_| header.users_enabled > 0) else { return Ok(Self(None)) };
         let Identity { user: name, checked_index } = identity;
-        let invalid = |why: &str| {
-            Failure::rejected(
-                ErrorCode::Unauthenticated,
-                format!("invalid auth token: {why}, authenticate again"),
-            )
-        };
+        let invalid =
+            |why: &str| Failure::because(Reason::InvalidToken, format!("{why}, authenticate again"));
         if name.is_empty() && *checked_index > 0 {
             return Err(invalid("it has expired, or this group has not issued it"));
         }
         if name.is_empty() {
-            let message = "user name is empty: authenticate first, because users are enabled";
-            return Err(Failure::rejected(ErrorCode::Invalid, message));
+            let message = "authenticate first, because users are enabled";
+            return Err(Failure::because(Reason::EmptyUser, message));
         }
         let contents = view.within(header.contents);
         let user = find_user(&contents, name)?;

@@ -241,6 +241,8 @@ type Error struct {
 	Leader           *LeaderHint            `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	IsFinal          bool                   `protobuf:"varint,5,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
 	MinSessionTimeMs uint64                 `protobuf:"varint,6,opt,name=min_session_time_ms,json=minSessionTimeMs,proto3" json:"min_session_time_ms,omitempty"`
+	Reason           uint32                 `protobuf:"varint,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	Fields           []*InvalidField        `protobuf:"bytes,8,rep,name=fields,proto3" json:"fields,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -317,6 +319,132 @@ func (x *Error) GetMinSessionTimeMs() uint64 {
 	return 0
 }
 
+func (x *Error) GetReason() uint32 {
+	if x != nil {
+		return x.Reason
+	}
+	return 0
+}
+
+func (x *Error) GetFields() []*InvalidField {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+type InvalidField struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Range         *OutOfRange            `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InvalidField) Reset() {
+	*x = InvalidField{}
+	mi := &file_synod_types_v1_types_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InvalidField) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InvalidField) ProtoMessage() {}
+
+func (x *InvalidField) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_types_v1_types_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InvalidField.ProtoReflect.Descriptor instead.
+func (*InvalidField) Descriptor() ([]byte, []int) {
+	return file_synod_types_v1_types_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *InvalidField) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *InvalidField) GetRange() *OutOfRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+type OutOfRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         uint64                 `protobuf:"varint,1,opt,name=value,proto3" json:"value,omitempty"`
+	Min           uint64                 `protobuf:"varint,2,opt,name=min,proto3" json:"min,omitempty"`
+	Max           uint64                 `protobuf:"varint,3,opt,name=max,proto3" json:"max,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OutOfRange) Reset() {
+	*x = OutOfRange{}
+	mi := &file_synod_types_v1_types_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutOfRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutOfRange) ProtoMessage() {}
+
+func (x *OutOfRange) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_types_v1_types_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutOfRange.ProtoReflect.Descriptor instead.
+func (*OutOfRange) Descriptor() ([]byte, []int) {
+	return file_synod_types_v1_types_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *OutOfRange) GetValue() uint64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+func (x *OutOfRange) GetMin() uint64 {
+	if x != nil {
+		return x.Min
+	}
+	return 0
+}
+
+func (x *OutOfRange) GetMax() uint64 {
+	if x != nil {
+		return x.Max
+	}
+	return 0
+}
+
 type LeaderHint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MemberId      uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -328,7 +456,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_synod_types_v1_types_proto_msgTypes[1]
+	mi := &file_synod_types_v1_types_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -340,7 +468,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_types_v1_types_proto_msgTypes[1]
+	mi := &file_synod_types_v1_types_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -353,7 +481,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_synod_types_v1_types_proto_rawDescGZIP(), []int{1}
+	return file_synod_types_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LeaderHint) GetMemberId() uint64 {
@@ -381,14 +509,24 @@ var File_synod_types_v1_types_proto protoreflect.FileDescriptor
 
 const file_synod_types_v1_types_proto_rawDesc = "" +
 	"\n" +
-	"\x1asynod/types/v1/types.proto\x12\x0esynod.types.v1\"\xdf\x01\n" +
+	"\x1asynod/types/v1/types.proto\x12\x0esynod.types.v1\"\xad\x02\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12*\n" +
 	"\x11may_have_happened\x18\x03 \x01(\bR\x0fmayHaveHappened\x122\n" +
 	"\x06leader\x18\x04 \x01(\v2\x1a.synod.types.v1.LeaderHintR\x06leader\x12\x19\n" +
 	"\bis_final\x18\x05 \x01(\bR\aisFinal\x12-\n" +
-	"\x13min_session_time_ms\x18\x06 \x01(\x04R\x10minSessionTimeMs\"d\n" +
+	"\x13min_session_time_ms\x18\x06 \x01(\x04R\x10minSessionTimeMs\x12\x16\n" +
+	"\x06reason\x18\a \x01(\rR\x06reason\x124\n" +
+	"\x06fields\x18\b \x03(\v2\x1c.synod.types.v1.InvalidFieldR\x06fields\"T\n" +
+	"\fInvalidField\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
+	"\x05range\x18\x02 \x01(\v2\x1a.synod.types.v1.OutOfRangeR\x05range\"F\n" +
+	"\n" +
+	"OutOfRange\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\x04R\x05value\x12\x10\n" +
+	"\x03min\x18\x02 \x01(\x04R\x03min\x12\x10\n" +
+	"\x03max\x18\x03 \x01(\x04R\x03max\"d\n" +
 	"\n" +
 	"LeaderHint\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x12\n" +
@@ -460,20 +598,24 @@ func file_synod_types_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_types_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_synod_types_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_synod_types_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_synod_types_v1_types_proto_goTypes = []any{
-	(ErrorCode)(0),     // 0: synod.types.v1.ErrorCode
-	(Kind)(0),          // 1: synod.types.v1.Kind
-	(*Error)(nil),      // 2: synod.types.v1.Error
-	(*LeaderHint)(nil), // 3: synod.types.v1.LeaderHint
+	(ErrorCode)(0),       // 0: synod.types.v1.ErrorCode
+	(Kind)(0),            // 1: synod.types.v1.Kind
+	(*Error)(nil),        // 2: synod.types.v1.Error
+	(*InvalidField)(nil), // 3: synod.types.v1.InvalidField
+	(*OutOfRange)(nil),   // 4: synod.types.v1.OutOfRange
+	(*LeaderHint)(nil),   // 5: synod.types.v1.LeaderHint
 }
 var file_synod_types_v1_types_proto_depIdxs = []int32{
-	3, // 0: synod.types.v1.Error.leader:type_name -> synod.types.v1.LeaderHint
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 0: synod.types.v1.Error.leader:type_name -> synod.types.v1.LeaderHint
+	3, // 1: synod.types.v1.Error.fields:type_name -> synod.types.v1.InvalidField
+	4, // 2: synod.types.v1.InvalidField.range:type_name -> synod.types.v1.OutOfRange
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_synod_types_v1_types_proto_init() }
@@ -487,7 +629,7 @@ func file_synod_types_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_types_v1_types_proto_rawDesc), len(file_synod_types_v1_types_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/types/v1/types.proto.
  */
 export const file_synod_types_v1_types: GenFile = /*@__PURE__*/
-  fileDesc("ChpzeW5vZC90eXBlcy92MS90eXBlcy5wcm90bxIOc3lub2QudHlwZXMudjEinAEKBUVycm9yEgwKBGNvZGUYASABKA0SDwoHbWVzc2FnZRgCIAEoCRIZChFtYXlfaGF2ZV9oYXBwZW5lZBgDIAEoCBIqCgZsZWFkZXIYBCABKAsyGi5zeW5vZC50eXBlcy52MS5MZWFkZXJIaW50EhAKCGlzX2ZpbmFsGAUgASgIEhsKE21pbl9zZXNzaW9uX3RpbWVfbXMYBiABKAQiMQoNQ2hvc2VuU2Vzc2lvbhIMCgR1dWlkGAEgASgMEhIKCnRpbWVvdXRfbXMYAiABKAQiRQoKTGVhZGVySGludBIRCgltZW1iZXJfaWQYASABKAQSDAoEdGVybRgCIAEoBBIWCg5jbGllbnRfYWRkcmVzcxgDIAEoCSJ6CgZNZW1iZXISCgoCaWQYASABKAQSDAoEbm9kZRgCIAEoCRIUCgxwZWVyX2FkZHJlc3MYAyABKAkSFgoOY2xpZW50X2FkZHJlc3MYBCABKAkSKAoEcm9sZRgFIAEoDjIaLnN5bm9kLnR5cGVzLnYxLk1lbWJlclJvbGUigwIKBkxpbWl0cxIVCg1yZXF1ZXN0X2J5dGVzGAEgASgEEhEKCWtleV9ieXRlcxgCIAEoBBITCgt2YWx1ZV9ieXRlcxgDIAEoBBIeChZ0cmFuc2FjdGlvbl9vcGVyYXRpb25zGAQgASgEEhAKCHNlc3Npb25zGAUgASgEEhwKFHNlc3Npb25fcmVzdWx0X2J5dGVzGAYgASgEEg8KB3dhaXRlcnMYByABKAQSFwoPaGlzdG9yeV9jaGFuZ2VzGAggASgEEhUKDWhpc3RvcnlfYnl0ZXMYCSABKAQSEwoLc3RhdGVfYnl0ZXMYCiABKAQSFAoMb2JqZWN0X2J5dGVzGAsgASgEKosFCglFcnJvckNvZGUSGgoWRVJST1JfQ09ERV9VTlNQRUNJRklFRBAAEhYKEkVSUk9SX0NPREVfSU5WQUxJRBABEhgKFEVSUk9SX0NPREVfTk9UX0ZPVU5EEAISHQoZRVJST1JfQ09ERV9BTFJFQURZX0VYSVNUUxADEhcKE0VSUk9SX0NPREVfQ09ORkxJQ1QQBBIYChRFUlJPUl9DT0RFX0ZPUkJJRERFThAFEhcKE0VSUk9SX0NPREVfTk9UX0hFTEQQBhIWChJFUlJPUl9DT0RFX0VYUElSRUQQBxIeChpFUlJPUl9DT0RFX1dST05HX1BBUlRJVElPThAIEhkKFUVSUk9SX0NPREVfTk9UX0xFQURFUhAJEhoKFkVSUk9SX0NPREVfVU5BVkFJTEFCTEUQChIWChJFUlJPUl9DT0RFX1RJTUVPVVQQCxIhCh1FUlJPUl9DT0RFX1JFU09VUkNFX0VYSEFVU1RFRBAMEhgKFEVSUk9SX0NPREVfQ09NUEFDVEVEEA0SIAocRVJST1JfQ09ERV9TRVNTSU9OX05PVF9GT1VORBAOEh0KGUVSUk9SX0NPREVfU1RBTEVfU0VRVUVOQ0UQDxIeChpFUlJPUl9DT0RFX1VOQVVUSEVOVElDQVRFRBAQEhwKGEVSUk9SX0NPREVfTk9UX1NVUFBPUlRFRBAREhYKEkVSUk9SX0NPREVfQ09SUlVQVBASEhgKFEVSUk9SX0NPREVfQ0FOQ0VMTEVEEBMSFwoTRVJST1JfQ09ERV9JTlRFUk5BTBAUEiAKHEVSUk9SX0NPREVfVU5LTk9XTl9QUklNSVRJVkUQFRIVChFFUlJPUl9DT0RFX0xPQ0tFRBAWKvoCCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABIQCgxLSU5EX0NPVU5URVIQARIOCgpLSU5EX1ZBTFVFEAISDAoIS0lORF9NQVAQAxIMCghLSU5EX1NFVBAEEg0KCUtJTkRfTE9DSxAFEhEKDUtJTkRfRUxFQ1RJT04QBhIRCg1LSU5EX01VTFRJTUFQEAcSDQoJS0lORF9IQVNIEAgSDQoJS0lORF9MSVNUEAkSFAoQS0lORF9JTkRFWEVEX01BUBAKEg4KCktJTkRfUVVFVUUQCxISCg5LSU5EX1NFTUFQSE9SRRAMEhEKDUtJTkRfS0VZU1BBQ0UQDRIPCgtLSU5EX1NUUkVBTRAOEg4KCktJTkRfQkxPT00QDxIUChBLSU5EX0hZUEVSTE9HTE9HEBASEgoOS0lORF9DT1VOVF9NSU4QERIOCgpLSU5EX1RPUF9LEBISEQoNS0lORF9UX0RJR0VTVBATEhAKDEtJTkRfT0JKRUNUUxAUKlkKCk1lbWJlclJvbGUSGwoXTUVNQkVSX1JPTEVfVU5TUEVDSUZJRUQQABIVChFNRU1CRVJfUk9MRV9WT1RFUhABEhcKE01FTUJFUl9ST0xFX0xFQVJORVIQAmIGcHJvdG8z");
+  fileDesc("ChpzeW5vZC90eXBlcy92MS90eXBlcy5wcm90bxIOc3lub2QudHlwZXMudjEi2gEKBUVycm9yEgwKBGNvZGUYASABKA0SDwoHbWVzc2FnZRgCIAEoCRIZChFtYXlfaGF2ZV9oYXBwZW5lZBgDIAEoCBIqCgZsZWFkZXIYBCABKAsyGi5zeW5vZC50eXBlcy52MS5MZWFkZXJIaW50EhAKCGlzX2ZpbmFsGAUgASgIEhsKE21pbl9zZXNzaW9uX3RpbWVfbXMYBiABKAQSDgoGcmVhc29uGAcgASgNEiwKBmZpZWxkcxgIIAMoCzIcLnN5bm9kLnR5cGVzLnYxLkludmFsaWRGaWVsZCJHCgxJbnZhbGlkRmllbGQSDAoEbmFtZRgBIAEoCRIpCgVyYW5nZRgCIAEoCzIaLnN5bm9kLnR5cGVzLnYxLk91dE9mUmFuZ2UiNQoKT3V0T2ZSYW5nZRINCgV2YWx1ZRgBIAEoBBILCgNtaW4YAiABKAQSCwoDbWF4GAMgASgEIjEKDUNob3NlblNlc3Npb24SDAoEdXVpZBgBIAEoDBISCgp0aW1lb3V0X21zGAIgASgEIkUKCkxlYWRlckhpbnQSEQoJbWVtYmVyX2lkGAEgASgEEgwKBHRlcm0YAiABKAQSFgoOY2xpZW50X2FkZHJlc3MYAyABKAkiegoGTWVtYmVyEgoKAmlkGAEgASgEEgwKBG5vZGUYAiABKAkSFAoMcGVlcl9hZGRyZXNzGAMgASgJEhYKDmNsaWVudF9hZGRyZXNzGAQgASgJEigKBHJvbGUYBSABKA4yGi5zeW5vZC50eXBlcy52MS5NZW1iZXJSb2xlIoMCCgZMaW1pdHMSFQoNcmVxdWVzdF9ieXRlcxgBIAEoBBIRCglrZXlfYnl0ZXMYAiABKAQSEwoLdmFsdWVfYnl0ZXMYAyABKAQSHgoWdHJhbnNhY3Rpb25fb3BlcmF0aW9ucxgEIAEoBBIQCghzZXNzaW9ucxgFIAEoBBIcChRzZXNzaW9uX3Jlc3VsdF9ieXRlcxgGIAEoBBIPCgd3YWl0ZXJzGAcgASgEEhcKD2hpc3RvcnlfY2hhbmdlcxgIIAEoBBIVCg1oaXN0b3J5X2J5dGVzGAkgASgEEhMKC3N0YXRlX2J5dGVzGAogASgEEhQKDG9iamVjdF9ieXRlcxgLIAEoBCqLBQoJRXJyb3JDb2RlEhoKFkVSUk9SX0NPREVfVU5TUEVDSUZJRUQQABIWChJFUlJPUl9DT0RFX0lOVkFMSUQQARIYChRFUlJPUl9DT0RFX05PVF9GT1VORBACEh0KGUVSUk9SX0NPREVfQUxSRUFEWV9FWElTVFMQAxIXChNFUlJPUl9DT0RFX0NPTkZMSUNUEAQSGAoURVJST1JfQ09ERV9GT1JCSURERU4QBRIXChNFUlJPUl9DT0RFX05PVF9IRUxEEAYSFgoSRVJST1JfQ09ERV9FWFBJUkVEEAcSHgoaRVJST1JfQ09ERV9XUk9OR19QQVJUSVRJT04QCBIZChVFUlJPUl9DT0RFX05PVF9MRUFERVIQCRIaChZFUlJPUl9DT0RFX1VOQVZBSUxBQkxFEAoSFgoSRVJST1JfQ09ERV9USU1FT1VUEAsSIQodRVJST1JfQ09ERV9SRVNPVVJDRV9FWEhBVVNURUQQDBIYChRFUlJPUl9DT0RFX0NPTVBBQ1RFRBANEiAKHEVSUk9SX0NPREVfU0VTU0lPTl9OT1RfRk9VTkQQDhIdChlFUlJPUl9DT0RFX1NUQUxFX1NFUVVFTkNFEA8SHgoaRVJST1JfQ09ERV9VTkFVVEhFTlRJQ0FURUQQEBIcChhFUlJPUl9DT0RFX05PVF9TVVBQT1JURUQQERIWChJFUlJPUl9DT0RFX0NPUlJVUFQQEhIYChRFUlJPUl9DT0RFX0NBTkNFTExFRBATEhcKE0VSUk9SX0NPREVfSU5URVJOQUwQFBIgChxFUlJPUl9DT0RFX1VOS05PV05fUFJJTUlUSVZFEBUSFQoRRVJST1JfQ09ERV9MT0NLRUQQFir6AgoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASEAoMS0lORF9DT1VOVEVSEAESDgoKS0lORF9WQUxVRRACEgwKCEtJTkRfTUFQEAMSDAoIS0lORF9TRVQQBBINCglLSU5EX0xPQ0sQBRIRCg1LSU5EX0VMRUNUSU9OEAYSEQoNS0lORF9NVUxUSU1BUBAHEg0KCUtJTkRfSEFTSBAIEg0KCUtJTkRfTElTVBAJEhQKEEtJTkRfSU5ERVhFRF9NQVAQChIOCgpLSU5EX1FVRVVFEAsSEgoOS0lORF9TRU1BUEhPUkUQDBIRCg1LSU5EX0tFWVNQQUNFEA0SDwoLS0lORF9TVFJFQU0QDhIOCgpLSU5EX0JMT09NEA8SFAoQS0lORF9IWVBFUkxPR0xPRxAQEhIKDktJTkRfQ09VTlRfTUlOEBESDgoKS0lORF9UT1BfSxASEhEKDUtJTkRfVF9ESUdFU1QQExIQCgxLSU5EX09CSkVDVFMQFCpZCgpNZW1iZXJSb2xlEhsKF01FTUJFUl9ST0xFX1VOU1BFQ0lGSUVEEAASFQoRTUVNQkVSX1JPTEVfVk9URVIQARIXChNNRU1CRVJfUk9MRV9MRUFSTkVSEAJiBnByb3RvMw");
 
 /**
  * An error. A failed unary call returns it, encoded, in the trailer `synod-error-bin`, in addition to the gRPC status.
@@ -62,6 +62,20 @@ export type Error = Message<"synod.types.v1.Error"> & {
    * @generated from field: uint64 min_session_time_ms = 6;
    */
   minSessionTimeMs: bigint;
+
+  /**
+   * The cause within the code, for the gateways of Synod. 0: not specified. Clients use `code`.
+   *
+   * @generated from field: uint32 reason = 7;
+   */
+  reason: number;
+
+  /**
+   * With INVALID: fields of the request that the message names. Can be empty.
+   *
+   * @generated from field: repeated synod.types.v1.InvalidField fields = 8;
+   */
+  fields: InvalidField[];
 };
 
 /**
@@ -70,6 +84,63 @@ export type Error = Message<"synod.types.v1.Error"> & {
  */
 export const ErrorSchema: GenMessage<Error> = /*@__PURE__*/
   messageDesc(file_synod_types_v1_types, 0);
+
+/**
+ * A field that an error is about.
+ *
+ * @generated from message synod.types.v1.InvalidField
+ */
+export type InvalidField = Message<"synod.types.v1.InvalidField"> & {
+  /**
+   * The name as in the message, such as "ttl_ms".
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Set if the value is a number that is out of range.
+   *
+   * @generated from field: synod.types.v1.OutOfRange range = 2;
+   */
+  range?: OutOfRange;
+};
+
+/**
+ * Describes the message synod.types.v1.InvalidField.
+ * Use `create(InvalidFieldSchema)` to create a new message.
+ */
+export const InvalidFieldSchema: GenMessage<InvalidField> = /*@__PURE__*/
+  messageDesc(file_synod_types_v1_types, 1);
+
+/**
+ * A value and the bounds that it violates. Both bounds are allowed.
+ *
+ * @generated from message synod.types.v1.OutOfRange
+ */
+export type OutOfRange = Message<"synod.types.v1.OutOfRange"> & {
+  /**
+   * @generated from field: uint64 value = 1;
+   */
+  value: bigint;
+
+  /**
+   * @generated from field: uint64 min = 2;
+   */
+  min: bigint;
+
+  /**
+   * @generated from field: uint64 max = 3;
+   */
+  max: bigint;
+};
+
+/**
+ * Describes the message synod.types.v1.OutOfRange.
+ * Use `create(OutOfRangeSchema)` to create a new message.
+ */
+export const OutOfRangeSchema: GenMessage<OutOfRange> = /*@__PURE__*/
+  messageDesc(file_synod_types_v1_types, 2);
 
 /**
  * A session that a client has chosen for the whole group.
@@ -99,7 +170,7 @@ export type ChosenSession = Message<"synod.types.v1.ChosenSession"> & {
  * Use `create(ChosenSessionSchema)` to create a new message.
  */
 export const ChosenSessionSchema: GenMessage<ChosenSession> = /*@__PURE__*/
-  messageDesc(file_synod_types_v1_types, 1);
+  messageDesc(file_synod_types_v1_types, 3);
 
 /**
  * The leader of a partition, as far as a replica knows.
@@ -130,7 +201,7 @@ export type LeaderHint = Message<"synod.types.v1.LeaderHint"> & {
  * Use `create(LeaderHintSchema)` to create a new message.
  */
 export const LeaderHintSchema: GenMessage<LeaderHint> = /*@__PURE__*/
-  messageDesc(file_synod_types_v1_types, 2);
+  messageDesc(file_synod_types_v1_types, 4);
 
 /**
  * A member in the replicated membership of a partition.
@@ -175,7 +246,7 @@ export type Member = Message<"synod.types.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_synod_types_v1_types, 3);
+  messageDesc(file_synod_types_v1_types, 5);
 
 /**
  * The limits of a partition. 0 means the default. The struct Limits of the crate synod-types documents the fields.
@@ -244,7 +315,7 @@ export type Limits = Message<"synod.types.v1.Limits"> & {
  * Use `create(LimitsSchema)` to create a new message.
  */
 export const LimitsSchema: GenMessage<Limits> = /*@__PURE__*/
-  messageDesc(file_synod_types_v1_types, 4);
+  messageDesc(file_synod_types_v1_types, 6);
 
 /**
  * The category of an error.
