@@ -8,8 +8,8 @@ use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{
-    Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId, Sequence,
-    SessionId, SlotTable, Version,
+    Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
+    Reason, Sequence, SessionId, SlotTable, Version,
 };
 
 use crate::Change;
@@ -50,6 +50,16 @@ impl Failure {
     /// A rejection.
     pub(crate) fn rejected(code: ErrorCode, message: impl Into<String>) -> Self {
         Self::Rejected(Error::new(code, message))
+    }
+
+    /// A rejection with a reason. Its message starts with the title of the reason.
+    pub(crate) fn because(reason: Reason, detail: impl Into<String>) -> Self {
+        Self::Rejected(reason.error(detail))
+    }
+
+    /// A rejection with `Invalid`, whose message names a field.
+    pub(crate) fn invalid_field(field: &str, message: impl Into<String>) -> Self {
+        Self::Rejected(Error::new(ErrorCode::Invalid, message).with_field(field, None))
     }
 
     /// Stored data cannot be decoded: a newer version of Synod wrote it, or it is damaged.
@@ -103,7 +113,14 @@ pub struct Environment<'a> {
 }
 
 impl Environment<'_> {
+    /// Internal: whether the feature level of the partition has a feature.
+    #[doc(hidden)]
+    pub const fn has(&self, feature: Feature) -> bool {
+        self.level.has(feature)
+    }
+
     /// Whether commands and timers must have the results that they have in release `2179b389`.
+    #[deprecated(note = "compare `level` with `FeatureLevel::FIRST`")]
     pub const fn is_first_level(&self) -> bool {
         self.level.get() <= FeatureLevel::FIRST.get()
     }

@@ -25,7 +25,7 @@ pub(crate) use stats::stats;
 use prost::Message as _;
 use synod_proto::primitive::v1::Eviction;
 use synod_storage::state::{Blob, Fault, StateRead, StateStore, Table};
-use synod_types::{ErrorCode, PrimitiveId};
+use synod_types::{Feature, PrimitiveId};
 
 use crate::engine::context::{Failure, Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
@@ -111,14 +111,14 @@ const fn exceeds(size: u64, max: u64) -> bool {
 /// Rejects an entry with `Invalid` if it alone exceeds the limit of a cache: all others would be evicted, and then this one.
 pub(crate) fn check_fit(view: &View<'_>, entry_bytes: u64) -> Outcome<()> {
     let max = view.cache_bytes;
-    if !exceeds(entry_bytes, max) || view.environment.is_first_level() {
+    if !exceeds(entry_bytes, max) || !view.environment.has(Feature::CacheEntryLimit) {
         return Ok(());
     }
     let message = format!(
         "the entry would have {entry_bytes} bytes, but the cache holds at most {max} on each partition: store less under \
          this key, or raise max_bytes"
     );
-    Err(Failure::rejected(ErrorCode::Invalid, message))
+    Err(Failure::invalid_field("max_bytes", message))
 }
 
 impl Cache {

@@ -5,7 +5,7 @@ use synod_proto::stream::v1::{
     Acknowledgment, ConsumerOptions, CreateConsumerRequest, CreateConsumerResponse, DeleteConsumerRequest,
     DeleteConsumerResponse, Retention, Start,
 };
-use synod_types::{ErrorCode, LogTime};
+use synod_types::{ErrorCode, Feature, LogTime};
 
 use super::limits::{self, LONGEST_MS, or};
 use super::record::{self, Consumer};
@@ -26,10 +26,11 @@ const EXAMINED_MAX: usize = 100_000;
 
 fn check(options: &ConsumerOptions) -> Outcome<()> {
     limits::check_filters(&options.filters)?;
-    bounds::count("values of backoff_ms", options.backoff_ms.len(), BACKOFF_MAX)?;
+    bounds::count("values of backoff_ms", options.backoff_ms.len(), BACKOFF_MAX)
+        .map_err(|error| error.with_field("backoff_ms", None))?;
     bounds::duration("acknowledgment_wait_ms", or(options.acknowledgment_wait_ms, 100), 100, LONGEST_MS)?;
     for wait_ms in options.backoff_ms.iter().chain(&options.inactive_ms) {
-        bounds::duration("backoff_ms or inactive_ms", *wait_ms, 100, LONGEST_MS)?;
+        bounds::number_in_any(&["backoff_ms", "inactive_ms"], *wait_ms, 100, LONGEST_MS)?;
     }
     let is_known = |start: Option<StartAt>| match start {
         Some(StartAt::StartAt(start)) => Start::try_from(start).is_ok(),
@@ -226,7 +227,7 @@ impl Transition<'_, '_> {
         let Some(inactive_ms) = consumer.options.inactive_ms else { return Ok(None) };
         let unused =
             LogTime(consumer.used_ms).max(self.context.environment.leader_since).plus_ms(inactive_ms);
-        if consumer.pending == 0 || self.context.environment.is_first_level() {
+        if consumer.pending == 0 || !self.context.environment.has(Feature::ConsumerExpiryAfterDeliveries) {
             return Ok(Some(unused));
         }
         let last = self.view().last_before(Record::Holder, &(consumer.number + 1).to_be_bytes())?;
