@@ -3,3 +3,4 @@
 mod faults;
 mod fuzz;
 mod project;
+mod proto;

@@ -1,14 +1,12 @@
 //! Runs real processes: the `synod` binary, and groups on this host.
 
 mod binary;
-mod console;
 mod dev;
 mod environment;
 mod host;
 mod protocol;
 
 pub use binary::{binary, example};
-pub use console::get_from_console;
 pub use dev::{Dev, Group, Node, Output, Paused, Ports, State, is_running};
 pub use environment::command;
 pub use host::Host;

@@ -185,49 +185,4 @@ mod status {
                 .unwrap_or_else(|| from_transport(status).into())
         }
     }
-
-    #[cfg(test)]
-    mod tests {
-        use super::*;
-
-        #[test]
-        fn error_round_trips_through_status() {
-            for code in ErrorCode::ALL {
-                let sent = wire::Error::from(Error::ambiguous(code, "why"));
-                let status = Status::from(sent.clone());
-                assert_eq!(wire::Error::from_status(&status), sent);
-            }
-        }
-
-        #[test]
-        fn broken_connection_is_ambiguous() {
-            let error = Error::from(wire::Error::from_status(&Status::unknown("reset")));
-            assert_eq!(error.code(), ErrorCode::Unavailable);
-            assert!(error.may_have_happened());
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn limits_round_trip_and_zero_is_default() {
-        let limits = Limits { waiters: 7, ..Limits::default() };
-        assert_eq!(Limits::from(&wire::Limits::from(&limits)), limits);
-        assert_eq!(Limits::from(&wire::Limits::default()), Limits::default());
-    }
-
-    #[test]
-    fn reason_and_fields_round_trip_with_any_message() {
-        let range = Some(OutOfRange { value: 0, min: 1, max: 2 });
-        for &reason in Reason::ALL {
-            let sent = Error::new(reason.code(), "why").with_reason(Some(reason)).with_field("a", range);
-            let received = Error::from(wire::Error::from(sent.clone()));
-            assert_eq!((received.reason(), received.fields()), (Some(reason), sent.fields()));
-        }
-        let newer = wire::Error { reason: 999, ..Reason::EmptyKey.error("").into() };
-        assert_eq!(Error::from(newer).reason(), None);
-    }
 }

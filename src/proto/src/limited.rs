@@ -59,34 +59,3 @@ impl Buf for Limited {
         self.bytes.split_to(count)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::session::v1::ClientFrame;
-
-    const EMPTY_REQUEST: [u8; 2] = [0x12, 0];
-
-    #[test]
-    fn decoding_stops_at_the_limit() {
-        let mut input = Limited { bytes: EMPTY_REQUEST.repeat(REQUEST_PARTS_MAX).into(), parts: 0 };
-        let mut frame = ClientFrame::default();
-        assert!(frame.merge(&mut input).is_err());
-        assert_eq!(frame.requests.len(), REQUEST_PARTS_MAX / 2);
-    }
-
-    #[test]
-    fn limit_can_be_reached_in_the_middle_of_a_number() {
-        for bytes in [5, VARINT_BYTES_MAX, 11, 12] {
-            let mut input = Limited { bytes: vec![0x80_u8; bytes].into(), parts: REQUEST_PARTS_MAX };
-            assert!(ClientFrame::decode(&mut input).is_err());
-        }
-    }
-
-    #[test]
-    fn content_of_a_value_does_not_count() {
-        let frame =
-            ClientFrame { grant: EMPTY_REQUEST.repeat(REQUEST_PARTS_MAX).into(), ..Default::default() };
-        assert!(decode_request::<ClientFrame>(frame.encode_to_vec().into()).unwrap().unwrap() == frame);
-    }
-}

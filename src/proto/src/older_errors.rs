@@ -34,25 +34,3 @@ fn range(message: &str) -> Option<OutOfRange> {
     let (min, max) = bounds.split_once(" to ")?;
     Some(OutOfRange { value: value.parse().ok()?, min: min.parse().ok()?, max: max.parse().ok()? })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reason_follows_from_code_and_message() {
-        for &reason in Reason::ALL.iter().filter(|reason| reason.title().is_some()) {
-            let older = Error::new(reason.code(), reason.error("too many").message());
-            assert_eq!(complete(older).reason(), Some(reason));
-        }
-        for (code, message, reason) in [
-            (ErrorCode::ResourceExhausted, "the replica is overloaded", Some(Reason::TooManyRequests)),
-            (ErrorCode::ResourceExhausted, "too many reads in flight", Some(Reason::TooManyRequests)),
-            (ErrorCode::NotHeld, "fencing token 3 is outdated", Some(Reason::OutdatedFence)),
-            (ErrorCode::Invalid, "the request has too many fields", None),
-            (ErrorCode::NotFound, "key not found", None),
-        ] {
-            assert_eq!(complete(Error::new(code, message)).reason(), reason, "{message}");
-        }
-    }
-}

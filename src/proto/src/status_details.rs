@@ -46,37 +46,3 @@ pub(crate) fn of(code: Code, error: &Error) -> Vec<u8> {
     ];
     Details { code: code.into(), message: error.message.clone(), details }.encode_to_vec()
 }
-
-#[cfg(test)]
-mod tests {
-    use tonic::Status;
-
-    use super::*;
-    use crate::types::v1 as wire;
-
-    #[test]
-    fn details_tell_a_busy_lock_from_a_timeout() {
-        for (code, reason) in [(ErrorCode::Expired, "EXPIRED"), (ErrorCode::Timeout, "TIMEOUT")] {
-            let status = Status::from(Error::from(synod_types::Error::ambiguous(code, "why")));
-            let details = Details::decode(status.details()).unwrap();
-            assert_eq!((details.code, &*details.message), (Code::DeadlineExceeded.into(), "why"));
-            assert_eq!(ErrorInfo::decode(&*details.details[0].value).unwrap().reason, reason);
-            assert!(Error::decode(&*details.details[1].value).unwrap().may_have_happened);
-        }
-    }
-
-    #[test]
-    fn schema_has_every_code_and_type() {
-        for code in ErrorCode::ALL {
-            let listed = wire::ErrorCode::try_from(code.number().cast_signed()).unwrap();
-            assert_eq!(listed.as_str_name(), format!("ERROR_CODE_{code}"));
-        }
-        for kind in synod_types::PrimitiveKind::ALL {
-            let listed = wire::Kind::try_from(kind.number().cast_signed()).unwrap();
-            assert_eq!(
-                listed.as_str_name(),
-                format!("KIND_{}", kind.as_str().to_uppercase().replace('-', "_"))
-            );
-        }
-    }
-}

@@ -165,27 +165,3 @@ fn number_for(name: &str, index: u64, random: Random<'_>) -> u64 {
         _ => random(6),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn samples_cover_every_operation() {
-        let samples = Samples::default();
-        let mut state = 1u64;
-        let mut random = |bound: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 33).checked_rem(bound).unwrap_or(0)
-        };
-        for kind in PrimitiveKind::ALL {
-            for _ in 0..200 {
-                assert_eq!(
-                    samples.command(kind, 9, &mut random).and_then(|command| command.kind()),
-                    Some(kind)
-                );
-                assert_eq!(samples.query(kind, 9, &mut random).and_then(|query| query.kind()), Some(kind));
-            }
-        }
-    }
-}

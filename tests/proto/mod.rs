@@ -1,0 +1,4 @@
+//! Tests of `synod-proto`. As unit tests, they would compile its generated code a second time.
+
+mod errors;
+mod requests;
