@@ -5,10 +5,16 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 use synod_types::Monotonic;
 
-/// The current time of `CLOCK_BOOTTIME`. This clock includes the time during which the host was suspended, so a lock is
+#[cfg(not(target_vendor = "apple"))]
+const WITH_SLEEP: ClockId = ClockId::Boottime;
+/// On macOS, this clock continues while the host sleeps. That of `std::time::Instant` does not.
+#[cfg(target_vendor = "apple")]
+const WITH_SLEEP: ClockId = ClockId::Monotonic;
+
+/// The current time. This clock includes the time during which the host was suspended, so a lock is
 /// reported as lost as soon as a laptop wakes up.
 pub(crate) fn now() -> Monotonic {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = clock_gettime(WITH_SLEEP);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
     Monotonic::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))

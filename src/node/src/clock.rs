@@ -5,14 +5,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::time::{ClockId, clock_gettime};
 use synod_types::{Clock, Monotonic, Random};
 
-/// The system clocks. The monotonic clock (`CLOCK_BOOTTIME`) includes time in which the host is suspended, so that
+#[cfg(not(target_vendor = "apple"))]
+const WITH_SLEEP: ClockId = ClockId::Boottime;
+/// On macOS, this clock continues while the host sleeps. That of `std::time::Instant` does not.
+#[cfg(target_vendor = "apple")]
+const WITH_SLEEP: ClockId = ClockId::Monotonic;
+
+/// The system clocks. The monotonic clock includes time in which the host is suspended, so that
 /// leases have expired when a laptop wakes up. It might exclude time in which a hypervisor pauses the host.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Monotonic {
-        let time = clock_gettime(ClockId::Boottime);
+        let time = clock_gettime(WITH_SLEEP);
         let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
         let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
         Monotonic::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))

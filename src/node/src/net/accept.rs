@@ -44,9 +44,11 @@ const ALL_IN_USE: &[u8] =
 /// Maximum number of connections that the limit on open files allows. Raises the soft limit to the hard limit first.
 pub(crate) fn connection_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
+    // macOS reports no hard limit, but can reject a soft limit above its `OPEN_MAX`.
+    let highest = limit.maximum.unwrap_or(10_240);
+    if limit.current.is_some_and(|current| current < highest) {
         // If this fails, the current limit applies.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(highest), ..limit });
     }
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     usize::try_from(files - FILES_RESERVED.min(files / 2)).unwrap_or(usize::MAX).max(16)
