@@ -28,3 +28,14 @@ fn unknown_option_exits_with_2() {
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(stderr.contains("--nothing") && stderr.contains("--help"), "{stderr}");
 }
+
+#[test]
+#[cfg(all(feature = "jemalloc", target_os = "linux"))]
+fn allocator_has_the_options_of_the_program() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    let output = command.arg("--version").env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    for option in ["thp:never", "dirty_decay_ms:1000", "background_thread:true"] {
+        assert!(stderr.contains(&format!("Set conf value: {option}")), "{option}: {stderr}");
+    }
+}
