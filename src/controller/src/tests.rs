@@ -3,23 +3,21 @@
 mod damage;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use synod_api::PartitionGroup;
-use synod_node::{Config, Node as Server};
+use synod_harness::{Addresses, GROUP, Group, check, eventually};
+use synod_node::Config;
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use synod_proto::controller::v1::{
     CreatePrimitiveRequest, DeletePrimitiveRequest, GetPrimitiveRequest, ListPrimitivesRequest,
 };
 use synod_proto::types::v1 as wire;
 use synod_types::{Error, ErrorCode, Limits, PartitionId, slot_count};
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::TcpListenerStream;
 
 use crate::membership::{
@@ -28,29 +26,21 @@ use crate::membership::{
 };
 use crate::service::{Access, Catalog, ControllerService, Directory, GroupView, Groups, PartitionView};
 
-const GROUP: &str = "default/sample";
 const PARTITIONS: u32 = 2;
 
-/// A loopback address used only by one cluster. Its ports stay free while a node restarts, because outgoing loopback
-/// connections use ports of 127.0.0.1.
-fn unused_loopback_address() -> IpAddr {
-    static LAST: AtomicU8 = AtomicU8::new(1);
-    IpAddr::from([127, 0, 1, LAST.fetch_add(1, Ordering::Relaxed)])
+/// The number of the node with this name.
+fn number(name: &str) -> usize {
+    name.strip_prefix("node-").unwrap().parse().unwrap()
 }
 
 /// Nodes in this process, and the persisted state of their group.
 struct Cluster {
-    dir: TempDir,
-    address: IpAddr,
-    servers: BTreeMap<String, Server>,
-    addresses: BTreeMap<String, (SocketAddr, SocketAddr)>,
+    servers: Group,
     desired: Vec<String>,
     bootstrap_configuration: BTreeMap<u32, BootstrapConfiguration>,
     catalog: Catalog,
     partitions: u32,
     limits: Limits,
-    /// Changes the configuration of each node.
-    configure: fn(&mut Config),
 }
 
 impl Cluster {
@@ -59,54 +49,36 @@ impl Cluster {
     }
 
     async fn with(size: usize, partitions: u32, configure: fn(&mut Config)) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let mut cluster = Self {
-            dir,
-            address: unused_loopback_address(),
-            servers: BTreeMap::new(),
-            addresses: BTreeMap::new(),
-            desired: Vec::new(),
+        Self {
+            servers: Group::default().with_config(configure).started(size).await,
+            desired: (0..size).map(|number| format!("node-{number}")).collect(),
             bootstrap_configuration: BTreeMap::new(),
             catalog: Catalog::new(0),
             partitions,
             limits: Limits::default(),
-            configure,
-        };
-        for number in 0..size {
-            cluster.start(&format!("node-{number}")).await;
-            cluster.desired.push(format!("node-{number}"));
         }
-        cluster
     }
 
     async fn start(&mut self, name: &str) {
-        let any = SocketAddr::from((self.address, 0));
-        let (client_listen, peer_listen) = self.addresses.get(name).copied().unwrap_or((any, any));
-        let mut config = Config {
-            client_listen,
-            peer_listen,
-            admin_listen: any,
-            metrics_listen: None,
-            wal_segment_bytes: 4 << 20,
-            ..Config::new(name, self.dir.path().join(name))
-        };
-        (self.configure)(&mut config);
-        let server = Server::start(config).await.unwrap();
-        self.addresses.insert(name.into(), (server.client_address(), server.peer_address()));
-        self.servers.insert(name.into(), server);
+        self.servers.start(number(name)).await;
+    }
+
+    fn data_dir(&self, name: &str) -> PathBuf {
+        self.servers.config(number(name)).data_dir
     }
 
     async fn wipe(&mut self, name: &str) {
-        self.servers.remove(name).unwrap().stop().await;
-        std::fs::remove_dir_all(self.dir.path().join(name)).unwrap();
+        self.servers.stop(number(name)).await;
+        std::fs::remove_dir_all(self.data_dir(name)).unwrap();
         self.start(name).await;
     }
 
     async fn observe(&self) -> (Nodes, Vec<Observation>) {
         let mut nodes = Nodes::default();
         let mut observations = vec![Observation::default(); self.partitions as usize];
-        for (name, (client, peer)) in &self.addresses {
-            let channel = AdminChannel::new(&self.servers[name].admin_address().to_string()).unwrap();
+        for (number, Addresses { client, peer, admin }) in &self.servers.ports {
+            let name = &format!("node-{number}");
+            let channel = AdminChannel::new(&admin.to_string()).unwrap();
             let status = channel.status(Duration::from_secs(5)).await;
             nodes.insert(name, channel);
             for (partition, observation) in (0..).map(PartitionId).zip(&mut observations) {
@@ -171,11 +143,11 @@ impl Cluster {
     /// Reconciles until nothing is left to do and every member is ready. No step is planned for a member that has not
     /// heard from its leader yet.
     async fn settle(&mut self) {
-        let begin = Instant::now();
-        while !(self.reconcile().await && self.group().ready) {
-            assert!(begin.elapsed() < Duration::from_secs(30), "{:#?}", self.group());
-            sleep(Duration::from_millis(50)).await;
-        }
+        eventually("the group settles", async || {
+            let is_done = self.reconcile().await;
+            check(self.group(), |group| is_done && group.ready)
+        })
+        .await;
     }
 
     fn group(&self) -> Arc<synod_proto::controller::v1::Group> {
@@ -203,7 +175,8 @@ async fn real_nodes_are_bootstrapped_replaced_and_scaled() {
         assert!(partition.leader != 0 && partition.members.len() == 3 && partition.term > 0);
         let mut endpoints: Vec<_> = partition.members.iter().map(|member| member.endpoint.clone()).collect();
         endpoints.sort();
-        let mut expected: Vec<_> = cluster.addresses.values().map(|(client, _)| client.to_string()).collect();
+        let mut expected: Vec<_> =
+            cluster.servers.ports.values().map(|ports| ports.client.to_string()).collect();
         expected.sort();
         assert_eq!(endpoints, expected);
     }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use futures::future::join_all;
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{Phase, Replica, StatusRequest};
+use synod_proto::counter::v1::counter_client::CounterClient;
 use synod_proto::types::v1::Member;
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
@@ -152,6 +153,11 @@ impl<N: TestNode> GroupOf<N> {
     /// A connection to a node's port for clients, with all permissions.
     pub async fn channel(&self, number: usize) -> Channel {
         self.endpoint(self.ports[&number].client).connect().await.unwrap()
+    }
+
+    /// The counters of the group, through a node.
+    pub async fn counter(&self, number: usize) -> CounterClient<Channel> {
+        CounterClient::new(self.channel(number).await)
     }
 
     /// The admin service of a running node.

@@ -1,9 +1,9 @@
 //! Tests with valid and invalid manifests.
 
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
+use rustix::time::{ClockId, clock_gettime};
 
 use super::*;
 use crate::validation::PROBLEMS_MAX;
@@ -510,11 +510,13 @@ fn rejects_binary_huge_and_malformed_input_quickly() {
         (b"{\"a\": 1".to_vec(), "EOF"),
         (b"{} x".to_vec(), "trailing characters"),
     ] {
-        let start = Instant::now();
+        let start = clock_gettime(ClockId::ThreadCPUTime);
         let error = read("f.yaml", &bytes).unwrap_err().to_string();
         assert!(error.starts_with("f.yaml") && error.contains(expected), "{error}\nexpected {expected}");
         assert!(error.len() < 1_000, "the message must shorten the input");
-        assert!(start.elapsed() < Duration::from_secs(10), "{expected} took {:?}", start.elapsed());
+        // Catches work that grows exponentially or quadratically with the input.
+        let seconds = clock_gettime(ClockId::ThreadCPUTime).tv_sec - start.tv_sec;
+        assert!(seconds < 10, "{expected} took {seconds} s of CPU time");
     }
 }
 

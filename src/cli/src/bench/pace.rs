@@ -121,13 +121,10 @@ mod tests {
 
     #[tokio::test]
     async fn first_operation_starts_immediately() {
-        let pace = Pace::begin(Some(1)).unwrap();
-        let first = pace.next().await;
-        assert!(
-            first.elapsed() < Duration::from_millis(900),
-            "started one interval late: {:?}",
-            first.elapsed()
-        );
+        // At this rate, the first interval never ends.
+        let pace = Pace::begin(Some(0)).unwrap();
+        let first = synod_harness::soon("the first operation", pace.next()).await;
+        assert!(matches!(&pace, Pace::Open(arrivals) if arrivals.begin == first));
         pace.end();
     }
 }

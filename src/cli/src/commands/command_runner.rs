@@ -287,7 +287,7 @@ impl Signals {
 #[cfg(test)]
 mod tests {
     use rustix::process::Pid;
-    use tokio::time::sleep;
+    use synod_harness::{check, eventually};
 
     use super::*;
 
@@ -309,15 +309,8 @@ mod tests {
 
     /// Waits until the command has written a line to the file, and returns the line.
     async fn written(file: &std::path::Path) -> String {
-        let text = async {
-            loop {
-                match std::fs::read_to_string(file) {
-                    Ok(text) if text.ends_with('\n') => return text.trim().to_owned(),
-                    _ => sleep(Duration::from_millis(5)).await,
-                }
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(60), text).await.expect("the command writes no line")
+        let line = async || std::fs::read_to_string(file).ok().filter(|text| text.ends_with('\n'));
+        eventually("the command writes a line", line).await.trim().to_owned()
     }
 
     #[test]
@@ -366,12 +359,7 @@ mod tests {
         let program = program(script, Duration::from_secs(60));
         let mut child = program.start(HELD).unwrap();
         let processes = Processes::of(child.id(), false).unwrap();
-        let suspended = async {
-            while processes.suspended_by() != Some(Signal::STOP) {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(60), suspended).await.expect("the command runs");
+        eventually("the command is suspended", async || processes.suspended_by() == Some(Signal::STOP)).await;
         processes.send(Signal::TERM);
         assert_eq!(exit_of(child.wait().await.unwrap()), Exit::signalled(15));
     }
@@ -430,13 +418,10 @@ mod tests {
         let ended = run(program(&script, Duration::from_millis(50)), lost).await;
         assert!(matches!(ended, Ok(Ended::Lost(_))), "{ended:?}");
         let pid = Pid::from_raw(written(&started).await.parse().unwrap()).unwrap();
-        let has_ended = async {
-            // The process has ended, or is a zombie that its new parent has not reaped yet.
-            let stat = format!("/proc/{}/stat", pid.as_raw_nonzero());
-            while std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z ")) {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(10), has_ended).await.expect("the process is still running");
+        eventually("the process has ended, or is a zombie", async || {
+            let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok();
+            check(stat, |stat| stat.as_ref().is_none_or(|stat| stat.contains(") Z ")))
+        })
+        .await;
     }
 }

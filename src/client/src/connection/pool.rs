@@ -169,8 +169,8 @@ mod tests {
 
     #[tokio::test]
     async fn controller_ca_is_required_for_tls_and_rejected_for_plain_text() {
-        let key = rcgen::generate_simple_self_signed(vec!["a".to_owned()]).unwrap();
-        let given = || Some(ControllerCa::Given(Trust::ca(key.cert.pem()).unwrap()));
+        let ca = synod_harness::Certificates::default();
+        let given = || Some(ControllerCa::Given(Trust::ca(ca.pem()).unwrap()));
         for good in ["https://a:1", "https://[::1]:1", "https://a"] {
             channel_to_controller(good, given()).unwrap();
         }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt as _, TryStreamExt as _};
+use synod_harness::soon;
 use synod_types::ErrorCode;
 
-use super::cluster::soon;
 use crate::queue::End;
 use crate::{Client, Group};
 

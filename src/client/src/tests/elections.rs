@@ -1,11 +1,10 @@
 //! Elections: one leader at a time, and a successor when it leaves.
 
-use std::time::Duration;
-
 use futures::StreamExt as _;
+use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, LEASE, Shape};
 use super::proxy::Proxy;
 use crate::election::Term as ElectionTerm;
 use crate::{Election, Loss, Ownership};
@@ -51,7 +50,7 @@ async fn first_candidate_leads_and_next_takes_over_when_it_leaves() {
 #[tokio::test]
 async fn bug_restarted_candidate_waits_for_its_old_session() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let killed = cluster.builder().session_timeout(Duration::from_secs(1)).build().await.unwrap();
+    let killed = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let before = killed.default_group().await.unwrap().election("leader").enter("a").await.unwrap();
     cluster.proxies().for_each(Proxy::pause);
     let election = cluster.direct_group().await.election("leader");
@@ -102,7 +101,7 @@ async fn dropping_a_candidacy_withdraws_the_candidate_and_forgetting_does_not() 
     let theirs = client.default_group().await.unwrap().election("leader");
     theirs.enter("a").await.unwrap().forget();
     drop(theirs.enter("b").await.unwrap());
-    until("b is withdrawn", async || election.get().await.unwrap().queue.is_empty().then_some(())).await;
+    eventually("b is withdrawn", async || election.get().await.unwrap().queue.is_empty()).await;
     assert_eq!(election.get().await.unwrap().leader.as_deref(), Some("a"));
     client.close().await;
     assert_eq!(election.get().await.unwrap(), ElectionTerm::default());
@@ -121,14 +120,13 @@ async fn cancelled_enter_leaves_no_candidate() {
         }
         attempt.abort();
     }
-    until("no candidate is left", async || election.get().await.unwrap().leader.is_none().then_some(()))
-        .await;
+    eventually("no candidate is left", async || election.get().await.unwrap().leader.is_none()).await;
 }
 
 #[tokio::test]
 async fn disconnected_leader_reports_loss_before_successor_leads() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let client = cluster.builder().session_timeout(Duration::from_secs(1)).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let a = client.default_group().await.unwrap().election("leader").enter("a").await.unwrap();
     assert!(a.is_leader());
     let b = cluster.direct_group().await.election("leader").enter("b").await.unwrap();
@@ -149,7 +147,7 @@ async fn candidates_survive_the_crash_of_a_node() {
     let election = group.election("leader");
     let a = election.enter("a").await.unwrap();
     let b = election.enter("b").await.unwrap();
-    let leader = cluster.leader(0).await;
+    let leader = cluster.nodes.leader_of(0).await;
     cluster.kill(leader).await;
     let fence = a.fence().unwrap();
     assert_eq!(order(&soon("an answer", election.get()).await.unwrap()), ["a", "b"]);

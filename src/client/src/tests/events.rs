@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, Shape};
 use crate::admin::Limits;
 use crate::counter::Change as CounterChange;
 use crate::hash::Change as HashChange;
@@ -64,10 +65,10 @@ async fn stream_survives_leader_crashes_and_a_full_restart() {
     };
     after(100).await;
     for _ in 0..2 {
-        let leader = cluster.leader(0).await;
+        let leader = cluster.nodes.leader_of(0).await;
         cluster.kill(leader).await;
         after(100).await;
-        cluster.start(leader).await;
+        cluster.nodes.start(leader).await;
         cluster.proxies().for_each(super::proxy::Proxy::cut);
         after(100).await;
     }
@@ -75,7 +76,7 @@ async fn stream_survives_leader_crashes_and_a_full_restart() {
         cluster.kill(number).await;
     }
     for number in 0..3 {
-        cluster.start(number).await;
+        cluster.nodes.start(number).await;
     }
     after(100).await;
     stop.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -348,5 +349,5 @@ async fn dropping_a_stream_ends_its_watch() {
     let events = group.counter("c").events().await.unwrap();
     assert_eq!(cluster.replica(0, 0).await.watches, 1);
     drop(events);
-    until("the watch ends", async || (cluster.replica(0, 0).await.watches == 0).then_some(())).await;
+    eventually("the watch ends", async || cluster.replica(0, 0).await.watches == 0).await;
 }

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
 
-use super::cluster::{Cluster, Count, Shape, soon, until};
+use super::cluster::{Cluster, Count, LEASE, Shape};
 use crate::{Counter, Group};
 
 /// Tasks that increment a counter until they are stopped.
@@ -49,8 +50,7 @@ impl Incrementing {
     /// Waits until `increments` more were acknowledged.
     async fn more(&self, increments: u64) {
         let goal = self.acknowledged.load(Ordering::Relaxed) + increments;
-        until("more increments", async || (self.acknowledged.load(Ordering::Relaxed) >= goal).then_some(()))
-            .await;
+        eventually("more increments", async || self.acknowledged.load(Ordering::Relaxed) >= goal).await;
     }
 
     /// Stops the tasks and checks the counter. Returns the number of increments whose outcome is unknown.
@@ -77,10 +77,10 @@ async fn increments_count_once_despite_leader_crashes() {
     let incrementing = Incrementing::start(&counter, 32);
     for _ in 0..3 {
         incrementing.more(500).await;
-        let leader = cluster.leader(0).await;
+        let leader = cluster.nodes.leader_of(0).await;
         cluster.kill(leader).await;
         incrementing.more(500).await;
-        cluster.start(leader).await;
+        cluster.nodes.start(leader).await;
     }
     let ambiguous = incrementing.finish(&counter).await;
     assert_eq!(ambiguous, 0, "the session stayed alive, so every outcome is known");
@@ -109,7 +109,7 @@ async fn increments_survive_a_full_restart() {
         cluster.kill(number).await;
     }
     for number in 0..3 {
-        cluster.start(number).await;
+        cluster.nodes.start(number).await;
     }
     incrementing.more(200).await;
     assert_eq!(incrementing.finish(&counter).await, 0);
@@ -118,16 +118,13 @@ async fn increments_survive_a_full_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn increments_continue_under_a_new_session_after_expiry() {
     let cluster = Cluster::new(Shape { proxies: true, ..Shape::default() }).await;
-    let second = Duration::from_secs(1);
-    let client =
-        cluster.builder().session_timeout(second).request_timeout(second * 10).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let counter = client.default_group().await.unwrap().counter("hits");
     let incrementing = Incrementing::start(&counter, 16);
     incrementing.more(200).await;
     cluster.proxies().for_each(super::proxy::Proxy::pause);
-    let leader = cluster.leader(0).await;
-    until("the session expires", async || (cluster.replica(leader, 0).await.sessions == 0).then_some(()))
-        .await;
+    let leader = cluster.nodes.leader_of(0).await;
+    eventually("the session expires", async || cluster.replica(leader, 0).await.sessions == 0).await;
     cluster.proxies().for_each(super::proxy::Proxy::resume);
     incrementing.more(200).await;
     incrementing.finish(&counter).await;
@@ -137,14 +134,15 @@ async fn increments_continue_under_a_new_session_after_expiry() {
 #[tokio::test]
 async fn timeout_is_ambiguous_only_if_the_write_was_sent() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let client = cluster.builder().request_timeout(Duration::from_millis(300)).build().await.unwrap();
-    let counter = client.default_group().await.unwrap().counter("hits");
+    let counter = cluster.group().await.counter("hits");
     assert_eq!(counter.increment(1).await.unwrap(), 1);
+    let timeout = Duration::from_secs(1);
+    let counter = counter.request_timeout(timeout);
     cluster.proxies().for_each(super::proxy::Proxy::pause);
     let error = counter.increment(1).await.unwrap_err();
     assert_eq!((error.code(), error.may_have_happened()), (ErrorCode::Timeout, true), "{error}");
-    let unsent = cluster.builder().request_timeout(Duration::from_millis(300)).build().await.unwrap();
-    let error = unsent.default_group().await.unwrap().counter("hits").increment(1).await.unwrap_err();
+    let unsent = cluster.group().await.counter("hits").request_timeout(timeout);
+    let error = unsent.increment(1).await.unwrap_err();
     assert_eq!((error.code(), error.may_have_happened()), (ErrorCode::Timeout, false), "{error}");
     let error = counter.get().await.unwrap_err();
     assert!(!error.may_have_happened(), "a read changes nothing: {error}");
@@ -160,15 +158,14 @@ async fn increments_count_once_on_an_overloaded_replica() {
     assert_eq!(incrementing.finish(&counter).await, 0);
 
     // With a short timeout, the overload error is returned: only two writes can be in flight.
-    let client = cluster.builder().request_timeout(Duration::from_millis(1)).build().await.unwrap();
-    let impatient = client.default_group().await.unwrap();
-    let overloaded = until("an overload error", async || overload_error(&impatient).await).await;
+    let impatient = cluster.group().await;
+    let overloaded = eventually("an overload error", async || overload_error(&impatient).await).await;
     assert!(!overloaded.may_have_happened() && overloaded.is_retryable(), "{overloaded}");
 }
 
 /// Sends many increments at once. Returns an overload error if there was one.
 async fn overload_error(group: &Group) -> Option<crate::Error> {
-    let counter = group.counter("hits");
+    let counter = group.counter("hits").request_timeout(Duration::from_millis(1));
     let outcomes = futures::future::join_all((0..256).map(|_| counter.increment(1))).await;
     outcomes.into_iter().filter_map(Result::err).find(|error| error.code() == ErrorCode::ResourceExhausted)
 }
@@ -197,7 +194,7 @@ async fn closing_a_client_ends_its_waiting_operations() {
     let second = group.election("e").enter("b").await.unwrap();
     let (lock, status) = (group.lock("l"), direct.lock("l"));
     let queued = tokio::spawn(async move { lock.acquire().await });
-    until("it waits", async || (status.status().await.unwrap().queue.len() == 1).then_some(())).await;
+    eventually("it waits", async || status.status().await.unwrap().queue.len() == 1).await;
 
     client.close().await;
     assert_eq!(soon("an end", queued).await.unwrap().unwrap_err().code(), ErrorCode::Cancelled);
@@ -215,7 +212,7 @@ async fn dropping_a_client_closes_its_sessions() {
     group.counter("hits").increment(1).await.unwrap();
     assert_eq!(cluster.replica(0, 0).await.sessions, 1);
     drop(group);
-    until("the session is closed", async || (cluster.replica(0, 0).await.sessions == 0).then_some(())).await;
+    eventually("the session is closed", async || cluster.replica(0, 0).await.sessions == 0).await;
 }
 
 #[tokio::test]

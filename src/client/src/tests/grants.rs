@@ -1,19 +1,19 @@
 //! Grants: the client gets, sends and renews them by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use synod_grants::{CLOCK_SKEW, Signer};
+use synod_harness::{DEADLINE, GROUP, Pair, check, eventually, soon};
 use synod_node::ClientAccess;
 use synod_proto::access::v1 as wire;
 use synod_types::{AccessLevel, Application, Error, ErrorCode};
 use tokio::time::Instant;
 
-use super::tls::{GROUP, TlsNode};
+use super::tls::{TlsNode, increment, rejection};
 use crate::connection::resolver::{FixedResolver, Grant, Resolver, Topology};
 use crate::{Client, Result};
 
@@ -21,10 +21,10 @@ use crate::{Client, Result};
 #[derive(Clone, Debug)]
 struct Issuer {
     replicas: FixedResolver,
-    operator: (String, String),
+    operator: Pair,
     permissions: Arc<Mutex<BTreeMap<&'static str, AccessLevel>>>,
     lifetime: Duration,
-    issued: Arc<AtomicUsize>,
+    issued: Arc<Mutex<Vec<Instant>>>,
 }
 
 impl Issuer {
@@ -60,14 +60,15 @@ impl Issuer {
             level: 0,
             applications,
         };
-        let (certificate, key) = &self.operator;
+        let Pair { certificate, key } = &self.operator;
         let signed = Signer::from_pem(certificate, key).unwrap().sign(&grant).unwrap().into();
-        self.issued.fetch_add(1, Ordering::Relaxed);
+        self.issued.lock().unwrap().push(Instant::now());
         Ok(Some(Grant { signed, lifetime: self.lifetime }))
     }
 
     async fn client(&self) -> Client {
-        let timeout = Duration::from_secs(5);
+        // A call that waits for its timeout fails the test.
+        let timeout = 2 * DEADLINE;
         let builder = Client::builder().resolver(self.clone()).group("sample").request_timeout(timeout);
         builder.build().await.unwrap()
     }
@@ -96,12 +97,16 @@ async fn client_renews_its_grant_and_keeps_its_session() {
     let guard = group.lock("deploy").acquire().await.unwrap();
     let started = Instant::now();
     let hits = group.counter("hits");
-    // Two lifetimes.
-    while started.elapsed() < Duration::from_secs(8) {
+    eventually("the client renews grants before they expire", async || {
         hits.increment(1).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(issuer.issued.load(Ordering::Relaxed) >= 4, "{issuer:?}");
+        let issued = issuer.issued.lock().unwrap();
+        // The expiry of a grant is rounded down to a second.
+        let is_early = |pair: &&[Instant]| pair[1] - pair[0] < issuer.lifetime - Duration::from_secs(1);
+        check(issued.windows(2).filter(is_early).count(), |early| {
+            *early >= 3 && started.elapsed() > issuer.lifetime
+        })
+    })
+    .await;
     guard.release().await.unwrap();
 }
 
@@ -110,35 +115,26 @@ async fn client_reports_missing_permissions_immediately() {
     let node = TlsNode::start(ClientAccess::Restricted).await;
     let issuer = Issuer::new(&node, Duration::from_secs(60), &[("shop", AccessLevel::Write)]);
     let group = issuer.client().await.default_group().await.unwrap();
-    let started = Instant::now();
-    let denied = group.counter("hits").increment(1).await.unwrap_err();
+    let denied = soon("the denial", group.counter("hits").increment(1)).await.unwrap_err();
     assert_eq!((denied.code(), denied.may_have_happened()), (ErrorCode::Forbidden, false), "{denied}");
     let shop = group.with_application("shop").unwrap();
     assert_eq!(shop.counter("hits").increment(1).await, Ok(1));
     let bank = group.with_application("bank").unwrap();
-    let denied = bank.counter("hits").increment(1).await.unwrap_err();
+    let denied = soon("the denial", bank.counter("hits").increment(1)).await.unwrap_err();
     assert_eq!(denied.code(), ErrorCode::Forbidden, "{denied}");
     assert!(denied.message().contains("create role"), "{denied}");
-    assert!(started.elapsed() < Duration::from_secs(4), "it waited for a permission");
 
     issuer.permissions.lock().unwrap().insert("shop", AccessLevel::Read);
     let reader = issuer.client().await.default_group().await.unwrap().with_application("shop").unwrap();
     assert_eq!(reader.counter("hits").get().await, Ok(1));
-    let denied = reader.counter("hits").increment(1).await.unwrap_err();
+    let denied = soon("the denial", reader.counter("hits").increment(1)).await.unwrap_err();
     assert_eq!(denied.code(), ErrorCode::Forbidden, "{denied}");
 }
 
 #[tokio::test]
 async fn client_without_a_grant_is_rejected() {
     let node = TlsNode::start(ClientAccess::Restricted).await;
-    let trust = node.trust.clone();
-    let timeout = Duration::from_secs(1);
-    let client =
-        |trust| Client::builder().resolver(node.resolver(trust)).group("sample").request_timeout(timeout);
-    let anonymous = client(trust.clone()).build().await.unwrap().default_group().await.unwrap();
-    let error = anonymous.counter("hits").increment(1).await.unwrap_err();
-    assert!(error.message().contains("neither a grant nor a client certificate"), "{error}");
-    let (certificate, key) = &node.operator;
-    let certified = client(trust.with_certificate(certificate, key)).build().await.unwrap();
-    assert_eq!(certified.default_group().await.unwrap().counter("hits").increment(1).await, Ok(1));
+    rejection(|| node.builder(node.trust.clone()), "neither a grant nor a client certificate").await;
+    let certified = node.trust.clone().with_certificate(&node.operator.certificate, &node.operator.key);
+    assert_eq!(increment(node.builder(certified)).await, Ok(1));
 }

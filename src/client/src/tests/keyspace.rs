@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{FutureExt as _, TryStreamExt as _};
+use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, Shape};
 use super::proxy::Proxy;
 use crate::Client;
 use crate::keyspace::{Condition, Keys, Options, Step};
@@ -235,6 +236,7 @@ async fn history_is_trimmed_by_the_maximum_age_and_not_by_writes() {
     };
     assert_eq!(revisions().await, [5, 4, 3, 2]);
     keyspace.configure(Options { history: 2, max_age: Some(Duration::from_secs(1)) }).await.unwrap();
-    let kept = until("the compaction", async || Some(revisions().await).filter(|kept| kept.len() < 4)).await;
+    let kept =
+        eventually("the compaction", async || Some(revisions().await).filter(|kept| kept.len() < 4)).await;
     assert_eq!(kept, [5, 4]);
 }

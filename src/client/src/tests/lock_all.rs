@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use synod_harness::{eventually, soon};
 use synod_types::ErrorCode;
 use tokio::task::JoinSet;
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, Shape};
 use super::locks::until_free;
 use crate::{Loss, Ownership};
 
@@ -71,7 +72,7 @@ async fn locks_given_up_after_a_loss_have_their_delay() {
     group.lock("a").force_release(guards.get("a").unwrap().fence()).await.unwrap();
     for name in ["a", "b"] {
         let lock = group.lock(name);
-        let status = until("the lock is given up", async || {
+        let status = eventually("the lock is given up", async || {
             Some(lock.status().await.unwrap()).filter(|status| status.holders.is_empty())
         })
         .await;
@@ -111,7 +112,7 @@ async fn guards_dropped_right_after_a_loss_have_their_delay() {
     guards["a"].lose(Loss::Unconfirmed);
     drop(guards);
     let b = group.lock("b");
-    let status = until("b is given up", async || {
+    let status = eventually("b is given up", async || {
         Some(b.status().await.unwrap()).filter(|status| status.holders.is_empty())
     });
     assert!(status.await.unavailable > Duration::ZERO);

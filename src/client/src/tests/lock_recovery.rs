@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_harness::soon;
 use synod_types::ErrorCode;
 
-use super::cluster::{Cluster, Shape, soon};
+use super::cluster::{Cluster, LEASE, Shape};
 use super::locks::until_free;
 use super::proxy::Proxy;
 use crate::lock::{Acquire, Event, Guard, Mode};
@@ -63,11 +64,11 @@ async fn guard_renews_the_lease_that_it_counts_on() {
     let lock = group.lock("l");
     lock.acquire().recoverable("x", SECOND).await.unwrap().forget();
     let mut events = lock.events().await.unwrap();
-    let _guard = lock.acquire().recoverable("x", SECOND * 3).await.unwrap();
+    let _guard = lock.acquire().recoverable("x", LEASE).await.unwrap();
     loop {
         let event = soon("a renewal", events.next()).await.unwrap().unwrap();
         if let Event::Renewed { lease, .. } = event.change.event {
-            return assert_eq!(lease, SECOND * 3);
+            return assert_eq!(lease, LEASE);
         }
     }
 }
@@ -79,7 +80,7 @@ async fn held(acquire: Acquire) -> Guard {
 #[tokio::test]
 async fn lock_is_recovered_only_after_the_session_of_the_old_guard_has_ended() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let client = cluster.builder().session_timeout(SECOND).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let old = import(&client.default_group().await.unwrap()).await.unwrap();
     let group = cluster.direct_group().await;
     let early = import(&group).wait(SECOND / 2).await.unwrap_err();

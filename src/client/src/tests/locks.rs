@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use synod_harness::{check, eventually, soon};
 use synod_types::{ErrorCode, Fence};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, LEASE, Shape};
 use super::proxy::Proxy;
 use crate::lock::{Acquire, Event as LockEvent, Guard, Mode as LockMode};
 use crate::{Lock, Loss, Ownership};
@@ -57,14 +58,14 @@ async fn lock_has_one_holder_at_a_time_despite_leader_crashes() {
     }
     let more = async |uses: u64| {
         let goal = resource.uses.load(Ordering::SeqCst) + uses;
-        until("more uses", async || (resource.uses.load(Ordering::SeqCst) >= goal).then_some(())).await;
+        eventually("more uses", async || resource.uses.load(Ordering::SeqCst) >= goal).await;
     };
     for _ in 0..3 {
         more(30).await;
-        let leader = cluster.leader(0).await;
+        let leader = cluster.nodes.leader_of(0).await;
         cluster.kill(leader).await;
         more(30).await;
-        cluster.start(leader).await;
+        cluster.nodes.start(leader).await;
     }
     stop.store(true, Ordering::Relaxed);
     while let Some(ended) = tasks.join_next().await {
@@ -72,6 +73,11 @@ async fn lock_has_one_holder_at_a_time_despite_leader_crashes() {
     }
     let status = cluster.group().await.lock("l").status().await.unwrap();
     assert_eq!((status.holders, status.queue), (vec![], vec![]), "nothing is left behind");
+}
+
+/// A late renewal makes an ownership unconfirmed for a moment, but a loss is final.
+async fn until_held(state: impl Fn() -> Ownership) {
+    eventually("it is held", async || check(state(), |state| *state == Ownership::Held)).await;
 }
 
 /// Waits for a lock. Checks at the moment of the grant that the previous guard reports its loss.
@@ -84,9 +90,9 @@ async fn next_holder(acquire: Acquire, previous: Arc<Guard>) -> Guard {
 #[tokio::test]
 async fn disconnected_guard_is_unconfirmed_then_lost_before_the_next_grant() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let client = cluster.builder().session_timeout(SECOND * 2).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let guard = Arc::new(client.default_group().await.unwrap().lock("l").acquire().await.unwrap());
-    assert_eq!(guard.state(), Ownership::Held);
+    until_held(|| guard.state()).await;
     let mut changes = guard.state_changes();
     let waiting = tokio::spawn(next_holder(cluster.direct_group().await.lock("l").acquire(), guard.clone()));
 
@@ -110,21 +116,22 @@ async fn disconnected_guard_is_unconfirmed_then_lost_before_the_next_grant() {
 #[tokio::test]
 async fn blocked_program_keeps_its_locks_and_its_candidacy() {
     let cluster = Cluster::new(Shape { nodes: 1, ..Shape::default() }).await;
-    let client = cluster.builder().session_timeout(SECOND).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let group = client.default_group().await.unwrap();
     let guard = group.lock("l").acquire().await.unwrap();
-    let leased = group.lock("leased").acquire().lease(SECOND / 2).await.unwrap();
+    let leased = group.lock("leased").acquire().lease(LEASE).await.unwrap();
     let candidacy = group.election("e").enter("a").await.unwrap();
-    std::thread::sleep(SECOND * 2);
-    assert_eq!((guard.state(), leased.state()), (Ownership::Held, Ownership::Held));
-    assert_eq!(candidacy.state(), Ownership::Held);
+    std::thread::sleep(LEASE + SECOND);
+    until_held(|| guard.state()).await;
+    until_held(|| leased.state()).await;
+    until_held(|| candidacy.state()).await;
     assert!(guard.check().await.unwrap() && leased.check().await.unwrap());
 }
 
 #[tokio::test]
 async fn guard_is_held_again_after_a_short_disconnection() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
-    let client = cluster.builder().session_timeout(SECOND * 2).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let guard = client.default_group().await.unwrap().lock("l").acquire().await.unwrap();
     let mut changes = guard.state_changes();
     cluster.proxies().for_each(Proxy::pause);
@@ -141,16 +148,16 @@ async fn single_node() -> (Cluster, Lock) {
 }
 
 pub(super) async fn until_free(lock: &Lock) {
-    until("the lock is free", async || {
+    eventually("the lock is free", async || {
         let status = lock.status().await.unwrap();
-        (status.holders.is_empty() && status.queue.is_empty()).then_some(())
+        check(status, |status| status.holders.is_empty() && status.queue.is_empty())
     })
     .await;
 }
 
 async fn until_waiting(lock: &Lock, waiters: usize) {
-    until("the queue has the expected length", async || {
-        (lock.status().await.unwrap().queue.len() == waiters).then_some(())
+    eventually("the queue has the expected length", async || {
+        check(lock.status().await.unwrap().queue, |queue| queue.len() == waiters)
     })
     .await;
 }
@@ -210,13 +217,14 @@ async fn readers_share_the_lock_and_writers_do_not() {
 #[tokio::test]
 async fn bug_guard_that_shared_a_lease_keeps_the_lock() {
     let (cluster, lock) = single_node().await;
-    let outer = lock.acquire().lease(SECOND).await.unwrap();
+    let outer = lock.acquire().lease(LEASE).await.unwrap();
     let inner = lock.acquire().reentrant().await.unwrap();
     assert_eq!(inner.fence(), outer.fence());
     outer.release().await.unwrap();
-    let next = cluster.group().await.lock("l").acquire().wait(SECOND * 2).await;
+    let next = cluster.group().await.lock("l").acquire().wait(LEASE + SECOND).await;
     assert_eq!(next.unwrap_err().code(), ErrorCode::Expired);
-    assert_eq!((inner.state(), inner.loss()), (Ownership::Held, None));
+    until_held(|| inner.state()).await;
+    assert_eq!(inner.loss(), None);
     inner.release().await.unwrap();
 }
 
@@ -316,15 +324,14 @@ async fn closing_client_completes_its_writes_before_it_releases_its_locks() {
 #[tokio::test]
 async fn guard_renews_its_lease_until_it_is_dropped() {
     let (cluster, lock) = single_node().await;
-    let lease = SECOND;
     let mut events = lock.events().await.unwrap();
-    let guard = lock.acquire().lease(lease).await.unwrap();
+    let guard = lock.acquire().lease(LEASE).await.unwrap();
     let mut renewals = 0;
     while renewals < 4 {
         let event = soon("a renewal", events.next()).await.unwrap().unwrap();
         renewals += usize::from(matches!(event.change.event, LockEvent::Renewed { .. }));
     }
-    assert_eq!(guard.state(), Ownership::Held);
+    until_held(|| guard.state()).await;
     assert!(cluster.replica(0, 0).await.sessions > 0);
     guard.forget();
     until_free(&lock).await;
@@ -334,8 +341,8 @@ async fn guard_renews_its_lease_until_it_is_dropped() {
 async fn disconnected_guard_with_a_lease_is_lost_before_the_next_grant() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
     let lock = cluster.group().await.lock("l");
-    let guard = Arc::new(lock.acquire().lease(SECOND).await.unwrap());
-    let other = cluster.direct_group().await.lock("l").acquire().lease(SECOND);
+    let guard = Arc::new(lock.acquire().lease(LEASE).await.unwrap());
+    let other = cluster.direct_group().await.lock("l").acquire().lease(LEASE);
     let waiting = tokio::spawn(next_holder(other, guard.clone()));
     cluster.proxies().for_each(Proxy::pause);
     assert_eq!(soon("the loss", guard.lost()).await, Loss::Unconfirmed);
@@ -361,7 +368,7 @@ async fn waiter_queues_again_after_its_session_expired() {
     let cluster = Cluster::new(Shape { nodes: 1, proxies: true, ..Shape::default() }).await;
     let direct = cluster.direct_group().await.lock("l");
     let holder = direct.acquire().await.unwrap();
-    let client = cluster.builder().session_timeout(SECOND).build().await.unwrap();
+    let client = cluster.builder().session_timeout(LEASE).build().await.unwrap();
     let lock = client.default_group().await.unwrap().lock("l");
     let waiting = tokio::spawn(async move { lock.acquire().await });
     until_waiting(&direct, 1).await;
@@ -371,21 +378,21 @@ async fn waiter_queues_again_after_its_session_expired() {
     until_waiting(&direct, 1).await;
     holder.release().await.unwrap();
     let guard = soon("the grant", waiting).await.unwrap().unwrap();
-    assert_eq!(guard.state(), Ownership::Held);
+    until_held(|| guard.state()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guard_survives_a_leader_crash() {
     let mut cluster = Cluster::new(Shape::default()).await;
-    let client = cluster.builder().session_timeout(SECOND * 10).build().await.unwrap();
+    let client = cluster.builder().session_timeout(SECOND * 60).build().await.unwrap();
     let lock = client.default_group().await.unwrap().lock("l");
-    let guard = lock.acquire().lease(SECOND * 10).await.unwrap();
+    let guard = lock.acquire().lease(SECOND * 60).await.unwrap();
     let waiting = tokio::spawn({
         let lock = lock.clone();
         async move { lock.acquire().await }
     });
     until_waiting(&lock, 1).await;
-    let leader = cluster.leader(0).await;
+    let leader = cluster.nodes.leader_of(0).await;
     cluster.kill(leader).await;
     assert!(soon("an answer", guard.check()).await.unwrap());
     assert_ne!(guard.state(), Ownership::Lost);

@@ -1,6 +1,6 @@
 //! Tests of the client against real nodes.
 
-pub(crate) mod cluster;
+mod cluster;
 mod collections;
 mod elections;
 mod events;

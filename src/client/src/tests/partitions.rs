@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
+use synod_harness::eventually;
 use synod_types::{ErrorCode, PrimitiveKind, SlotTable};
 
-use super::cluster::{Cluster, Shape, until};
+use super::cluster::{Cluster, Shape};
 use crate::{Consistency, Group, Version, Versioned};
 
 async fn three_partitions() -> (Cluster, Group) {
@@ -90,7 +91,7 @@ async fn map_entries_have_versions_and_ttls() {
     let removed = map.remove("k").if_version(third.version).await.unwrap().unwrap();
     assert_eq!(removed.value, "3");
     map.put("short", "1").ttl(Duration::from_millis(30)).await.unwrap();
-    until("the entry expires", async || map.get("short").await.unwrap().is_none().then_some(())).await;
+    eventually("the entry expires", async || map.get("short").await.unwrap().is_none()).await;
 }
 
 #[tokio::test]
@@ -241,7 +242,7 @@ async fn sequential_reads_work_without_a_majority() {
     for _ in 0..10 {
         assert_eq!(sequential.get().await.unwrap(), 7);
     }
-    let leader = cluster.leader(0).await;
+    let leader = cluster.nodes.leader_of(0).await;
     cluster.kill(leader).await;
     cluster.kill((leader + 1) % 3).await;
     // The remaining replica cannot become the leader, but it serves its data.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
+use synod_harness::{eventually, soon};
 use synod_proto::controller::v1 as wire;
 use synod_proto::controller::v1::controller_server::{Controller, ControllerServer};
 use synod_proto::types::v1::Error as WireError;
@@ -16,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::{TcpListenerStream, WatchStream};
 use tonic::{Request, Response, Status};
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, Shape};
 use crate::Client;
 
 type Changes = Pin<Box<dyn Stream<Item = Result<wire::WatchGroupsResponse, Status>> + Send>>;
@@ -134,7 +135,7 @@ fn any() -> SocketAddr {
 async fn describe(cluster: &Cluster, partitions: u32) -> wire::Group {
     let mut described = Vec::new();
     for id in 0..partitions {
-        let leader = cluster.leader(id).await;
+        let leader = cluster.nodes.leader_of(id).await;
         let replica = cluster.replica(leader, id).await;
         let members = replica.members.into_iter().filter_map(|status| status.member);
         let member = |member: synod_proto::types::v1::Member| wire::Member {
@@ -168,7 +169,7 @@ async fn client_finds_its_group_and_follows_leader_changes() {
         map.put(key, "1").await.unwrap();
     }
     let mut topology = group.topology_changes();
-    let leader = cluster.leader(0).await;
+    let leader = cluster.nodes.leader_of(0).await;
     cluster.kill(leader).await;
     let now = describe(&cluster, 2).await;
     let moved = now.partitions[0].term;
@@ -192,7 +193,7 @@ async fn client_reconnects_to_a_restarted_controller() {
     drop(controller);
     // Without a controller, the client continues with the last known topology.
     group.counter("c").increment(1).await.unwrap();
-    let _serving = until("the port is free again", async || {
+    let _serving = eventually("the port is free again", async || {
         TcpListener::bind(address).await.ok().map(drop)?;
         Some(RunningController::start(address, receiver.clone()).await)
     })

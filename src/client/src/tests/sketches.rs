@@ -1,11 +1,10 @@
 //! Tests of the probabilistic types.
 
-use std::time::Duration;
-
 use futures::StreamExt as _;
+use synod_harness::eventually;
 use synod_types::{ErrorCode, PrimitiveKind};
 
-use super::cluster::until;
+use super::cluster::LEASE;
 use crate::bloom::Change;
 use crate::{Client, bloom, count_min, t_digest, top_k};
 
@@ -85,13 +84,13 @@ async fn sketches_accept_counts_and_expire() {
     top.reset().await.unwrap();
     assert_eq!(top.increment([("a", 1), ("b", 2)]).await.unwrap(), ["a"], "the options stay");
 
-    latencies.expire(Some(Duration::from_millis(200))).await.unwrap();
+    latencies.expire(Some(LEASE)).await.unwrap();
     latencies.add_repeated([(1.0, 3), (7.0, 1)]).await.unwrap();
     assert_eq!(
         (latencies.value_at(3).await.unwrap(), latencies.value_at(4).await.unwrap()),
         (Some(7.0), None)
     );
-    until("the data expires", async || (latencies.info().await.unwrap().count == 0).then_some(())).await;
+    eventually("the data expires", async || latencies.info().await.unwrap().count == 0).await;
 }
 
 #[tokio::test]

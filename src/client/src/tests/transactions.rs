@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
+use synod_harness::{check, eventually, soon};
 use synod_proto::map::v1 as wire;
 use synod_proto::map::v1::transact_request::Operation;
 use synod_proto::map::v1::transact_request::operation::Operation as Part;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::{ErrorCode, PartitionId};
 
-use super::cluster::{Cluster, Shape, soon};
+use super::cluster::{Cluster, Shape};
 use crate::map::{Change, TransactionResult};
 use crate::{Consistency, Group, Map, Versioned};
 
@@ -124,15 +125,25 @@ async fn transaction_over_several_partitions_is_atomic() {
 #[tokio::test]
 async fn keys_of_an_abandoned_transaction_can_be_read_at_once_and_written_after_its_timeout() {
     let (_cluster, group) = three_partitions().await;
-    let map = group.map("m");
-    let [a, b, _] = spread(&map);
-    map.put(&a, "1").await.unwrap();
-    map.put(&b, "1").await.unwrap();
-    prepare(&map, &[&a, &b], 2_000).await;
+    let abandon = async |name: &str, timeout_ms| {
+        let map = group.map(name);
+        let [a, b, _] = spread(&map);
+        map.put(&a, "1").await.unwrap();
+        map.put(&b, "1").await.unwrap();
+        prepare(&map, &[&a, &b], timeout_ms).await;
+        (map, a, b)
+    };
+    let (map, _, b) = abandon("long", 60_000).await;
     assert_eq!(map.get(&b).await.unwrap().unwrap().value, "1");
     assert_eq!(map.clone().consistency(Consistency::Sequential).len().await.unwrap(), 2);
-    let impatient = map.clone().request_timeout(Duration::from_millis(200)).put(&b, "3").await.unwrap_err();
-    assert_eq!((impatient.code(), impatient.may_have_happened()), (ErrorCode::Locked, false));
+    let impatient = map.request_timeout(Duration::from_millis(200));
+    eventually("a write is rejected before its timeout", async || {
+        let error = impatient.put(&b, "3").await.unwrap_err();
+        check(error, |error| (error.code(), error.may_have_happened()) == (ErrorCode::Locked, false))
+    })
+    .await;
+
+    let (map, a, b) = abandon("short", 1_000).await;
     assert_eq!(map.put(&b, "3").await.unwrap().previous.unwrap().value, "1");
     let entries: Vec<_> = map.entries().try_collect().await.unwrap();
     assert_eq!(entries.len(), 2);

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use synod_harness::{eventually, soon};
 use synod_node::Config;
 
-use super::cluster::{Cluster, Shape, soon, until};
+use super::cluster::{Cluster, Shape};
 use crate::{Loss, Ownership};
 
 fn reject_watches(config: &mut Config) {
@@ -18,7 +19,7 @@ async fn bug_waiter_gets_the_lock_without_a_watch() {
     let lock = group.lock("l");
     let holder = lock.acquire().await.unwrap();
     let release = async {
-        until("the request is queued", async || lock.status().await.unwrap().queue.pop()).await;
+        eventually("the request is queued", async || lock.status().await.unwrap().queue.pop()).await;
         holder.release().await.unwrap();
     };
     let (guard, ()) = tokio::join!(soon("the grant", lock.acquire()), release);
@@ -51,7 +52,7 @@ async fn bug_waiter_gets_a_keyspace_lock_without_a_watch() {
     let (keyspace, ttl) = (group.keyspace("k"), Duration::from_secs(60));
     let holder = keyspace.lock("l", ttl).await.unwrap();
     let release = async {
-        until("the waiter watches", async || (cluster.replica(0, 0).await.watches > 0).then_some(())).await;
+        eventually("the waiter watches", async || cluster.replica(0, 0).await.watches > 0).await;
         cluster.restart_with(0, reject_watches).await;
         holder.release().await.unwrap();
     };

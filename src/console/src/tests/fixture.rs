@@ -2,35 +2,26 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, to_bytes};
 use futures::StreamExt as _;
-use hyper::client::conn::http1;
-use hyper::{Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
+use hyper::{Response, StatusCode};
 use serde_json::Value;
 use synod_api::PartitionGroup;
-use synod_controller::channel::{NodeTls, endpoint};
 use synod_controller::service::{
     Access, Catalog, ClientCertificate, Directory, GroupKey, Groups, Permission, Resource, Reviews, User,
     Verb,
 };
-use synod_node::{ClientAccess, Config, Node};
-use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest};
+use synod_harness::http::Request;
+use synod_harness::{Group, Pair, soon};
+use synod_node::ClientAccess;
 use synod_proto::controller::v1 as wire;
 use synod_proto::map::v1::PutRequest;
 use synod_proto::map::v1::map_client::MapClient;
 use synod_proto::primitive::v1::PrimitiveReference;
-use synod_proto::types::v1::Member;
 use synod_types::{Error, slot_count};
-use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::timeout;
-use tonic::transport::Channel;
 
 use crate::{Console, Source};
 
@@ -38,8 +29,6 @@ const GROUP: &str = "shop/orders";
 
 /// The parameters that name the group.
 pub(super) const ORDERS: &str = "namespace=shop&group=orders";
-
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The token of each user is its name.
 struct Users;
@@ -132,20 +121,10 @@ pub(super) fn resource(namespace: &str, name: &str, conditions: &[[&str; 3]]) ->
     serde_json::from_value(group).unwrap()
 }
 
-fn certificate(ca: &CertifiedIssuer<'static, KeyPair>, uris: &[String]) -> ClientCertificate {
-    let key = KeyPair::generate().unwrap();
-    let mut parameters = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-    parameters
-        .subject_alt_names
-        .extend(uris.iter().map(|uri| SanType::URI(uri.as_str().try_into().unwrap())));
-    ClientCertificate { certificate: parameters.signed_by(&key, ca).unwrap().pem(), key: key.serialize_pem() }
-}
-
 /// A running console.
 pub(super) struct Served {
     address: SocketAddr,
-    /// With a connection that has all permissions.
-    node: Option<(Node, Channel, TempDir)>,
+    group: Option<Group>,
 }
 
 impl Served {
@@ -159,30 +138,18 @@ impl Served {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(Console::new(Arc::new(cluster), Access::reviewed(Users), resources).serve(listener));
-        Self { address, node: None }
+        Self { address, group: None }
     }
 
     /// The group `shop/orders` on one node with TLS.
     pub(super) async fn with_node(client_access: ClientAccess) -> Self {
-        let (dir, mut parameters) = (tempfile::tempdir().unwrap(), CertificateParams::default());
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let ca = CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap();
-        let of_node = certificate(&ca, &[format!("synod://{GROUP}/0")]);
-        for (name, pem) in [("ca.crt", ca.pem()), ("tls.crt", of_node.certificate), ("tls.key", of_node.key)]
-        {
-            std::fs::write(dir.path().join(name), pem).unwrap();
-        }
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let mut config = Config::new("node-0", dir.path().join("data"));
-        (config.client_listen, config.peer_listen, config.admin_listen) = (any, any, any);
-        (config.metrics_listen, config.tls_dir) = (Some(any), Some(dir.path().to_owned()));
-        (config.client_access, config.wal_segment_bytes) = (client_access, 4 << 20);
-        let node = Node::start(config).await.unwrap();
-        let operator = certificate(&ca, &[format!("synod://{GROUP}"), synod_grants::signer_uri(GROUP)]);
-        let tls = NodeTls { ca_pem: ca.pem(), server_name: None, client: Some(operator.clone()) };
-        let connect =
-            |address: SocketAddr| endpoint(&address.to_string(), Some(&tls)).unwrap().connect_lazy();
-        let id = bootstrap(&node, connect(node.admin_address())).await;
+        let mut group = Group::default().with_config(move |config| config.client_access = client_access);
+        group.settings.group = GROUP.into();
+        let group = group.with_tls(&format!("synod://{GROUP}/0")).started(1).await.bootstrapped(1).await;
+        let (node, ca, id) = (&group.nodes[&0], group.ca(), group.replica(0).await.member_id);
+        let Pair { certificate, key } =
+            ca.issue(&[&format!("synod://{GROUP}"), &synod_grants::signer_uri(GROUP)]);
+        let operator = ClientCertificate { certificate, key };
         let member = wire::Member { id, endpoint: node.client_address().to_string(), ..Default::default() };
         let catalog = Catalog::new(0);
         catalog.publish(wire::Group {
@@ -197,8 +164,7 @@ impl Served {
         let groups = vec![Arc::new(resource("shop", "orders", &[]))];
         let resources = Resources { groups, metrics: vec![node.metrics_address().unwrap().to_string()] };
         let served = Self::start(Cluster { catalog, operator: Some(operator) }, resources).await;
-        let channel = connect(node.client_address());
-        Self { node: Some((node, channel, dir)), ..served }
+        Self { group: Some(group), ..served }
     }
 
     /// Writes to the map `users`.
@@ -210,7 +176,7 @@ impl Served {
         };
         let (key, value) = (key.into(), value.to_vec().into());
         let request = PutRequest { primitive: Some(primitive), key, value, ..Default::default() };
-        MapClient::new(self.node.as_ref().unwrap().1.clone()).put(request).await.unwrap();
+        MapClient::new(self.group.as_ref().unwrap().channel(0).await).put(request).await.unwrap();
     }
 
     /// A later header replaces an earlier one.
@@ -220,14 +186,9 @@ impl Served {
         path: &str,
         headers: &[(&'static str, &str)],
     ) -> Response<Body> {
-        let stream = TcpStream::connect(self.address).await.unwrap();
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
-        tokio::spawn(connection);
-        let mut request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-        for (name, value) in [("host", "localhost")].iter().chain(headers) {
-            request.headers_mut().insert(*name, value.parse().unwrap());
-        }
-        sender.send_request(request).await.unwrap().map(Body::new)
+        let request = Request::new(method, self.address, path).header("host", "localhost");
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
+        request.open().await.unwrap().map(Body::new)
     }
 
     async fn api(&self, user: &str, route: &str) -> Response<Body> {
@@ -259,23 +220,6 @@ impl Served {
     }
 }
 
-async fn bootstrap(node: &Node, channel: Channel) -> u64 {
-    let mut admin = AdminClient::new(channel);
-    let prepared = admin.prepare(PrepareRequest { group: GROUP.into(), partition: 0 }).await.unwrap();
-    let id = prepared.into_inner().member_id;
-    let (peer_address, client_address) = (node.peer_address().to_string(), node.client_address().to_string());
-    let request = BootstrapRequest {
-        group: GROUP.into(),
-        members: vec![Member { id, node: "node-0".into(), peer_address, client_address, role: 0 }],
-        partitions: 1,
-        slots: slot_count(1).unwrap(),
-        bootstrapped_ms: 1_800_000_000_000,
-        ..Default::default()
-    };
-    admin.bootstrap(request).await.unwrap();
-    id
-}
-
 async fn json_of(response: Response<Body>) -> Value {
     serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap()
 }
@@ -292,7 +236,7 @@ impl Lines {
             if let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
                 return Some(serde_json::from_slice(self.rest.drain(..=end).as_slice()).unwrap());
             }
-            self.rest.extend(timeout(PATIENCE, self.chunks.next()).await.unwrap()?.unwrap());
+            self.rest.extend(soon("a line", self.chunks.next()).await?.unwrap());
         }
     }
 }

@@ -1,12 +1,10 @@
 //! The list of groups, their status and their metrics.
 
-use std::time::Duration;
-
 use serde_json::json;
+use synod_harness::{check, eventually};
 use synod_node::ClientAccess;
-use tokio::time::{interval, timeout};
 
-use super::fixture::{ORDERS, PATIENCE, Served, resource};
+use super::fixture::{ORDERS, Served, resource};
 
 const READY: [&str; 3] = ["Ready", "True", "Reconciled"];
 
@@ -50,19 +48,13 @@ async fn group_has_its_whole_status() {
 #[tokio::test]
 async fn metrics_show_the_writes_to_a_node() {
     let served = Served::with_node(ClientAccess::Restricted).await;
-    let measured = async {
-        let mut ticks = interval(Duration::from_millis(50));
-        loop {
-            ticks.tick().await;
-            served.put("cart", "alice", b"1").await;
-            let metrics = served.get("viewer", &format!("metrics?{ORDERS}")).await;
-            if metrics["points"].as_array().unwrap().last().is_some_and(|point| point["syncTail"].is_number())
-            {
-                return metrics;
-            }
-        }
-    };
-    let metrics = timeout(PATIENCE, measured).await.unwrap();
+    let metrics = eventually("a write is measured", async || {
+        served.put("cart", "alice", b"1").await;
+        check(served.get("viewer", &format!("metrics?{ORDERS}")).await, |metrics| {
+            metrics["points"].as_array().unwrap().last().is_some_and(|point| point["syncTail"].is_number())
+        })
+    })
+    .await;
     let (point, size) = (metrics["points"].as_array().unwrap().last().unwrap(), &metrics["sizes"]["0"]);
     for value in
         [&point["requests"], &point["commitMedian"], &point["syncTail"], &size["bytes"], &size["limit"]]

@@ -4,7 +4,6 @@ mod grants;
 mod permissions;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use synod_api::PartitionGroup;
@@ -63,7 +62,7 @@ fn rejection<T: std::fmt::Debug>(result: Result<T, Status>) -> (ErrorCode, Strin
 }
 
 async fn next(watch: &mut Streaming<WatchGroupsResponse>) -> (String, u64, bool) {
-    let next = timeout(Duration::from_secs(10), watch.next()).await.expect("no change received");
+    let next = timeout(synod_harness::DEADLINE, watch.next()).await.expect("no change received");
     let WatchGroupsResponse { group, deleted } = next.unwrap().unwrap();
     let Group { namespace, name, revision, .. } = group.unwrap();
     (format!("{namespace}/{name}"), revision, deleted)

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 
 use futures::{StreamExt as _, stream};
 use prost::Message;
+use synod_harness::endpoint;
 use synod_node::FileThresholds;
 use synod_proto::admin::v1::admin_client::AdminClient;
 use synod_proto::admin::v1::{Replica as Status, SnapshotRequest, StatusRequest, TransferLeadershipRequest};
@@ -120,22 +121,6 @@ fn named(name: &str) -> Option<PrimitiveReference> {
     Some(PrimitiveReference { name: name.into(), ..PrimitiveReference::default() })
 }
 
-fn connect(address: SocketAddr) -> Channel {
-    Channel::from_shared(format!("http://{address}")).unwrap().connect_lazy()
-}
-
-/// Repeats an attempt until it succeeds.
-async fn eventually<T, E: std::fmt::Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
-    let begin = Instant::now();
-    loop {
-        match attempt().await {
-            Ok(value) => return value,
-            Err(error) => assert!(begin.elapsed() < Duration::from_secs(60), "{error:?}"),
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
-}
-
 /// The files in a directory with their content, ordered by name.
 fn files_in(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -190,11 +175,11 @@ fn is_healed(dir: &Path, case: Case, Damage { path, intact, damaged }: &Damage) 
 
 impl Cluster {
     fn admin(&self, node: &str) -> AdminClient<Channel> {
-        AdminClient::new(connect(self.servers[node].admin_address()))
+        AdminClient::new(endpoint(self.servers.ports[&number(node)].admin).connect_lazy())
     }
 
     fn channel(&self, node: &str) -> Channel {
-        connect(self.servers[node].client_address())
+        endpoint(self.servers.ports[&number(node)].client).connect_lazy()
     }
 
     async fn status(&self, node: &str) -> Status {
@@ -203,7 +188,7 @@ impl Cluster {
     }
 
     async fn stop(&mut self, node: &str) {
-        self.servers.remove(node).unwrap().stop().await;
+        self.servers.stop(number(node)).await;
     }
 
     async fn snapshot(&self, node: &str) -> Result<(), tonic::Status> {
@@ -217,7 +202,7 @@ impl Cluster {
         let transaction = Some(TxnRequest { success, ..Default::default() });
         let request = keyspace::v1::TransactRequest { primitive: named("keys"), transaction, identity: None };
         let mut client = KeyspaceClient::new(self.channel(node));
-        eventually(async || client.transact(request.clone()).await).await.into_inner().revision
+        eventually("the put", async || client.transact(request.clone()).await).await.into_inner().revision
     }
 
     async fn write(&self, node: &str) -> Data {
@@ -233,8 +218,9 @@ impl Cluster {
         };
         let (primitive, upload_id) = (named("files"), commit.upload_id.clone());
         let append = objects::v1::AppendRequest { primitive, upload_id, number: 0, data: data.into() };
-        eventually(async || client.append(append.clone()).await).await;
-        let object = eventually(async || client.commit(commit.clone()).await).await.into_inner().object;
+        eventually("the append", async || client.append(append.clone()).await).await;
+        let object =
+            eventually("the commit", async || client.commit(commit.clone()).await).await.into_inner().object;
         let revision = self.put(node, FIRST_VERSION).await;
         for _ in 0..4 {
             self.put(node, b"<later>").await;
@@ -279,10 +265,10 @@ impl Cluster {
 
     /// Waits until the replicas on all running nodes have the same state.
     async fn await_equal_states(&self) {
-        eventually(async || {
+        eventually("the states are equal", async || {
             let mut hashes = Vec::new();
-            for node in self.servers.keys() {
-                hashes.push(self.status(node).await.state_hash);
+            for node in self.servers.contacts() {
+                hashes.push(self.status(&node.member.node).await.state_hash);
             }
             hashes.iter().all(|hash| !hash.is_empty() && *hash == hashes[0]).then_some(()).ok_or(hashes)
         })
@@ -291,15 +277,15 @@ impl Cluster {
 
     /// Makes the member on a node the leader.
     async fn lead(&self, node: &str) {
-        eventually(async || {
+        eventually("the node leads", async || {
             let status = self.status(node).await;
             if status.leader == status.member_id && status.leader != 0 {
                 return Ok(());
             }
-            for other in self.servers.keys() {
+            for mut other in self.servers.contacts() {
                 let (group, member_id) = (GROUP.into(), status.member_id);
                 let request = TransferLeadershipRequest { group, partition: 0, member_id };
-                let _ = self.admin(other).transfer_leadership(request).await;
+                let _ = other.admin.transfer_leadership(request).await;
             }
             Err(status)
         })
@@ -313,7 +299,7 @@ async fn run(case: Case) {
         Cluster::with(3, 1, if case.is_found_by_use() { configure } else { configure_with_check }).await;
     cluster.limits.request_bytes = 32 << 10;
     cluster.settle().await;
-    let dir = cluster.dir.path().join(victim).join("replicas").join(GROUP).join("0");
+    let dir = cluster.data_dir(victim).join("replicas").join(GROUP).join("0");
     let member = cluster.status(victim).await.member_id;
     if case.then == Use::Sent {
         cluster.stop(lagging).await;
@@ -333,7 +319,7 @@ async fn run(case: Case) {
             cluster.lead(victim).await;
             // A new member needs a new snapshot, and a lagging one gets the existing file.
             if case.is_copy() {
-                std::fs::remove_dir_all(cluster.dir.path().join(lagging)).unwrap();
+                std::fs::remove_dir_all(cluster.data_dir(lagging)).unwrap();
             }
             cluster.start(lagging).await;
         }
@@ -343,9 +329,9 @@ async fn run(case: Case) {
     cluster.settle().await;
     // After an election on a busy host, another replica sends its snapshot instead, and nothing reads the file.
     if !(case.then == Use::Sent && case.is_found_by_use()) {
-        eventually(async || {
+        eventually("the file is healed", async || {
             cluster.reconcile().await;
-            is_healed(&dir, case, &damage).then_some(()).ok_or("the file is not healed")
+            is_healed(&dir, case, &damage)
         })
         .await;
     }

@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn commands_start_in_order() {
         let turns = Turns::new();
         let mut second = Box::pin(turns.begin(2, false));
@@ -113,7 +113,7 @@ mod tests {
         second.now_or_never().unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn missing_command_delays_later_ones_only_once() {
         let turns = Turns::new();
         let start = Instant::now();
@@ -125,7 +125,7 @@ mod tests {
         of_another_node.begin(9, false).now_or_never().unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn later_commands_wait_for_the_end_of_a_first_one() {
         let turns = Turns::new();
         turns.begin(1, true).now_or_never().unwrap();
@@ -135,7 +135,7 @@ mod tests {
         second.now_or_never().unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn results_of_running_and_recent_commands_are_kept() {
         let turns = Turns::new();
         for sequence in 1..=200 {

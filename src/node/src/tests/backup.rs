@@ -13,12 +13,7 @@ use crate::SystemClock;
 
 /// Three nodes without replicas.
 async fn nodes(configure: impl Fn(&mut Config) + Send + Sync + 'static) -> Cluster {
-    let mut cluster = Cluster::new(0).await;
-    cluster.configure = Box::new(configure);
-    for number in 0..3 {
-        cluster.start(number).await;
-    }
-    cluster
+    Cluster::default().with_config(configure).started(3).await
 }
 
 fn location(path: &std::path::Path) -> Location {
@@ -48,16 +43,16 @@ async fn restore(cluster: &Cluster, plan: &RestorePlan) -> Result<(), Status> {
     for number in 0..3 {
         members.push(cluster.prepare(number, 0).await);
     }
-    let request = RestoreRequest {
-        bootstrap: Some(cluster.bootstrap_configuration(0, 1, members)),
-        plan: Some(plan.clone()),
-    };
-    let begin = Instant::now();
+    let request =
+        RestoreRequest { bootstrap: Some(cluster.settings.request(0, members)), plan: Some(plan.clone()) };
     for number in 0..3 {
-        while !cluster.admin(number).await.restore(request.clone()).await?.into_inner().is_done {
-            assert!(begin.elapsed() < TIMEOUT);
-            sleep(Duration::from_millis(10)).await;
-        }
+        let mut admin = cluster.admin(number).await;
+        eventually("the restore ends", async || {
+            check(admin.restore(request.clone()).await, |it| {
+                it.as_ref().map_or(true, |it| it.get_ref().is_done)
+            })
+        })
+        .await?;
     }
     Ok(())
 }
@@ -90,7 +85,7 @@ async fn group_is_restored_to_a_time(protocol: ProtocolKind) {
     settings.upload_interval = Duration::from_millis(50);
     let mut old =
         nodes(move |config| (config.protocol, config.backup) = (protocol, Some(settings.clone()))).await;
-    old.bootstrap(0, 1).await;
+    old.bootstrap(0).await;
     let mut leader = elect(&old, 1).await;
     stored(&old, leader).await;
     increment(&mut old.counter(leader).await, "hits").await.unwrap();
@@ -170,7 +165,7 @@ async fn group_without_backup_settings_is_exported_to_a_file() {
     }
     let mut messages = futures::stream::select_all(streams);
     while !export.is_complete() {
-        let message = tokio::time::timeout(TIMEOUT, futures::StreamExt::next(&mut messages)).await;
+        let message = tokio::time::timeout(DEADLINE, futures::StreamExt::next(&mut messages)).await;
         export.add(&message.unwrap().unwrap().unwrap()).unwrap();
     }
     let file = dir.path().join("group.synod");

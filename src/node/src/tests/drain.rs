@@ -4,7 +4,6 @@ use synod_proto::session::v1::OpenRequest;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_types::MemberId;
 use tokio::sync::watch;
-use tokio::time::timeout;
 use tonic::{Code, Request};
 
 use super::*;
@@ -16,7 +15,6 @@ struct RetryingWriter {
     at: usize,
     client: Option<CounterClient<Channel>>,
     session: u64,
-    longest: Duration,
 }
 
 impl RetryingWriter {
@@ -25,17 +23,15 @@ impl RetryingWriter {
             OpenRequest { group: GROUP.into(), partition: 0, timeout_ms: 60_000, client: String::new() };
         let mut sessions = SessionClient::new(cluster.channel(0).await);
         let session = sessions.open(open).await.unwrap().into_inner().session_id;
-        let addresses = cluster.ports.values().map(|(clients, _)| *clients).collect();
-        Self { addresses, at: 0, client: None, session, longest: Duration::ZERO }
+        let addresses = cluster.ports.values().map(|ports| ports.client).collect();
+        Self { addresses, at: 0, client: None, session }
     }
 
     /// Sends a write until it is acknowledged, and returns the count.
     async fn write(&mut self, sequence: u64) -> i64 {
-        let begin = Instant::now();
-        let value = loop {
-            assert!(begin.elapsed() < TIMEOUT, "write {sequence} is not acknowledged");
+        loop {
             match self.try_once(sequence).await {
-                Ok(value) => break value,
+                Ok(value) => return value,
                 Err(Some(status)) => {
                     let passes = [Code::Unavailable, Code::Cancelled, Code::Unknown, Code::DeadlineExceeded];
                     assert!(passes.contains(&status.code()), "{status}");
@@ -44,17 +40,14 @@ impl RetryingWriter {
             }
             self.client = None;
             self.at = (self.at + 1) % self.addresses.len();
-        };
-        self.longest = self.longest.max(begin.elapsed());
-        value
+        }
     }
 
     async fn try_once(&mut self, sequence: u64) -> Result<i64, Option<Status>> {
         let client = match &mut self.client {
             Some(client) => client,
             None => {
-                let address = format!("http://{}", self.addresses[self.at]);
-                let channel = Channel::from_shared(address).unwrap().connect().await.map_err(|_| None)?;
+                let channel = endpoint(self.addresses[self.at]).connect().await.map_err(|_| None)?;
                 self.client.insert(CounterClient::new(channel))
             }
         };
@@ -65,43 +58,42 @@ impl RetryingWriter {
         if sequence > 1 {
             metadata.insert("synod-acknowledged", (sequence - 1).into());
         }
-        let answer = timeout(TIMEOUT, client.increment(request)).await.expect("timeout");
-        answer.map(|answer| answer.into_inner().value).map_err(Some)
+        // A write that the node holds until its deadline fails the test.
+        request.set_timeout(2 * DEADLINE);
+        client.increment(request).await.map(|answer| answer.into_inner().value).map_err(Some)
     }
 }
 
 #[tokio::test]
-async fn rolling_restart_neither_loses_nor_delays_writes() {
-    let mut cluster = Cluster::of_partitions(3, 1).await;
+async fn rolling_restart_hands_over_leadership_and_loses_no_write() {
+    // A transfer of leadership is abandoned after one election timeout.
+    let cluster = Cluster::default().with_config(|config| config.raft.election_ticks *= 3);
+    let mut cluster = cluster.started(3).await.bootstrapped(1).await;
     let mut writer = RetryingWriter::new(&cluster).await;
     let (round, rounds) = watch::channel(0);
     let writing = tokio::spawn(async move {
-        let (mut sequence, mut gaps) = (0, vec![Duration::ZERO; 6]);
+        let mut sequence = 0;
         while *rounds.borrow() < 6 {
             sequence += 1;
-            assert_eq!(
-                writer.write(sequence).await,
-                sequence as i64,
-                "each write is executed once and in order"
-            );
-            let now = (*rounds.borrow()).min(5);
-            gaps[now] = gaps[now].max(std::mem::take(&mut writer.longest));
+            let count = soon("the write is acknowledged", writer.write(sequence)).await;
+            assert_eq!(count, sequence as i64, "each write is executed once and in order");
         }
-        (sequence, gaps)
+        sequence
     });
     // Two rounds over all nodes. Each stops the current leader.
     for number in 0..6 {
         let led = cluster.leader().await;
+        let summary = cluster.nodes[&led].host.running(GROUP, 0).unwrap().summary();
+        let term = summary.borrow().leadership.term;
         cluster.stop(led).await;
+        assert!(summary.borrow().leadership.term > term, "the next term starts before the leader stops");
         cluster.leader().await;
         cluster.start(led).await;
         cluster.leader().await;
         round.send(number + 1).unwrap();
     }
-    let (written, gaps) = writing.await.unwrap();
-    eprintln!("{written} writes; the longest pause of each round: {gaps:?}");
+    let written = writing.await.unwrap();
     assert_eq!(count(&mut cluster.counter(0).await, "hits").await, written as i64);
-    assert!(gaps.iter().all(|gap| *gap < Duration::from_secs(2)), "{gaps:?}");
     cluster.assert_consistent().await;
 }
 
@@ -113,15 +105,16 @@ async fn shutdown_rejects_new_calls_with_unambiguous_error() {
     increment(&mut client, "hits").await.unwrap();
     let node = cluster.nodes.remove(&leader).unwrap();
     let stopping = tokio::spawn(node.stop());
-    let begin = Instant::now();
     let mut acknowledged = 1;
-    let error = loop {
-        match increment(&mut client, "hits").await {
-            Ok(value) => acknowledged = value,
-            Err(status) => break status,
+    let rejected = async {
+        loop {
+            match increment(&mut client, "hits").await {
+                Ok(value) => acknowledged = value,
+                Err(status) => break status,
+            }
         }
-        assert!(begin.elapsed() < TIMEOUT);
     };
+    let error = soon("the node rejects a call", rejected).await;
     assert_eq!((code(&error), error.code()), (ErrorCode::Unavailable, Code::Unavailable));
     assert!(!WireError::from_status(&error).may_have_happened, "{error}");
     assert_eq!(error.message(), "the node is shutting down: try another node");

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use prost::Message as _;
-use synod_proto::admin::v1::RaiseFeatureLevelRequest;
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{
     self as group, WholeRequest, acquire_all_request, combine_request, consume_request,
@@ -19,7 +18,6 @@ use synod_proto::session::v1::OpenRequest;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::types::v1::Kind;
 use synod_proto::{lock, map, multimap, objects, queue};
-use synod_types::FeatureLevel;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
@@ -31,19 +29,8 @@ const NAMES: [&str; 2] = ["bar", "foo"];
 
 async fn start() -> (Cluster, [Channel; 2]) {
     let mut cluster = Cluster::new(2).await;
-    // Now it gets the address of the other node.
-    cluster.stop(0).await;
-    cluster.start(0).await;
-    for (number, partition) in [(0, 0), (1, 1)] {
-        let request =
-            cluster.bootstrap_configuration(partition, 2, vec![cluster.prepare(number, partition).await]);
-        let mut admin = cluster.admin(number).await;
-        admin.bootstrap(request).await.unwrap();
-        cluster.leader_of(partition).await;
-        let raise =
-            RaiseFeatureLevelRequest { group: GROUP.into(), partition, level: FeatureLevel::LATEST.get() };
-        admin.raise_feature_level(raise).await.unwrap();
-    }
+    bootstrap_separately(&mut cluster).await;
+    cluster.raise_feature_level().await;
     let channels = [cluster.channel(0).await, cluster.channel(1).await];
     (cluster, channels)
 }
@@ -397,10 +384,8 @@ async fn batch_answers_each_call_and_withdraws_a_canceled_one() {
     sender.send(group::BatchRequest { calls: Vec::new(), canceled: vec![0] }).unwrap();
     drop(sender);
     assert_eq!(responses.map_ok(|response| response.results).try_concat().await.unwrap().len(), 1);
-    let (begin, mut queues) = (Instant::now(), QueueClient::new(nodes[1].clone()));
-    while queues.len(queue::v1::LenRequest { primitive: named("foo") }).await.unwrap().into_inner().waiting
-        > 0
-    {
-        assert!(begin.elapsed() < TIMEOUT, "the request still waits");
-    }
+    let mut queues = QueueClient::new(nodes[1].clone());
+    let len = queue::v1::LenRequest { primitive: named("foo") };
+    eventually("no request waits", async || queues.len(len.clone()).await.unwrap().get_ref().waiting == 0)
+        .await;
 }

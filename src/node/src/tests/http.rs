@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use synod_harness::http::{self, Response};
 use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, RemoveRequest, Role};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::*;
 
@@ -61,39 +60,20 @@ const NAMES: [&str; 49] = [
     "synod_replica_watches",
 ];
 
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) head: String,
-    pub(super) body: String,
-}
-
 /// Requests a page from a node's metrics port, like a scraper.
-pub(super) async fn get(node: &Node, path: &str) -> Answer {
-    get_from(node.metrics_address().unwrap(), path).await
+pub(super) async fn get(node: &Node, path: &str) -> Response {
+    http::get(node.metrics_address().unwrap(), path).await.unwrap()
 }
 
-async fn get_from(address: SocketAddr, path: &str) -> Answer {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    Answer { status, head: head.to_owned(), body: body.to_owned() }
+/// The current value of the series with this prefix.
+pub(super) async fn metric(node: &Node, start: &str) -> i64 {
+    value(&get(node, "/metrics").await.body, start) as i64
 }
 
 /// Waits until the page of the metrics meets a condition.
 pub(super) async fn page_where(node: &Node, condition: impl Fn(&str) -> bool) -> String {
-    let begin = Instant::now();
-    loop {
-        let page = get(node, "/metrics").await.body;
-        if condition(&page) {
-            return page;
-        }
-        assert!(begin.elapsed() < TIMEOUT, "{page}");
-        sleep(Duration::from_millis(50)).await;
-    }
+    eventually("the metrics match", async || check(get(node, "/metrics").await.body, |page| condition(page)))
+        .await
 }
 
 /// The value of the first line with this prefix.
@@ -118,8 +98,8 @@ async fn metrics_page_is_valid_and_contains_documented_metrics() {
     page_where(&cluster.nodes[&leader], |page| page.contains("synod_replica_dead_letters{")).await;
     let answer = get(&cluster.nodes[&leader], "/metrics").await;
     assert_eq!(answer.status, 200);
-    let kind = "content-type: application/openmetrics-text; version=1.0.0; charset=utf-8";
-    assert!(answer.head.lines().any(|line| line == kind), "{}", answer.head);
+    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    assert_eq!(answer.headers["content-type"], kind);
     assert!(answer.body.ends_with("# EOF\n"));
 
     let page = answer.body;
@@ -193,7 +173,7 @@ async fn readiness_requires_a_leader_for_every_replica() {
         (waits.status, waits.body.as_str()),
         (503, "replica default/sample/0 is waiting to be bootstrapped or to join\n")
     );
-    cluster.bootstrap(0, 1).await;
+    cluster.bootstrap(0).await;
     cluster.leader().await;
     until_readiness_is(&cluster.nodes[&0], "ok\n").await;
     for number in [1, 2] {
@@ -207,15 +187,8 @@ async fn readiness_requires_a_leader_for_every_replica() {
 
 /// Waits until a node reports this readiness.
 async fn until_readiness_is(node: &Node, expected: &str) {
-    let begin = Instant::now();
-    loop {
-        let answer = get(node, "/readyz").await;
-        if answer.body == expected {
-            return assert_eq!(answer.status == 200, expected == "ok\n");
-        }
-        assert!(begin.elapsed() < TIMEOUT, "{}", answer.body);
-        sleep(Duration::from_millis(10)).await;
-    }
+    let ready = async || check(get(node, "/readyz").await, |answer| answer.body == expected);
+    assert_eq!(eventually(expected, ready).await.status == 200, expected == "ok\n");
 }
 
 #[tokio::test]
@@ -237,12 +210,8 @@ async fn learner_is_not_ready_until_it_is_promoted() {
     cluster.until(node, "learner with a leader", is_learner).await;
     until_readiness_is(&cluster.nodes[&node], "replica default/sample/0 is not a voter yet\n").await;
 
-    let begin = Instant::now();
     let promote = PromoteRequest { group, partition, member_id };
-    while let Err(error) = admin.promote(promote.clone()).await {
-        assert!(begin.elapsed() < TIMEOUT, "{error}");
-        sleep(Duration::from_millis(10)).await;
-    }
+    eventually("the learner is promoted", async || admin.promote(promote.clone()).await).await;
     until_readiness_is(&cluster.nodes[&node], "ok\n").await;
 }
 
@@ -254,30 +223,18 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
         // Data is loaded by a blocking task. The only thread for these is busy until `release` is dropped.
         let (release, released) = std::sync::mpsc::channel::<()>();
         let busy = tokio::task::spawn_blocking(move || released.recv());
-        let dir = tempfile::tempdir().unwrap();
-        let any = SocketAddr::from((unique_address(), 0));
+        let cluster = Cluster::default();
+        let any = SocketAddr::from((cluster.address, 0));
         // Keeps the port from others. The node can still bind it, because this socket does not listen.
         let reserved = tokio::net::TcpSocket::new_v4().unwrap();
         reserved.set_reuseaddr(true).and_then(|()| reserved.bind(any)).unwrap();
         let metrics = reserved.local_addr().unwrap();
-        let config = Config {
-            client_listen: any,
-            peer_listen: any,
-            admin_listen: any,
-            metrics_listen: Some(metrics),
-            ..Config::new("node-0", dir.path())
-        };
+        let config = Config { metrics_listen: Some(metrics), ..cluster.config(0) };
         let starting = tokio::spawn(Node::start(config));
-        let begin = Instant::now();
-        while TcpStream::connect(metrics).await.is_err() {
-            assert!(!starting.is_finished(), "{:?}", starting.await.unwrap().err());
-            assert!(begin.elapsed() < TIMEOUT);
-            sleep(Duration::from_millis(10)).await;
-        }
-        let answers = tokio::time::timeout(TIMEOUT, async {
-            (get_from(metrics, "/livez").await, get_from(metrics, "/readyz").await)
-        });
-        let (live, ready) = answers.await.expect("the node answers while it loads data");
+        let live =
+            eventually("the node answers while it loads data", async || http::get(metrics, "/livez").await)
+                .await;
+        let ready = http::get(metrics, "/readyz").await.unwrap();
         assert!(!starting.is_finished());
         drop(release);
         assert!(busy.await.unwrap().is_err());
@@ -290,21 +247,7 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
 /// The test blocks the only thread of the runtime, as a slow entry does.
 #[tokio::test]
 async fn bug_node_is_live_while_its_thread_is_busy() {
-    use std::io::{Read as _, Write as _};
-    let dir = tempfile::tempdir().unwrap();
-    let any = SocketAddr::from((unique_address(), 0));
-    let config = Config {
-        client_listen: any,
-        peer_listen: any,
-        admin_listen: any,
-        metrics_listen: Some(any),
-        ..Config::new("node-0", dir.path())
-    };
-    let node = Node::start(config).await.unwrap();
-    let (mut probe, mut answer) =
-        (std::net::TcpStream::connect(node.metrics_address().unwrap()).unwrap(), String::new());
-    probe.set_read_timeout(Some(TIMEOUT)).unwrap();
-    probe.write_all(b"GET /livez HTTP/1.0\r\n\r\n").unwrap();
-    probe.read_to_string(&mut answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.0 200"), "{answer}");
+    let cluster = Cluster::new(1).await;
+    let answer = http::get_blocking(cluster.nodes[&0].metrics_address().unwrap(), "/livez").unwrap();
+    assert_eq!(answer.status, 200, "{answer:?}");
 }

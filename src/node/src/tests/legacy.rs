@@ -39,10 +39,9 @@ async fn open_node_translates_only_streams_without_the_mark_of_this_release() {
 
 #[tokio::test]
 async fn node_with_access_control_rejects_legacy_ids() {
-    let ca = CertificateAuthority::new(unique_address());
-    let cluster = Cluster::with_ca(1, Some(ca)).await.bootstrapped(1).await;
+    let cluster = Cluster::default().with_tls(WHOLE_GROUP).started(1).await.bootstrapped(1).await;
     increment(&mut cluster.counter(0).await, "hits").await.unwrap();
-    let anonymous = cluster.ca.as_ref().unwrap().connect(cluster.ports[&0].0).await.unwrap();
+    let anonymous = cluster.ca().connect(cluster.ports[&0].client, None).await.unwrap();
     assert_eq!(count_by_legacy_id(anonymous, false).await, Err(ErrorCode::Unauthenticated));
     let certified = cluster.channel(0).await;
     assert_eq!(count_by_legacy_id(certified, false).await, Err(ErrorCode::UnknownPrimitive));

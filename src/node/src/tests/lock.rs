@@ -40,16 +40,12 @@ async fn locks(cluster: &Cluster, number: usize) -> LockClient<Channel> {
 
 /// Waits until the queue has this many requests.
 async fn until_queued(client: &mut LockClient<Channel>, count: usize) {
-    let begin = Instant::now();
-    loop {
+    eventually("the queue has the length", async || {
         let get = GetRequest { primitive: named("deploy"), fence: 0 };
         let queue = client.get(get).await.unwrap().into_inner().queue;
-        if queue.len() == count {
-            return;
-        }
-        assert!(begin.elapsed() < TIMEOUT, "{queue:?}");
-        sleep(Duration::from_millis(5)).await;
-    }
+        check(queue, |queue| queue.len() == count)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -117,16 +113,12 @@ async fn request_of_disconnected_caller_is_withdrawn() {
     let mut gone = locks(&cluster, 2).await;
     let call = tokio::spawn(async move { gone.acquire(acquire("gone")).await });
     let mut patient = locks(&cluster, 2).await;
-    let begin = Instant::now();
-    loop {
+    eventually("the request waits", async || {
         let get = GetRequest { primitive: named("deploy"), fence: 0 };
         let queue = client.get(get).await.unwrap().into_inner().queue;
-        if queue.iter().any(|waiter| waiter.request_id == "gone") {
-            break;
-        }
-        assert!(begin.elapsed() < TIMEOUT, "{queue:?}");
-        sleep(Duration::from_millis(5)).await;
-    }
+        check(queue, |queue| queue.iter().any(|waiter| waiter.request_id == "gone"))
+    })
+    .await;
     call.abort();
     until_queued(&mut client, 0).await;
 
@@ -178,7 +170,7 @@ async fn lease_of_a_grant_from_the_queue_is_renewed_before_the_caller_counts_on_
     let granted = fence(&call.await.unwrap().unwrap().into_inner());
     let renewed = Event::Renewed(Renewed { fence: granted, lease_ms: 60_000 });
     loop {
-        let change = timeout(TIMEOUT, events.message()).await.unwrap().unwrap().unwrap();
+        let change = timeout(DEADLINE, events.message()).await.unwrap().unwrap().unwrap();
         if change.event.is_some_and(|event| event.event == Some(renewed)) {
             return;
         }

@@ -93,7 +93,7 @@ impl Numbers {
 
 /// Sends frames on a new stream, and waits until the node has received them.
 async fn send(node: &Node, frames: Vec<Frame>) {
-    let mut client = PeerClient::new(connect(node.peer_address()).await);
+    let mut client = PeerClient::new(endpoint(node.peer_address()).connect().await.unwrap());
     let mut answers = client.stream(futures::stream::iter(frames)).await.unwrap().into_inner();
     assert!(matches!(answers.message().await, Ok(None)), "the response ends after the last frame");
 }
@@ -182,7 +182,7 @@ async fn invalid_messages_from_members_are_dropped() {
 
 /// Sends a snapshot in chunks and returns the result.
 async fn offer(node: &Node, chunks: Vec<SnapshotChunk>) -> Result<(), ErrorCode> {
-    let mut client = PeerClient::new(connect(node.peer_address()).await);
+    let mut client = PeerClient::new(endpoint(node.peer_address()).connect().await.unwrap());
     let answer = client.install_snapshot(futures::stream::iter(chunks)).await;
     answer.map(|_| ()).map_err(|status| code(&status))
 }
@@ -288,7 +288,7 @@ async fn waiting_replica_rejects_damaged_snapshot() {
         send(node, vec![Frame { hello: hello(address), messages }]).await;
     }
     assert_eq!(cluster.replica(0).await.phase, Phase::Waiting as i32);
-    cluster.bootstrap(0, 1).await;
+    cluster.bootstrap(0).await;
     cluster.leader().await;
     increment(&mut cluster.counter(0).await, "hits").await.unwrap();
 }

@@ -88,7 +88,7 @@ impl Writer {
         let done = tokio::spawn(async move {
             let mut acknowledged = 0;
             while stopped.try_recv().is_err() {
-                let asked = timeout(TIMEOUT, increment(&mut client, "hits"));
+                let asked = timeout(DEADLINE, increment(&mut client, "hits"));
                 acknowledged = asked.await.expect("timeout").expect("increment failed");
                 tokio::task::yield_now().await;
             }
@@ -141,31 +141,20 @@ async fn half_open_connections_do_not_block_clients() {
     }
     // While all of them are open, every port still accepts connections.
     assert!(count(&mut cluster.counter(0).await, "hits").await > 0);
-    let gauge = |port: &str| format!("synod_node_connections{{port=\"{port}\"}} ");
+    let connections = async |port: &str| {
+        super::http::metric(&cluster.nodes[&0], &format!("synod_node_connections{{port=\"{port}\"}} ")).await
+    };
     for port in ["clients", "nodes", "administrators", "metrics"] {
-        let begin = Instant::now();
-        loop {
-            let metrics = super::http::get(&cluster.nodes[&0], "/metrics").await;
-            let line = metrics.body.lines().find_map(|line| line.strip_prefix(&gauge(port)));
-            let connections: usize = line.unwrap().parse().unwrap();
-            if connections >= EACH * 3 / 4 {
-                break;
-            }
-            assert!(begin.elapsed() < TIMEOUT, "{connections} at {port}");
-            sleep(Duration::from_millis(20)).await;
-        }
+        eventually(port, async || check(connections(port).await, |count| *count >= EACH as i64 * 3 / 4))
+            .await;
     }
     let held = resident_bytes().unwrap().saturating_sub(before);
     assert!(held < RESIDENT_BYTES_MAX, "{held} bytes for {} connections", open.len());
     drop(open);
-    let begin = Instant::now();
-    while !super::http::get(&cluster.nodes[&0], "/metrics").await.body.lines().any(|line| {
-        let connections = line.strip_prefix(&gauge("clients"));
-        connections.is_some_and(|connections| connections.parse::<usize>().unwrap() < 50)
-    }) {
-        assert!(begin.elapsed() < TIMEOUT, "closed connections are still counted");
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually("closed connections are not counted", async || {
+        check(connections("clients").await, |count| *count < 50)
+    })
+    .await;
     writer.end(&cluster).await;
 }
 
@@ -177,7 +166,7 @@ async fn post(channel: &Channel, path: &str, body: Vec<u8>) -> http::Response<to
         .unwrap();
     let mut channel = channel.clone();
     std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
-    timeout(TIMEOUT, channel.call(request)).await.expect("timeout").unwrap()
+    timeout(DEADLINE, channel.call(request)).await.expect("timeout").unwrap()
 }
 
 fn status_in(headers: &http::HeaderMap) -> Option<Code> {
@@ -187,7 +176,7 @@ fn status_in(headers: &http::HeaderMap) -> Option<Code> {
 /// The status with which a call ends.
 async fn final_status(channel: &Channel, path: &str, body: Vec<u8>) -> Option<Code> {
     let (head, body) = post(channel, path, body).await.into_parts();
-    let rest = timeout(TIMEOUT, http_body_util::BodyExt::collect(body)).await.expect("timeout").unwrap();
+    let rest = timeout(DEADLINE, http_body_util::BodyExt::collect(body)).await.expect("timeout").unwrap();
     status_in(rest.trailers().unwrap_or(&head.headers))
 }
 
@@ -231,7 +220,7 @@ async fn invalid_calls_are_rejected_and_do_not_disturb_clients() {
     let node = &cluster.nodes[&0];
     let ports = [node.client_address(), node.peer_address(), node.admin_address()];
     for address in ports {
-        let channel = connect(address).await;
+        let channel = endpoint(address).connect().await.unwrap();
         assert_eq!(raw(&channel, "/", Vec::new()).await, Some(Code::Unimplemented));
         assert_eq!(
             raw(&channel, "/synod.map.v1.Map/Nothing", framed(0, b"")).await,
@@ -252,7 +241,7 @@ async fn invalid_calls_are_rejected_and_do_not_disturb_clients() {
             }
         }
     }
-    let channel = connect(ports[0]).await;
+    let channel = endpoint(ports[0]).connect().await.unwrap();
     let increment = "/synod.counter.v1.Counter/Increment";
     assert_eq!(raw(&channel, increment, framed(u32::MAX, b"x")).await, Some(Code::OutOfRange));
     assert_eq!(raw(&channel, increment, framed(2, b"\xff\xff")).await, Some(Code::Internal));
@@ -294,7 +283,7 @@ async fn unary_request_for_a_primitive_is_rejected_if_it_has_an_unknown_field() 
         }
     }
     // A newer operator manages older nodes during an update.
-    let admin = connect(cluster.nodes[&0].admin_address()).await;
+    let admin = endpoint(cluster.nodes[&0].admin_address()).connect().await.unwrap();
     assert_eq!(raw(&admin, "/synod.admin.v1.Admin/Status", framed(3, &UNKNOWN)).await, None);
 }
 
@@ -334,10 +323,10 @@ async fn too_large_requests_are_rejected_with_the_limit() {
 #[tokio::test]
 async fn idle_connection_is_closed() {
     let cluster = Cluster::new(1).await;
+    let begin = Instant::now();
     let mut silent = TcpStream::connect(cluster.nodes[&0].client_address()).await.unwrap();
     silent.write_all(&PREFACE[..5]).await.unwrap();
     tokio::time::pause();
-    let begin = Instant::now();
     let mut bytes = [0; 64];
     let ended = loop {
         match silent.read(&mut bytes).await {
@@ -374,7 +363,7 @@ async fn calls_that_are_canceled_before_they_start_leave_the_connection_open() {
         stream.write_all(&bytes).await.unwrap();
         let mut head = [0; 9];
         while head[3] != HEADERS || head[5..] != LAST_CALL.to_be_bytes() {
-            timeout(TIMEOUT, stream.read_exact(&mut head)).await.unwrap().unwrap();
+            timeout(DEADLINE, stream.read_exact(&mut head)).await.unwrap().unwrap();
             let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
             stream.read_exact(&mut payload).await.unwrap();
             assert_ne!(head[3], GO_AWAY, "{}", String::from_utf8_lossy(&payload));

@@ -1,7 +1,5 @@
 //! Data directories of another protocol, or that do not name theirs.
 
-use std::net::SocketAddr;
-
 use synod_proto::admin::v1::{DiscardRequest, Phase};
 use synod_protocol::ProtocolKind::{Log, Paxos, Raft};
 
@@ -11,25 +9,17 @@ use crate::{Config, Node, StartError};
 #[tokio::test]
 async fn node_starts_only_with_the_protocol_of_its_replicas() {
     for (own, other, name) in [(Raft, Log, "raft"), (Log, Paxos, "log"), (Paxos, Raft, "paxos")] {
-        let mut cluster = Cluster::new(0).await;
-        let (any, dir) = (SocketAddr::from((cluster.address, 0)), cluster.dir.path().join("0"));
-        let config = |protocol| Config {
-            protocol,
-            client_listen: any,
-            peer_listen: any,
-            admin_listen: any,
-            metrics_listen: None,
-            ..Config::new("node-0".to_owned(), dir.clone())
-        };
-        cluster.nodes.insert(0, Node::start(config(own)).await.unwrap());
+        let mut cluster =
+            Cluster::default().with_config(move |config| config.protocol = own).started(1).await;
         let member = cluster.prepare(0, 0).await;
         cluster.stop(0).await;
 
-        let Err(StartError::Data { source, .. }) = Node::start(config(other)).await else {
+        let config = Config { protocol: other, ..cluster.config(0) };
+        let Err(StartError::Data { source, .. }) = Node::start(config).await else {
             panic!("{other:?} does not reject the data of {own:?}");
         };
         assert!(source.to_string().contains(&format!("--protocol {name}")), "{source}");
-        cluster.nodes.insert(0, Node::start(config(own)).await.unwrap());
+        cluster.start(0).await;
         assert_eq!(cluster.replica(0).await.member_id, member.id);
     }
 }
@@ -39,23 +29,15 @@ async fn replica_whose_protocol_file_is_damaged_can_be_replaced() {
     for (protocol, content) in
         [(Log, None), (Paxos, Some("")), (Paxos, Some("pax")), (Log, Some("lof")), (Raft, Some("\0\0\0\0"))]
     {
-        let mut cluster = Cluster::new(0).await;
-        let (any, dir) = (SocketAddr::from((cluster.address, 0)), cluster.dir.path().join("0"));
-        let config = Config {
-            protocol,
-            client_listen: any,
-            peer_listen: any,
-            admin_listen: any,
-            metrics_listen: None,
-            ..Config::new("node-0".to_owned(), dir.clone())
-        };
-        cluster.nodes.insert(0, Node::start(config.clone()).await.unwrap());
+        let mut cluster =
+            Cluster::default().with_config(move |config| config.protocol = protocol).started(1).await;
+        let dir = cluster.config(0).data_dir;
         let member = cluster.prepare(0, 0).await;
         cluster.stop(0).await;
         let file = dir.join("replicas").join(GROUP).join("0/protocol");
         content.map_or_else(|| std::fs::remove_file(&file), |it| std::fs::write(&file, it)).unwrap();
 
-        cluster.nodes.insert(0, Node::start(config).await.unwrap());
+        cluster.start(0).await;
         let replica = cluster.replica(0).await;
         assert_eq!((replica.phase(), replica.member_id), (Phase::Failed, member.id), "{content:?}");
         let discard = DiscardRequest { group: GROUP.into(), partition: 0, member_id: member.id };

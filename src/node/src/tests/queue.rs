@@ -25,13 +25,10 @@ async fn bug_receive_with_unknown_outcome_is_withdrawn() {
     assert!(WireError::from_status(&failed).may_have_happened, "{failed}");
 
     cluster.start(follower).await;
-    let begin = Instant::now();
-    loop {
-        let len = queue.len(LenRequest { primitive: named("jobs") }).await;
-        if len.as_ref().is_ok_and(|len| len.get_ref().waiting == 0) {
-            return;
-        }
-        assert!(begin.elapsed() < TIMEOUT, "{len:?}");
-        sleep(Duration::from_millis(10)).await;
-    }
+    eventually("no request waits", async || {
+        let len =
+            queue.len(LenRequest { primitive: named("jobs") }).await.map_err(|error| error.to_string())?;
+        check(len.into_inner(), |len| len.waiting == 0)
+    })
+    .await;
 }

@@ -75,7 +75,7 @@ fn command(operation: Operation) -> request::Body {
 async fn group_replicates_and_replaces_a_wiped_member() {
     let mut cluster = Cluster::new(3).await;
     assert_eq!(cluster.replicas(0).await, []);
-    cluster.bootstrap(0, 1).await;
+    cluster.bootstrap(0).await;
     let leader = cluster.leader().await;
     let mut stream = Stream::open(cluster.channel(leader).await).await;
     stream.create().await;
@@ -116,25 +116,13 @@ async fn group_replicates_and_replaces_a_wiped_member() {
     let learner = AddLearnerRequest { group: group.clone(), partition, member: Some(member) };
     admin.add_learner(learner).await.unwrap();
     cluster.until(leader, "running", |replica| replica.phase == Phase::Running as i32).await;
-    let begin = Instant::now();
-    while let Err(status) = admin.promote(PromoteRequest { group: group.clone(), partition, member_id }).await
-    {
-        assert!(begin.elapsed() < Duration::from_secs(20), "not promoted: {status}");
-        sleep(Duration::from_millis(20)).await;
-    }
+    let promote = PromoteRequest { group, partition, member_id };
+    eventually("the learner is promoted", async || admin.promote(promote.clone()).await).await;
     for _ in 0..50 {
         stream.increment().await.unwrap();
     }
 
-    // All replicas have the same state.
-    let index = cluster.replica(next).await.last_log_index;
-    let mut hashes = Vec::new();
-    for number in 0..3 {
-        let replica = cluster.until(number, "applied", |replica| replica.applied_log_index >= index).await;
-        hashes.push((replica.applied_log_index, replica.state_hash));
-    }
-    hashes.dedup();
-    assert_eq!(hashes.len(), 1, "{hashes:?}");
+    cluster.assert_consistent().await;
 }
 
 #[tokio::test]
@@ -142,7 +130,9 @@ async fn group_replicates_over_ipv6() {
     if let Err(error) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) {
         return eprintln!("skipped: this host has no IPv6 loopback address: {error}");
     }
-    let cluster = Cluster::on(Ipv6Addr::LOCALHOST.into(), 3, None).await.bootstrapped(1).await;
+    let mut cluster = Cluster::default();
+    cluster.address = Ipv6Addr::LOCALHOST.into();
+    let cluster = cluster.started(3).await.bootstrapped(1).await;
     let leader = cluster.leader().await;
     // Both nodes forward the calls to the leader.
     let (writer, reader) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -158,15 +148,15 @@ async fn group_replicates_over_ipv6() {
 async fn bootstrap_rejects_request_limit_larger_than_wal_segment() {
     let mut cluster = Cluster::new(1).await;
     let mut bootstrap = async |request_bytes| {
-        cluster.limits = Some(Limits { request_bytes, ..Limits::default() });
+        cluster.settings.limits = Some(Limits { request_bytes, ..Limits::default() });
         let member = cluster.prepare(0, 0).await;
-        cluster.admin(0).await.bootstrap(cluster.bootstrap_configuration(0, 1, vec![member])).await
+        cluster.admin(0).await.bootstrap(cluster.settings.request(0, vec![member])).await
     };
     for (request_bytes, message) in [
         (7 << 20, "request_bytes is 7340032: use at most 6291456"),
         (
             6 << 20,
-            "log segments have 2097152 bytes, but requests of this partition need 6356992: start the node with larger segments",
+            "log segments have 4194304 bytes, but requests of this partition need 6356992: start the node with larger segments",
         ),
     ] {
         let error = bootstrap(request_bytes).await.unwrap_err();
@@ -181,7 +171,7 @@ async fn bootstrap_rejects_request_limit_larger_than_wal_segment() {
 async fn bootstrap_rejects_time_after_maximum() {
     let cluster = Cluster::new(1).await;
     let member = cluster.prepare(0, 0).await;
-    let bootstrap_configuration = cluster.bootstrap_configuration(0, 1, vec![member]);
+    let bootstrap_configuration = cluster.settings.request(0, vec![member]);
     let late = BootstrapRequest { bootstrapped_ms: (1 << 43) + 1, ..bootstrap_configuration.clone() };
     let error = cluster.admin(0).await.bootstrap(late).await.unwrap_err();
     assert_eq!(code(&error), ErrorCode::Invalid);

@@ -29,10 +29,10 @@ async fn health_is_serving_only_if_every_replica_has_a_leader() {
     // On a busy host, a group can lose its leader for a moment, so there can be other statuses in between.
     let mut becomes = async |wanted, why| {
         let seen = async { while seen.next().await.unwrap().unwrap().status() != wanted {} };
-        tokio::time::timeout(TIMEOUT, seen).await.expect(why);
+        tokio::time::timeout(DEADLINE, seen).await.expect(why);
     };
     becomes(ServingStatus::NotServing, "the node hosts no replica").await;
-    cluster.bootstrap(0, 1).await;
+    cluster.bootstrap(0).await;
     becomes(ServingStatus::Serving, "the partition has a leader").await;
     for service in ["", "synod.session.v1.Session", "synod.map.v1.Map", "synod.election.v1.Election"] {
         assert_eq!(health(&mut client, service).await, ServingStatus::Serving, "{service}");

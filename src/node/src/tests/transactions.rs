@@ -18,19 +18,13 @@ use crate::service::{Destination, Forwarder};
 
 /// Node N hosts partition N, has a certificate only for it, and has the addresses of both nodes.
 async fn separate_partitions() -> Cluster {
-    let mut cluster = Cluster::with_ca(0, Some(CertificateAuthority::new(unique_address()))).await;
+    let mut cluster = Cluster::default().with_tls(WHOLE_GROUP);
     for (number, uri) in ["synod://default/sample/0", "synod://default/sample/1"].into_iter().enumerate() {
-        let ca = cluster.ca.as_ref().unwrap();
-        ca.issue(&Leaf::of(uri)).write(&cluster.tls_dir(number).unwrap(), &ca.pem);
+        cluster.ca().write(&cluster.tls_dir(number).unwrap(), &[uri]);
         cluster.start(number).await;
     }
-    cluster.stop(0).await;
-    cluster.start(0).await;
+    bootstrap_separately(&mut cluster).await;
     for (number, partition) in [(0, 0), (1, 1)] {
-        let members = vec![cluster.prepare(number, partition).await];
-        let request = cluster.bootstrap_configuration(partition, 2, members);
-        cluster.admin(number).await.bootstrap(request).await.unwrap();
-        cluster.leader_of(partition).await;
         let kind = PrimitiveKind::Map.number();
         let create = Create { application: "default".into(), kind, name: "accounts".into(), options: None };
         Sender::new(&cluster, number).send::<()>(partition, write(Write::Create(create))).await.unwrap();
@@ -78,7 +72,7 @@ impl<'a> Sender<'a> {
         partition: u32,
         body: request::Body,
     ) -> Result<R, Error> {
-        let address = self.0.ports[&node].0.to_string();
+        let address = self.0.ports[&node].client.to_string();
         let destination = Destination { address, group: GROUP.into(), partition, grant: None };
         match self.1.forward(destination, body).await?.body {
             Some(reply::Body::Result(result)) => Ok(R::decode(result).unwrap()),
@@ -116,16 +110,15 @@ async fn leaders_on_separate_nodes_end_the_transaction_of_a_crashed_client() {
     second.prepare(1, transaction).await;
     let begun_at = transaction.unwrap().begun_at;
     let decide = Write::MapDecide(map::DecideRequest { begun_at, commit: true, participants: vec![1] });
-    let mut decision: map::OutcomeResponse = first.send(0, write(decide)).await.unwrap();
+    let decision: map::OutcomeResponse = first.send(0, write(decide)).await.unwrap();
     assert_eq!(decision.outcome(), map::Outcome::Committed);
 
-    let begin = Instant::now();
-    while decision.outcome() == map::Outcome::Committed {
-        assert!(begin.elapsed() < 2 * TIMEOUT, "the decision is still stored");
-        sleep(Duration::from_millis(50)).await;
+    eventually("the decision is removed", async || {
         let outcome = Read::MapOutcome(map::OutcomeRequest { begun_at, decided_by: None });
-        decision = first.send(0, read(outcome)).await.unwrap();
-    }
+        let decision: map::OutcomeResponse = first.send(0, read(outcome)).await.unwrap();
+        decision.outcome() != map::Outcome::Committed
+    })
+    .await;
     let len: map::LenResponse = second.send(1, read(Read::MapLen(Default::default()))).await.unwrap();
     assert_eq!(len.entries, 1);
 }

@@ -325,8 +325,9 @@ async fn first_write_creates_primitive_and_reserves_its_name() {
 
 #[tokio::test]
 async fn invalid_and_misdirected_calls_are_rejected_with_reason() {
-    let cluster = Cluster::new(1).await;
-    cluster.bootstrap(0, 2).await;
+    let mut cluster = Cluster::new(1).await;
+    cluster.settings.partitions = 2;
+    cluster.bootstrap(0).await;
     cluster.leader().await;
     let mut client = cluster.counter(0).await;
     let elsewhere = (0..).map(|number| format!("c{number}")).find(|name| partition_of(name, 2) == 1).unwrap();
@@ -373,13 +374,7 @@ async fn calls_continue_after_leader_crash() {
     }
     // Dropped without a graceful shutdown, so leadership is not handed over.
     drop(cluster.nodes.remove(&leader));
-    let begin = Instant::now();
-    let value = loop {
-        match increment(&mut client, "hits").await {
-            Ok(value) => break value,
-            Err(status) => assert!(begin.elapsed() < TIMEOUT, "{status}"),
-        }
-    };
+    let value = eventually("a write succeeds", async || increment(&mut client, "hits").await).await;
     assert!(value >= 11, "{value}");
 }
 
@@ -392,6 +387,7 @@ async fn call_without_majority_fails_at_its_deadline() {
     for number in (0..3).filter(|number| *number != leader) {
         drop(cluster.nodes.remove(&number));
     }
+    tokio::time::pause();
     let begin = Instant::now();
     let mut request = Request::new(IncrementRequest { primitive: named("hits"), delta: 1 });
     request.set_timeout(Duration::from_millis(400));

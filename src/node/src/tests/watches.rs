@@ -62,7 +62,8 @@ async fn watch_delivers_every_change_and_resumes_on_another_node() {
 
 #[tokio::test]
 async fn watch_reports_progress_without_events() {
-    let cluster = Cluster::of_partitions(1, 1).await;
+    let often = |config: &mut Config| config.replica.progress_interval = Duration::from_millis(100);
+    let cluster = Cluster::default().with_config(often).started(1).await.bootstrapped(1).await;
     let mut watch = watch(&cluster, 0, 0).await;
     let begin = watch.next().await.unwrap().unwrap().position;
     // Changes of another primitive, which the watch does not receive.
@@ -83,8 +84,8 @@ async fn watch_reports_progress_without_events() {
 #[tokio::test]
 async fn watch_fails_if_its_start_is_no_longer_in_the_history() {
     let mut cluster = Cluster::new(1).await;
-    cluster.limits = Some(Limits { history_changes: 5, ..Limits::default() });
-    cluster.bootstrap(0, 1).await;
+    cluster.settings.limits = Some(Limits { history_changes: 5, ..Limits::default() });
+    cluster.bootstrap(0).await;
     cluster.leader().await;
     let mut client = cluster.counter(0).await;
     for _ in 0..20 {
@@ -99,8 +100,8 @@ async fn watch_fails_if_its_start_is_no_longer_in_the_history() {
 #[tokio::test]
 async fn watch_ends_with_error_if_client_is_too_slow() {
     let mut cluster = Cluster::new(1).await;
-    cluster.limits = Some(Limits { history_changes: 10, ..Limits::default() });
-    cluster.bootstrap(0, 1).await;
+    cluster.settings.limits = Some(Limits { history_changes: 10, ..Limits::default() });
+    cluster.bootstrap(0).await;
     cluster.leader().await;
     let mut client = ValueClient::new(cluster.channel(0).await);
     let request = value::WatchRequest { primitive: named("blob"), after_position: 0 };
@@ -193,10 +194,11 @@ async fn bug_list_on_a_follower_omits_a_key_that_was_read_as_expired() {
     let get = map::GetRequest { primitive: named("m"), key: "k".into(), ..Default::default() };
     for _ in 0..10 {
         client.put(put.clone()).await.unwrap();
-        let begin = Instant::now();
-        while client.get(get.clone()).await.err().is_none_or(|error| code(&error) != ErrorCode::NotFound) {
-            assert!(begin.elapsed() < TIMEOUT, "the key does not expire");
-        }
+        // Without a pause, so that the list closely follows the expiry.
+        let expiry = async {
+            while client.get(get.clone()).await.err().is_none_or(|it| code(&it) != ErrorCode::NotFound) {}
+        };
+        soon("the key expires", expiry).await;
         let list = map::ListRequest { primitive: named("m"), ..Default::default() };
         let chunks: Vec<_> = follower.list(list).await.unwrap().into_inner().try_collect().await.unwrap();
         assert!(chunks.iter().all(|chunk| chunk.entries.is_empty()), "{chunks:?}");

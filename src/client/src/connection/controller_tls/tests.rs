@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use rcgen::{CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use synod_harness::{Certificates, Pair, eventually};
 use synod_proto::controller::v1 as wire;
 use synod_proto::controller::v1::controller_server::ControllerServer;
 use tempfile::TempDir;
@@ -19,34 +19,11 @@ use tonic::transport::{Identity, Server, ServerTlsConfig};
 use super::*;
 use crate::connection::credentials::Credentials;
 use crate::controller::Controller;
-use crate::tests::cluster::until;
 use crate::tests::resolver::FakeController;
 
 const NAMESPACE: &str = "synod-system";
 
 type Recorded = Arc<Mutex<Vec<String>>>;
-
-/// A CA that signs certificates for 127.0.0.1.
-struct Ca(CertifiedIssuer<'static, KeyPair>);
-
-impl Ca {
-    fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
-    }
-
-    fn pem(&self) -> String {
-        self.0.pem()
-    }
-
-    /// A certificate and its key.
-    fn issue(&self) -> (rcgen::Certificate, KeyPair) {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-        (params.signed_by(&key, &self.0).unwrap(), key)
-    }
-}
 
 /// A controller. Dropping it closes its connections.
 struct RunningController {
@@ -68,17 +45,17 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        let ca = Ca::new();
+        let ca = Certificates::default();
         let pod = tempfile::tempdir().unwrap();
         std::fs::write(pod.path().join("token"), "of-the-pod\n").unwrap();
         std::fs::write(pod.path().join("ca.crt"), ca.pem()).unwrap();
-        let (certificate, key) = ca.issue();
-        let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+        let Pair { certificate, key } = ca.issue(&[]);
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
         let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(vec![certificate.der().clone()], key)
+            .with_single_cert(vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()], key)
             .unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let (response, requests) = (Arc::new(Mutex::new((404, "{}".to_owned()))), Recorded::default());
@@ -92,7 +69,7 @@ impl Cluster {
         *self.response.lock().unwrap() = (status, body.into());
     }
 
-    fn publish(&self, ca: &Ca) {
+    fn publish(&self, ca: &Certificates) {
         self.respond_with(
             200,
             serde_json::json!({"kind": "ConfigMap", "data": {"ca.crt": ca.pem()}}).to_string(),
@@ -137,7 +114,7 @@ async fn serve(
 }
 
 /// A controller with one group, which records the tokens that it receives.
-async fn controller(address: SocketAddr, ca: Option<&Ca>, tokens: &Recorded) -> RunningController {
+async fn controller(address: SocketAddr, ca: Option<&Certificates>, tokens: &Recorded) -> RunningController {
     let group = wire::Group { namespace: "default".into(), name: "sample".into(), ..Default::default() };
     // The group never changes.
     let groups = watch::channel(vec![group]).1;
@@ -150,8 +127,8 @@ async fn controller(address: SocketAddr, ca: Option<&Ca>, tokens: &Recorded) -> 
         });
     let mut server = Server::builder();
     if let Some(ca) = ca {
-        let (certificate, key) = ca.issue();
-        let identity = Identity::from_pem(certificate.pem(), key.serialize_pem());
+        let Pair { certificate, key } = ca.issue(&[]);
+        let identity = Identity::from_pem(certificate, key);
         server = server.tls_config(ServerTlsConfig::new().identity(identity)).unwrap();
     }
     let listener = TcpListener::bind(address).await.unwrap();
@@ -172,7 +149,7 @@ async fn find(client: &Controller) -> Result<String> {
 
 #[tokio::test]
 async fn pod_verifies_the_controller_with_the_ca_from_its_api_server() {
-    let (cluster, ca, tokens) = (Cluster::start().await, Ca::new(), Recorded::default());
+    let (cluster, ca, tokens) = (Cluster::start().await, Certificates::default(), Recorded::default());
     let running = controller(any(), Some(&ca), &tokens).await;
     cluster.publish(&ca);
     let client = cluster.client(running.address);
@@ -191,28 +168,27 @@ async fn pod_verifies_the_controller_with_the_ca_from_its_api_server() {
 
 #[tokio::test]
 async fn replaced_ca_is_read_again_with_few_requests_to_the_api_server() {
-    let (cluster, old, new) = (Cluster::start().await, Ca::new(), Ca::new());
+    let (cluster, old, new) = (Cluster::start().await, Certificates::default(), Certificates::default());
     // The old controller can still answer calls while it stops, so only the tokens of the new one are counted.
     let tokens = Recorded::default();
     let running = controller(any(), Some(&old), &Recorded::default()).await;
     let address = running.address;
     cluster.publish(&old);
-    let client = cluster.client(address);
+    let (client, begun) = (cluster.client(address), std::time::Instant::now());
     find(&client).await.unwrap();
     drop(running);
-    let _serving = until("the port is free again", async || {
+    let _serving = eventually("the port is free again", async || {
         TcpListener::bind(address).await.ok().map(drop)?;
         Some(controller(address, Some(&new), &tokens).await)
     })
     .await;
     // The controller uses the new certificate shortly before its CA certificate is published.
-    let error = until("the old connection is lost", async || find(&client).await.err()).await;
+    let error = eventually("the old connection is lost", async || find(&client).await.err()).await;
     assert!(error.is_retryable(), "{error}");
     assert_eq!(*tokens.lock().unwrap(), [""; 0], "only verified controllers receive the token");
     cluster.publish(&new);
-    let begun = std::time::Instant::now();
     let mut attempts = 0;
-    until("the new CA is known", async || {
+    eventually("the new CA is known", async || {
         attempts += 1;
         find(&client).await.ok()
     })
@@ -224,10 +200,10 @@ async fn replaced_ca_is_read_again_with_few_requests_to_the_api_server() {
 
 #[tokio::test]
 async fn client_sends_nothing_to_a_controller_with_an_invalid_certificate() {
-    let (cluster, ca) = (Cluster::start().await, Ca::new());
+    let (cluster, ca) = (Cluster::start().await, Certificates::default());
     cluster.publish(&ca);
     let tokens = Recorded::default();
-    let impostor = controller(any(), Some(&Ca::new()), &tokens).await;
+    let impostor = controller(any(), Some(&Certificates::default()), &tokens).await;
     let client = cluster.client(impostor.address);
     for _ in 0..20 {
         let error = find(&client).await.unwrap_err();
@@ -250,10 +226,10 @@ async fn client_sends_nothing_to_a_controller_with_an_invalid_certificate() {
 
 #[tokio::test]
 async fn client_sends_nothing_to_an_unverified_api_server() {
-    let (cluster, ca, tokens) = (Cluster::start().await, Ca::new(), Recorded::default());
+    let (cluster, ca, tokens) = (Cluster::start().await, Certificates::default(), Recorded::default());
     cluster.publish(&ca);
     let running = controller(any(), Some(&ca), &tokens).await;
-    std::fs::write(cluster.pod.path().join("ca.crt"), Ca::new().pem()).unwrap();
+    std::fs::write(cluster.pod.path().join("ca.crt"), Certificates::default().pem()).unwrap();
     let error = find(&cluster.client(running.address)).await.unwrap_err();
     assert!(error.message().contains("cannot read the controller's CA certificate"), "{error}");
     std::fs::remove_file(cluster.pod.path().join("token")).unwrap();
@@ -285,15 +261,15 @@ async fn errors_of_the_api_server_tell_what_to_do() {
 
 #[tokio::test]
 async fn program_can_provide_the_controller_ca() {
-    let (ca, tokens) = (Ca::new(), Recorded::default());
+    let (ca, tokens) = (Certificates::default(), Recorded::default());
     let running = controller(any(), Some(&ca), &tokens).await;
-    let trusting = |ca: &Ca| {
+    let trusting = |ca: &Certificates| {
         let ca = ControllerCa::Given(Trust::ca(ca.pem()).unwrap());
         let credentials = Credentials::Token("of-the-client".to_owned());
         Controller::with_ca(ca, &format!("https://{}", running.address), credentials).unwrap()
     };
     assert_eq!(find(&trusting(&ca)).await, Ok("sample".to_owned()));
-    find(&trusting(&Ca::new())).await.unwrap_err();
+    find(&trusting(&Certificates::default())).await.unwrap_err();
     assert_eq!(tokens.lock().unwrap().len(), 1);
 }
 

@@ -5,10 +5,10 @@ use std::io::Cursor;
 use bytes::Bytes;
 use synod_client::objects::Info;
 use synod_client::{Client, Group, Result};
+use synod_harness::{eventually, soon};
 use tokio::io::{AsyncRead, AsyncWriteExt as _, duplex};
 
 use super::process;
-use crate::tests::cluster::{soon, until};
 
 const DAY: &str = "2026-12-22";
 
@@ -37,8 +37,7 @@ async fn interrupted_backup_continues_and_the_old_one_stays_until_the_end() {
     let upload = tokio::spawn(async move { back_up(&other, DAY, half).await });
     disk.write_all(&content[..100_000]).await.unwrap();
     let backups = group.objects("backups");
-    until("half of the backup", async || (backups.uploaded(DAY).await.unwrap() == 100_000).then_some(()))
-        .await;
+    eventually("half of the backup", async || backups.uploaded(DAY).await.unwrap() == 100_000).await;
     upload.abort();
     failing.close().await;
     assert_eq!(restore(&group).await.unwrap().unwrap(), "old");

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use synod_client::{Client, Group, Queue, Result};
+use synod_harness::{check, eventually, soon};
 
 use super::process;
-use crate::tests::cluster::soon;
 
 /// How long a worker has for one photo.
-const VISIBILITY: Duration = Duration::from_millis(300);
+const VISIBILITY: Duration = Duration::from_secs(600);
+
+const MOMENT: Duration = Duration::from_millis(300);
 
 /// Resizes photos until there are none for `wait`.
 async fn work(photos: &Queue, resized: &synod_client::Set, wait: Duration) -> Result<()> {
@@ -42,12 +44,15 @@ async fn photo_of_a_slow_worker_is_resized_by_another_one() {
 
     // This worker takes a photo, and is then too slow.
     let (_slow, other) = process(&client).await;
-    let taken = other.queue("photos").receive().visibility(VISIBILITY).await.unwrap();
+    let taken = other.queue("photos").receive().visibility(MOMENT).await.unwrap();
     assert_eq!(taken[0].value, "urgent.jpg");
 
     let set = group.set("resized");
-    soon("all photos", work(&photos, &set, VISIBILITY * 2)).await.unwrap();
-    assert_eq!(resized(&group).await, ["1.jpg", "2.jpg", "urgent.jpg"]);
+    eventually("all photos are resized", async || {
+        work(&photos, &set, MOMENT).await.unwrap();
+        check(resized(&group).await, |names| *names == ["1.jpg", "2.jpg", "urgent.jpg"])
+    })
+    .await;
     assert!(!taken[0].acknowledge().await.unwrap(), "the photo belongs to another worker now");
 }
 
@@ -58,7 +63,7 @@ async fn photo_that_cannot_be_resized_is_set_aside() {
     let photos = group.queue("photos");
     photos.push([&b"\xff.jpg"[..], b"1.jpg"]).await.unwrap();
     let set = group.set("resized");
-    soon("the other photo", work(&photos, &set, VISIBILITY)).await.unwrap();
+    soon("the other photo", work(&photos, &set, MOMENT)).await.unwrap();
     assert_eq!(resized(&group).await, ["1.jpg"]);
     let dead: Vec<_> = photos.dead_letters().try_collect().await.unwrap();
     assert_eq!((dead.len(), &*dead[0].value, dead[0].deliveries), (1, &b"\xff.jpg"[..], 2));

@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use synod_client::lock::Event;
 use synod_client::{Client, ErrorCode, EventStream, Fence, Group, Result, lock};
+use synod_harness::{eventually, soon};
 use tokio::task::JoinHandle;
 
 use super::process;
-use crate::tests::cluster::{soon, until};
 
 /// How long a process that has failed can prevent the others from working.
 const LEASE: Duration = Duration::from_secs(3);
@@ -50,7 +50,7 @@ async fn renewals(events: &mut EventStream<lock::Change>) -> Fence {
 
 async fn until_led_by(group: &Group, name: &str) {
     let schedule = group.map("schedule");
-    until("the leader works", async || {
+    eventually("the leader works", async || {
         let leader = schedule.get("leader").await.unwrap();
         leader.filter(|leader| leader.value == name)
     })

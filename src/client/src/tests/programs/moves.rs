@@ -3,10 +3,10 @@
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use synod_client::{Client, ErrorCode, Group, Result};
+use synod_harness::{eventually, soon};
 use tokio::sync::oneshot;
 
 use super::process;
-use crate::tests::cluster::{soon, until};
 
 /// Copies a database to another host, then removes the original. After an error, the same move can be repeated.
 async fn move_database(
@@ -75,6 +75,7 @@ async fn move_stops_when_one_of_its_locks_is_lost() {
     };
     let (moved, ()) = soon("the end of the move", futures::future::join(moving, release)).await;
     assert_eq!(moved.unwrap_err().code(), ErrorCode::NotHeld);
-    until("the other lock is free", async || group.lock("oslo").acquire().if_free().await.unwrap()).await;
+    eventually("the other lock is free", async || group.lock("oslo").acquire().if_free().await.unwrap())
+        .await;
     assert_eq!((databases_of(&group, "rome").await.len(), databases_of(&group, "oslo").await.len()), (1, 0));
 }

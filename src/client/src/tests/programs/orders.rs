@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_client::stream::{Change, Consumer};
 use synod_client::{Client, Group, Result};
+use synod_harness::{eventually, soon};
 
 use super::process;
-use crate::tests::cluster::{soon, until};
 
 /// Publishes an order once, however often the shop retries, also after a restart.
 async fn place(group: &Group, id: &str, articles: &str) -> Result<()> {
@@ -54,11 +54,11 @@ async fn every_order_is_billed_although_a_process_is_interrupted() {
 
     let billing = tokio::spawn(async move { bill(&process(&client).await.1).await });
     let invoices = group.map("invoices");
-    until("both invoices", async || (invoices.len().await.unwrap() == 2).then_some(())).await;
+    eventually("both invoices", async || invoices.len().await.unwrap() == 2).await;
     assert_eq!(invoices.get("orders.17").await.unwrap().unwrap().value, "2 books");
-    until("nothing is left to bill", async || {
+    eventually("nothing is left to bill", async || {
         let billing = group.stream("orders").consumers().next().await.unwrap().unwrap();
-        (billing.pending == 0 && billing.next_sequence == 3).then_some(())
+        billing.pending == 0 && billing.next_sequence == 3
     })
     .await;
     assert!(!received[0].acknowledge().await.unwrap(), "the order belongs to another process now");
@@ -85,7 +85,7 @@ async fn order_without_articles_is_reported_and_does_not_stop_the_others() {
     };
     assert_eq!(soon("the report", failed).await, ("billing".to_owned(), 1));
     let invoices = group.map("invoices");
-    until("the other invoice", async || invoices.get("orders.2").await.unwrap()).await;
+    eventually("the other invoice", async || invoices.get("orders.2").await.unwrap()).await;
     assert!(invoices.get("orders.1").await.unwrap().is_none());
     billing.abort();
 }

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use synod_client::map::{Change, Eviction, Options, Policy};
 use synod_client::{Client, Map, Result};
-
-use crate::tests::cluster::soon;
+use synod_harness::soon;
 
 /// Returns a page, and whether it was rendered now.
 async fn page(cache: &Map, path: &str) -> Result<(Bytes, bool)> {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_client::set::Change;
 use synod_client::{Client, Group, Result};
+use synod_harness::soon;
 
 use super::process;
-use crate::tests::cluster::soon;
 
 /// Shows a user as online for this time. Returns whether the user was offline.
 async fn sign_in(group: &Group, user: &str, time: Duration) -> Result<bool> {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use synod_client::hash::Change;
 use synod_client::{Client, ErrorCode, Hash, Result};
+use synod_harness::soon;
 
 use super::process;
-use crate::tests::cluster::soon;
 
 /// A session.
 #[derive(Debug, PartialEq)]

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_client::keyspace::Keys;
 use synod_client::{Client, ErrorCode, Keyspace, Result};
+use synod_harness::soon;
 
 use super::process;
-use crate::tests::cluster::soon;
 
 /// Sets the previous value of a setting again. Returns `false` if there is none, or another client has changed the setting in
 /// the meantime.

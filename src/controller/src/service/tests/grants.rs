@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use rcgen::{CertificateParams, KeyPair};
+use synod_harness::{Certificates, Pair};
 use synod_proto::access::v1::{Grant, SignedGrant};
 use synod_proto::controller::v1::GetGrantRequest;
 use synod_types::AccessLevel;
@@ -30,9 +30,8 @@ impl Directory for Secured {
     }
 
     async fn operator_certificate(&self, _: &str, _: &str) -> Result<ClientCertificate, Error> {
-        let key = KeyPair::generate().unwrap();
-        let certificate = CertificateParams::default().self_signed(&key).unwrap().pem();
-        Ok(ClientCertificate { certificate, key: key.serialize_pem() })
+        let Pair { certificate, key } = Certificates::default().issue(&[]);
+        Ok(ClientCertificate { certificate, key })
     }
 }
 

@@ -7,10 +7,10 @@ mod ownership;
 mod restarts;
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use synod_client::{Client, Group};
+use synod_harness::DEADLINE;
 use synod_proto::atomix_v4::v1::PrimitiveId;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -20,9 +20,6 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status, Streaming};
 
 use super::is_from_group;
-
-/// Maximum time to wait for any expected result.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A gateway and a group with three partitions.
 struct Server {
@@ -89,12 +86,12 @@ fn code<R: std::fmt::Debug>(result: Result<Response<R>, Status>) -> Code {
 
 /// The next message of a stream.
 async fn next<R>(stream: &mut Streaming<R>) -> R {
-    timeout(TIMEOUT, stream.next()).await.expect("no message").expect("the stream has ended").unwrap()
+    timeout(DEADLINE, stream.next()).await.expect("no message").expect("the stream has ended").unwrap()
 }
 
 /// All messages of a stream that ends.
 async fn all<R>(response: Result<Response<Streaming<R>>, Status>) -> Vec<R> {
-    let messages: Vec<_> = timeout(TIMEOUT, response.unwrap().into_inner().collect()).await.unwrap();
+    let messages: Vec<_> = timeout(DEADLINE, response.unwrap().into_inner().collect()).await.unwrap();
     messages.into_iter().map(Result::unwrap).collect()
 }
 

@@ -2,6 +2,7 @@
 
 use futures::poll;
 use synod_client::lock::Status as LockStatus;
+use synod_harness::{check, eventually};
 use synod_proto::atomix_v4::election::v1 as elections;
 use synod_proto::atomix_v4::election::v1::leader_election_client::LeaderElectionClient;
 use synod_proto::atomix_v4::lock::v1::lock_client::LockClient;
@@ -12,7 +13,7 @@ use synod_proto::atomix_v4::map::v1::map_client::MapClient;
 use tonic::Code;
 
 use super::super::ownership::{End, Ownership};
-use super::{Cable, Server, TIMEOUT, code, connect, id, next, serve};
+use super::{Cable, Server, code, connect, id, next, serve};
 
 fn lock(timeout_seconds: Option<i64>) -> LockRequest {
     let timeout = timeout_seconds.map(|seconds| prost_types::Duration { seconds, nanos: 0 });
@@ -22,8 +23,7 @@ fn lock(timeout_seconds: Option<i64>) -> LockRequest {
 /// Waits until the lock has a state.
 async fn until(server: &Server, condition: impl Fn(&LockStatus) -> bool) {
     let lock = server.group.lock("deploy");
-    let reached = async { while !condition(&lock.status().await.unwrap()) {} };
-    tokio::time::timeout(TIMEOUT, reached).await.expect("the lock does not reach the state");
+    eventually("the lock has the state", async || check(lock.status().await.unwrap(), &condition)).await;
 }
 
 #[tokio::test]
@@ -126,8 +126,7 @@ async fn keys_of_a_map_can_be_locked() {
     let unlock = |key: &str| maps::UnlockRequest { id: id("users"), keys: vec![key.to_owned()] };
     map.unlock(unlock("b")).await.unwrap();
     assert_eq!(code(map.unlock(unlock("b")).await), Code::Aborted);
-    let free = async { while map.lock(lock(["c", "b"])).await.is_err() {} };
-    tokio::time::timeout(TIMEOUT, free).await.expect("a key of the failed request is still locked");
+    eventually("the failed request frees its keys", async || map.lock(lock(["c", "b"])).await).await;
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::{Server, TIMEOUT, connect, id, next, serve};
+use super::{DEADLINE, Server, connect, id, next, serve};
 
 #[tokio::test]
 async fn streams_of_events_end_with_data_loss_when_the_gateway_stops() {
@@ -29,8 +29,8 @@ async fn streams_of_events_end_with_data_loss_when_the_gateway_stops() {
 
     stop.send(()).unwrap();
     // After UNAVAILABLE, clients would open the stream again and hide the gap.
-    assert_eq!(timeout(TIMEOUT, events.message()).await.unwrap().unwrap_err().code(), Code::DataLoss);
-    assert_eq!(timeout(TIMEOUT, messages.message()).await.unwrap().unwrap_err().code(), Code::DataLoss);
+    assert_eq!(timeout(DEADLINE, events.message()).await.unwrap().unwrap_err().code(), Code::DataLoss);
+    assert_eq!(timeout(DEADLINE, messages.message()).await.unwrap().unwrap_err().code(), Code::DataLoss);
 }
 
 #[tokio::test]

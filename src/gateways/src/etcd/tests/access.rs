@@ -7,16 +7,15 @@ use bytes::Bytes;
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
 use prost_reflect::DescriptorPool;
+use synod_harness::soon;
 use synod_proto::ETCD_DESCRIPTORS;
 use synod_types::AccessLevel::{self, Administer, Read, Write};
-use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
-use super::TIMEOUT;
 use super::tls::TlsServer;
 
 /// The permission that each RPC requires, or `None` if it is not supported. A new RPC must be added here.
@@ -66,7 +65,7 @@ async fn send(channel: &Channel, path: &str, metadata: MetadataMap, body: Body) 
     let mut request = http::Request::post(path).body(body).unwrap();
     *request.headers_mut() = metadata.into_headers();
     request.headers_mut().insert("content-type", "application/grpc".parse().unwrap());
-    timeout(TIMEOUT, channel.clone().oneshot(request)).await.expect(path).unwrap()
+    soon(path, channel.clone().oneshot(request)).await.unwrap()
 }
 
 /// The error of a call that must fail before its first response.
@@ -75,7 +74,7 @@ async fn error_of(channel: &Channel, path: &str, metadata: MetadataMap) -> Statu
     if let Some(status) = Status::from_header_map(response.headers()) {
         return status;
     }
-    let first = timeout(TIMEOUT, response.body_mut().frame()).await.expect(path).unwrap().unwrap();
+    let first = soon(path, response.body_mut().frame()).await.unwrap().unwrap();
     first.trailers_ref().and_then(Status::from_header_map).unwrap_or_else(|| panic!("{path} was served"))
 }
 

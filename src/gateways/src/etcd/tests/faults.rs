@@ -160,12 +160,12 @@ async fn feed_that_lags_ends_if_a_new_keyspace_has_passed_its_revision() {
 
 #[tokio::test]
 async fn clients_can_retry_after_the_end_of_a_node() {
-    let server = Server::start().await;
+    let mut server = Server::start().await;
     let mut clients = server.clients();
     clients.put("", "a").await.unwrap();
     let mut watching = Watching::open(&mut clients, "").await;
     assert!(watching.create("a", "").await.created);
-    let ((), ended) = tokio::join!(server.node.stop(), watching.next());
+    let ((), ended) = tokio::join!(server.group.stop(0), watching.next());
     // Clients of etcd resume a watch on another node only after this error.
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
     assert_eq!(clients.put("", "a").await.unwrap_err().code(), Code::Unavailable);

@@ -6,13 +6,10 @@ mod faults;
 mod tls;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use futures::StreamExt as _;
-use synod_node::{Config, Node, Primitives};
-use synod_proto::admin::v1::admin_client::AdminClient;
-use synod_proto::admin::v1::{BootstrapRequest, PrepareRequest, RaiseFeatureLevelRequest};
+use synod_harness::{Group, endpoint, soon};
+use synod_node::Primitives;
 use synod_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use synod_proto::etcd::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcd::etcdserverpb::lease_client::LeaseClient;
@@ -20,29 +17,19 @@ use synod_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcd::etcdserverpb::watch_client::WatchClient;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::*;
-use synod_proto::types::v1::Member;
-use synod_types::{FeatureLevel, slot_count};
-use tempfile::TempDir;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Options, routes};
 
-const GROUP: &str = "default/sample";
-
-/// Maximum time to wait for any expected result.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
 /// A node with one replica that serves clients of etcd.
 struct Server {
-    node: Node,
+    group: Group,
     /// The port for clients of etcd.
     address: SocketAddr,
     primitives: Primitives,
-    _dir: TempDir,
 }
 
 fn options() -> Options {
@@ -51,49 +38,14 @@ fn options() -> Options {
 
 impl Server {
     async fn start() -> Self {
-        Self::with_tls(None, connect).await
+        Self::of(Group::default()).await
     }
 
-    /// Starts a node with these certificates. `connect` connects to its port for administrators.
-    async fn with_tls(tls_dir: Option<PathBuf>, connect: impl FnOnce(SocketAddr) -> Channel) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let config = Config {
-            client_listen: any,
-            peer_listen: any,
-            admin_listen: any,
-            metrics_listen: None,
-            tls_dir,
-            wal_segment_bytes: 4 << 20,
-            ..Config::new("node-0", dir.path().join("data"))
-        };
-        let mut node = Node::start(config).await.unwrap();
-        let mut admin = AdminClient::new(connect(node.admin_address()));
-        let prepare = PrepareRequest { group: GROUP.into(), partition: 0 };
-        let prepared = admin.prepare(prepare).await.unwrap().into_inner();
-        let member = Member {
-            id: prepared.member_id,
-            node: "node-0".into(),
-            peer_address: node.peer_address().to_string(),
-            client_address: node.client_address().to_string(),
-            role: 0,
-        };
-        let bootstrap = BootstrapRequest {
-            group: GROUP.into(),
-            partition: 0,
-            members: vec![member],
-            partitions: 1,
-            slots: slot_count(1).unwrap(),
-            limits: None,
-            bootstrapped_ms: 1,
-            accept_quorum: 0,
-        };
-        admin.bootstrap(bootstrap).await.unwrap();
-        let raise =
-            RaiseFeatureLevelRequest { group: GROUP.into(), partition: 0, level: FeatureLevel::LATEST.get() };
-        // Only a leader accepts it.
-        let raising = async { while admin.raise_feature_level(raise.clone()).await.is_err() {} };
-        timeout(Duration::from_secs(60), raising).await.unwrap();
+    /// Starts the only node of a group.
+    async fn of(group: Group) -> Self {
+        let mut group = group.started(1).await.bootstrapped(1).await;
+        group.raise_feature_level().await;
+        let (node, any) = (group.nodes.get_mut(&0).unwrap(), SocketAddr::from((group.address, 0)));
         let mut found = None;
         let gateway = |primitives: Primitives| {
             found = Some(primitives.clone());
@@ -101,16 +53,12 @@ impl Server {
         };
         let front = |routes| super::front::layer(routes, Vec::new());
         let address = node.add_gateway_with_front(any, "etcd", None, gateway, front).await.unwrap();
-        Self { node, address, primitives: found.unwrap(), _dir: dir }
+        Self { group, address, primitives: found.unwrap() }
     }
 
     fn clients(&self) -> Clients {
-        Clients::new(connect(self.address))
+        Clients::new(endpoint(self.address).connect_lazy())
     }
-}
-
-fn connect(address: SocketAddr) -> Channel {
-    Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy()
 }
 
 /// The clients of one server.
@@ -181,6 +129,6 @@ impl Watching {
     }
 
     async fn next(&mut self) -> Result<WatchResponse, Status> {
-        timeout(TIMEOUT, self.responses.next()).await.expect("no response").expect("the stream has ended")
+        soon("a response", self.responses.next()).await.expect("the stream has ended")
     }
 }

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use rcgen::{CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
+use rcgen::DnType;
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
+use synod_harness::{GROUP, Group, Pair, eventually, soon};
 use synod_proto::GRANT_METADATA;
 use synod_proto::access::v1::{ApplicationGrant, Grant};
 use synod_proto::admin::v1::RaiseFeatureLevelRequest;
@@ -14,65 +15,43 @@ use synod_proto::peer::v1::peer_client::PeerClient;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello};
 use synod_types::{AccessLevel, FeatureLevel};
-use tempfile::TempDir;
 use tokio_stream::StreamExt as _;
 use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tower::ServiceExt as _;
 
-use super::{Clients, GROUP, Server, TIMEOUT};
+use super::{Clients, Server};
 
 /// A node with certificates.
-pub(super) struct TlsServer {
-    server: Server,
-    ca: CertifiedIssuer<'static, KeyPair>,
-    _dir: TempDir,
-}
-
-/// A certificate for this URI and common name, and its private key, in PEM.
-fn certificate(ca: &CertifiedIssuer<'static, KeyPair>, uri: String, name: &str) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
-    let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-    params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
-    params.distinguished_name.push(DnType::CommonName, name);
-    (params.signed_by(&key, ca).unwrap().pem(), key.serialize_pem())
-}
-
-/// Connects with a certificate, or without one.
-fn connect(ca: &str, address: std::net::SocketAddr, own: Option<&(String, String)>) -> Channel {
-    let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca));
-    if let Some((certificate, key)) = own {
-        tls = tls.identity(Identity::from_pem(certificate, key));
-    }
-    let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
-    endpoint.tls_config(tls).unwrap().connect_lazy()
-}
+pub(super) struct TlsServer(Server);
 
 impl TlsServer {
     pub(super) async fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        let (own, key) = certificate(&ca, format!("synod://{GROUP}/0"), "node-0");
-        for (name, content) in [("ca.crt", ca.pem()), ("tls.crt", own), ("tls.key", key)] {
-            std::fs::write(dir.path().join(name), content).unwrap();
-        }
-        let administrator = certificate(&ca, format!("synod://{GROUP}/admin"), "operator");
-        let connect = |address| connect(&ca.pem(), address, Some(&administrator));
-        let server = Server::with_tls(Some(dir.path().to_owned()), connect).await;
-        Self { server, ca, _dir: dir }
+        Self(Server::of(Group::default().with_tls(&format!("synod://{GROUP}/0"))).await)
+    }
+
+    /// A certificate for this URI and common name.
+    fn certificate(&self, uri: &str, name: &str) -> Pair {
+        self.0
+            .group
+            .ca()
+            .issue_with(&[uri], |params| params.distinguished_name.push(DnType::CommonName, name))
+    }
+
+    /// Connects with a certificate, or without one.
+    fn connect(&self, address: std::net::SocketAddr, own: Option<&Pair>) -> Channel {
+        self.0.group.ca().endpoint(address, own).connect_lazy()
     }
 
     /// A connection without a client certificate.
     pub(super) fn channel(&self) -> Channel {
-        connect(&self.ca.pem(), self.server.address, None)
+        self.connect(self.0.address, None)
     }
 
     /// Metadata with a grant for one application.
     pub(super) fn grant(&self, application: &str, level: AccessLevel) -> MetadataMap {
-        let (operator, key) = certificate(&self.ca, signer_uri(GROUP), "operator");
+        let Pair { certificate, key } = self.certificate(&signer_uri(GROUP), "operator");
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
         let grant = Grant {
             group: GROUP.into(),
@@ -81,21 +60,21 @@ impl TlsServer {
             applications: vec![ApplicationGrant { application: application.into(), level: level.number() }],
             ..Grant::default()
         };
-        let signed = Signer::from_pem(&operator, &key).unwrap().sign(&grant).unwrap();
+        let signed = Signer::from_pem(&certificate, &key).unwrap().sign(&grant).unwrap();
         let mut metadata = MetadataMap::new();
         metadata.insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&signed));
         metadata
     }
 
-    fn clients(&self, own: Option<&(String, String)>) -> Clients {
-        Clients::new(connect(&self.ca.pem(), self.server.address, own))
+    fn clients(&self, own: Option<&Pair>) -> Clients {
+        Clients::new(self.connect(self.0.address, own))
     }
 }
 
 #[tokio::test]
 async fn common_name_of_a_certificate_is_the_user() {
     let server = TlsServer::start().await;
-    let certified = |name| certificate(&server.ca, format!("synod://{GROUP}"), name);
+    let certified = |name| server.certificate(&format!("synod://{GROUP}"), name);
     let (mut root, mut alice) =
         (server.clients(Some(&certified("root"))), server.clients(Some(&certified("alice"))));
     for name in ["root", "alice"] {
@@ -114,19 +93,19 @@ async fn common_name_of_a_certificate_is_the_user() {
 #[tokio::test]
 async fn certificate_for_etcd_clients_works_only_on_their_port_and_for_its_group() {
     let server = TlsServer::start().await;
-    let own = certificate(&server.ca, format!("synod://{GROUP}/etcd"), "synod");
+    let own = server.certificate(&format!("synod://{GROUP}/etcd"), "synod");
     let mut clients = server.clients(Some(&own));
     clients.put("", "a").await.unwrap();
     assert_eq!(clients.get("", "a", "").await.unwrap(), 1);
 
-    let other = certificate(&server.ca, "synod://default/other/etcd".to_owned(), "synod");
+    let other = server.certificate("synod://default/other/etcd", "synod");
     assert_eq!(server.clients(Some(&other)).put("", "a").await.unwrap_err().code(), Code::PermissionDenied);
     let missing = server.clients(None).put("", "a").await.unwrap_err();
     assert!(missing.message().contains("the Secret \"sample-etcd-client-tls\""), "{missing}");
 
-    let (node, all) = (&server.server.node, certificate(&server.ca, format!("synod://{GROUP}"), "synod"));
+    let (node, all) = (&server.0.group.nodes[&0], server.certificate(&format!("synod://{GROUP}"), "synod"));
     for (certificate, is_accepted) in [(&own, false), (&all, true)] {
-        let channel = |address| connect(&server.ca.pem(), address, Some(certificate));
+        let channel = |address| server.connect(address, Some(certificate));
         let hello = ClientFrame {
             hello: Some(Hello { group: GROUP.into(), ..Default::default() }),
             ..Default::default()
@@ -146,30 +125,30 @@ async fn certificate_for_etcd_clients_works_only_on_their_port_and_for_its_group
 #[tokio::test]
 async fn rejected_json_request_has_an_http_status() {
     let server = TlsServer::start().await;
-    let other = certificate(&server.ca, "synod://default/other/etcd".to_owned(), "synod");
+    let other = server.certificate("synod://default/other/etcd", "synod");
     for (own, path, status) in
         [(None, "/v3/kv/put", 401), (Some(&other), "/v3/kv/put", 403), (None, "/v2/keys", 404)]
     {
         let request = axum::http::Request::post(path).body(tonic::body::Body::empty()).unwrap();
-        let response = connect(&server.ca.pem(), server.server.address, own).oneshot(request).await.unwrap();
+        let response = server.connect(server.0.address, own).oneshot(request).await.unwrap();
         assert_eq!(response.status(), status, "{path}");
     }
 }
 
-/// A stream without requests, with a grant that expires within 3 seconds.
+/// A stream without requests, with a grant that expires within 2 seconds.
 fn with_short_grant<T>(server: &TlsServer) -> Request<tokio_stream::Pending<T>> {
-    let (operator, key) = certificate(&server.ca, signer_uri(GROUP), "operator");
+    let Pair { certificate, key } = server.certificate(&signer_uri(GROUP), "operator");
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     let grant = Grant {
         group: GROUP.into(),
         user: "alice".into(),
         not_before_s: 0,
         // Replicas accept grants for longer, but not in this test.
-        expires_s: (now + Duration::from_secs(3) - CLOCK_SKEW).as_secs(),
+        expires_s: (now + Duration::from_secs(2) - CLOCK_SKEW).as_secs(),
         level: AccessLevel::Write.number(),
         applications: Vec::new(),
     };
-    let signed = Signer::from_pem(&operator, &key).unwrap().sign(&grant).unwrap();
+    let signed = Signer::from_pem(&certificate, &key).unwrap().sign(&grant).unwrap();
     let mut request = Request::new(tokio_stream::pending());
     request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(&signed));
     request
@@ -179,17 +158,17 @@ fn with_short_grant<T>(server: &TlsServer) -> Request<tokio_stream::Pending<T>> 
 async fn keep_alive_ends_when_the_grant_of_its_client_has_expired() {
     let server = TlsServer::start().await;
     let mut clients = server.clients(None);
-    let request = with_short_grant::<LeaseKeepAliveRequest>(&server);
-    let mut responses = clients.lease.lease_keep_alive(request).await.unwrap().into_inner();
-    assert!(tokio::time::timeout(TIMEOUT, responses.next()).await.unwrap().is_none());
+    let open = async || clients.lease.lease_keep_alive(with_short_grant(&server)).await;
+    let mut responses = eventually("the grant arrives before its expiry", open).await.into_inner();
+    assert!(soon("the stream ends", responses.next()).await.is_none());
 }
 
 #[tokio::test]
 async fn watch_ends_when_the_grant_of_its_client_has_expired() {
     let server = TlsServer::start().await;
     let mut clients = server.clients(None);
-    let request = with_short_grant::<WatchRequest>(&server);
-    let mut responses = clients.watch.watch(request).await.unwrap().into_inner();
-    let ended = tokio::time::timeout(TIMEOUT, responses.next()).await.unwrap().unwrap().unwrap_err();
+    let open = async || clients.watch.watch(with_short_grant(&server)).await;
+    let mut responses = eventually("the grant arrives before its expiry", open).await.into_inner();
+    let ended = soon("the stream ends", responses.next()).await.unwrap().unwrap_err();
     assert_eq!(ended.code(), Code::Unauthenticated, "{ended}");
 }

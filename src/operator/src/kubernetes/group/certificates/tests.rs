@@ -1,6 +1,7 @@
 //! Tests of the validation and rotation of certificates.
 
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType};
+use rcgen::{ExtendedKeyUsagePurpose, SanType};
+use synod_harness::{Certificates, Pair};
 use time::OffsetDateTime;
 
 use super::super::super::certificates::PROPAGATION_SECONDS;
@@ -42,28 +43,22 @@ impl Default for Request {
 }
 
 /// A CA of the user.
-struct UserCa(Issuer<'static, KeyPair>, String);
+struct UserCa(Certificates);
 
 impl UserCa {
     fn new() -> Self {
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let pem = params.self_signed(&key).unwrap().pem();
-        Self(Issuer::new(params, key), pem)
+        Self(Certificates::default())
     }
 
     fn issue(&self, request: Request) -> TlsCredentials {
         let at = |days: i64| OffsetDateTime::from_unix_timestamp(NOW + days * DAY).unwrap();
-        let key = KeyPair::generate().unwrap();
-        let names: Vec<_> = request.dns.into_iter().map(str::to_owned).collect();
-        let mut params = CertificateParams::new(names).unwrap();
-        let uris = request.uris.into_iter().map(|uri| SanType::URI(uri.try_into().unwrap()));
-        params.subject_alt_names.extend(uris);
-        params.extended_key_usages = request.usages;
-        (params.not_before, params.not_after) = (at(request.days.0), at(request.days.1));
-        let certificate = params.signed_by(&key, &self.0).unwrap().pem();
-        TlsCredentials { certificate, key: key.serialize_pem(), ca: self.1.clone() }
+        let names = request.dns.into_iter().map(|name| SanType::DnsName(name.try_into().unwrap()));
+        let Pair { certificate, key } = self.0.issue_with(&request.uris, |params| {
+            params.subject_alt_names.splice(..1, names);
+            params.extended_key_usages = request.usages;
+            (params.not_before, params.not_after) = (at(request.days.0), at(request.days.1));
+        });
+        TlsCredentials { certificate, key, ca: self.0.pem() }
     }
 }
 
@@ -113,7 +108,7 @@ fn check_rejects_invalid_certificates_with_the_fix() {
             "does not match the certificate",
         ),
         (TlsCredentials { key: String::new(), ..good.clone() }, "\"tls.key\" contains no valid private key"),
-        (TlsCredentials { ca: UserCa::new().1, ..good.clone() }, "not signed by a CA in \"ca.crt\""),
+        (TlsCredentials { ca: UserCa::new().0.pem(), ..good.clone() }, "not signed by a CA in \"ca.crt\""),
         (TlsCredentials { ca: String::new(), ..good.clone() }, "\"ca.crt\" contains no certificate"),
         (
             TlsCredentials { certificate: "invalid".into(), ..good.clone() },
