@@ -99,7 +99,7 @@ const ALLOWED: [(&str, &[&str]); 28] = [
 /// Additional dependencies allowed for tests.
 const ALLOWED_IN_TESTS: [&str; 5] = ["harness", "testkit", "node", "grants", "transactions"];
 
-fn packages() -> Vec<Package> {
+pub(super) fn packages() -> Vec<Package> {
     let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();
     metadata.packages
 }

@@ -3,6 +3,7 @@
 mod dependencies;
 mod limits;
 mod mutants;
+mod skipped;
 mod tidy;
 
 use std::path::{Path, PathBuf};
