@@ -42,28 +42,24 @@ scale: ## Measure the operator with many groups (needs micromamba): make scale C
 	tools=$$(.ci/tools kubernetes etcd) && CLUSTER_BIN=$$tools SYNOD_SCALE_GROUPS=$(or $(COUNT),1000) \
 		cargo test --profile dist --package synod-tests --features cluster --test apiserver many_groups -- --nocapture
 
-nemesis: ## Test real processes under pauses and network partitions: make nemesis SECONDS=600
-	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) cargo test --package synod-tests --test processes -- --nocapture
+nemesis: ## Test real processes under pauses and network partitions (needs root): make nemesis SECONDS=600
+	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) .ci/run threads hosts
 
 protocols: ## Run the tests of processes and faults, and those on Kubernetes, with Log and with Paxos.
-	for protocol in log paxos; do export SYNOD_TEST_PROTOCOL=$$protocol; \
-		cargo test --workspace --test processes --test faults && tests/e2e/run || exit; done
+	.ci/run protocols e2e_protocols
 
 upgrade: ## Test a rolling upgrade, a rollback and a new feature level.
-	tests/processes/upgrade
+	.ci/run upgrade old_upgrade
 
 failover: ## Measure how long writes fail after a leader is killed: make failover KILLS=21
 	cargo build --profile dist --package synod
 	cargo run --profile dist --package synod-tests --example failover -- $(or $(KILLS),21)
 
 backlog: ## Publish and consume a stream that is larger than memory, with failures (needs 35 GiB of disk): make backlog MIB=10240
-	cargo build --profile dist --package synod
-	SYNOD_BINARY="$(CURDIR)/target/dist/synod" SYNOD_BACKLOG_MIB=$(or $(MIB),10240) \
-		cargo test --workspace --test processes backlog_on_disk -- --nocapture
+	SYNOD_BACKLOG_MIB=$(MIB) .ci/run backlog
 
 large: ## Check the memory for an object of 1 GiB and for collections of 1,000,000 elements (needs 5 GiB of disk).
-	SYNOD_OBJECT_MIB=1024 cargo test --package synod-tests --test processes large_object -- --nocapture
-	SYNOD_ELEMENTS=1000000 cargo test --release --package synod-primitives collections_need -- --nocapture
+	.ci/run large
 
 sim: ## Replay one simulation with its event log: make sim SEED=42
 	SYNOD_SIM_SEED=$(SEED) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
@@ -72,7 +68,7 @@ soak: ## Run many simulations: make soak SEEDS=100000
 	SYNOD_SIM_SEEDS=$(or $(SEEDS),100000) cargo test --profile dist --package synod-testkit --test sim -- --nocapture
 
 fuzz: ## Fuzz a decoder (needs a nightly toolchain): make fuzz DECODER=manifest ARGUMENTS=-max_total_time=60
-	SYNOD_FUZZ_CORPUS=write cargo test --workspace --test fuzz samples_of_every_type
+	SYNOD_FUZZ_CORPUS=write cargo test --workspace --test offline samples_of_every_type
 	cd tests/fuzz && cargo +nightly fuzz run --fuzz-dir . $(DECODER) corpus/$(DECODER) -- $(ARGUMENTS)
 
 mutants: ## Insert known bugs into a copy and check that the tests find them.
@@ -83,8 +79,7 @@ bench: ## Compare the performance with etcd and NATS (needs Go): make bench ARGU
 	cargo bench --profile dev --package synod-tests --bench etcd -- $(ARGUMENTS)
 
 etcdclients: ## Test with etcdctl and with etcd clients for Go, Python and Rust (needs Go and Python).
-	cargo build --profile dist --package synod
-	SYNOD="$(CURDIR)/target/dist/synod" tests/bench/etcd/clients/run
+	.ci/run etcd_clients
 
 ci: ## Run all checks of CI, or some: make ci STAGES="package compat"
 	.ci/run $(STAGES)

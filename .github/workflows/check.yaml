@@ -19,14 +19,28 @@ jobs:
       matrix:
         stages:
         - format scripts dependencies package clippy minimal rustdoc compat console
-        - tests sdk
+        - tests threads sdk
+        - hosts upgrade
         - apiserver e2e
     steps:
     - uses: actions/checkout@v4
       with:
         fetch-depth: 0 # the commits of the releases
+    - uses: ./.github/actions/stages
+      with:
+        stages: ${{ matrix.stages }}
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+    - uses: actions/checkout@v4
     - uses: ./.github/actions/setup
-    - name: Let the nodes of the local cluster reach each other, which the rules of Docker prevent
-      run: sudo iptables --policy FORWARD ACCEPT
-    - name: Run the stages as root, because tests create network namespaces
-      run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ matrix.stages }}
+    - uses: Swatinem/rust-cache@v2
+    - name: Run the quick start
+      run: |
+        cargo build --locked --profile quick --no-default-features
+        PATH=$PWD/target/quick:$PATH
+        synod dev config/samples/partitiongroup.yaml &
+        trap 'kill $!' EXIT
+        until synod map put users alice 1; do kill -0 $!; sleep 1; done
+        test "$(synod lock run deploy -- synod map get users alice)" = 1

@@ -8,8 +8,17 @@ permissions:
 jobs:
   check:
     uses: ./.github/workflows/check.yaml
+  stages:
+    uses: ./.github/workflows/level.yaml
+    with:
+      level: release
+  dockerfile:
+    runs-on: ubuntu-24.04
+    steps:
+    - uses: actions/checkout@v4
+    - run: docker build --build-arg "SYNOD_COMMIT=${GITHUB_SHA::8}" --tag synod . && docker run --rm synod --version
   release:
-    needs: check
+    needs: [check, stages, dockerfile]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -30,6 +39,8 @@ jobs:
           docker push "$image-$architecture"
         done
         docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+    - name: Tag the Go module
+      run: git push origin "HEAD:refs/tags/src/sdk/go/$GITHUB_REF_NAME"
     - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/release-artifacts/*
       env:
         GH_TOKEN: ${{ github.token }}
