@@ -1,4 +1,7 @@
 //! Finds every public path of a workspace, through re-exports and type aliases, and the facts about its item.
+//!
+//! The documentation must include the hidden items. They are not listed, but a visible path can lead into a hidden module, and
+//! a hidden member makes a type grow like any other.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -11,14 +14,16 @@ use rustdoc_types::{
 
 use crate::signature::{after, after_name, shorten, with_self};
 
-/// Programs construct and match the types of these crates, so a new field or variant of an exhaustive type breaks them.
-const CLOSED: [&str; 2] = ["synod_client", "synod_paxos"];
+/// The crate with the generated code. It re-exports the crates whose names start with its own and `_`.
+const PROTO: &str = "synod_proto";
 
 /// The public API.
 #[derive(Default)]
 pub(crate) struct Api {
     /// The facts about each path.
     pub(crate) items: BTreeMap<String, BTreeSet<String>>,
+    /// The item at each path, unless it is generated: its crate and its ID. An item can have several paths.
+    pub(crate) written: BTreeMap<String, (String, Id)>,
     /// Pairs of an alias and the name of its type.
     pub(crate) aliases: BTreeSet<(String, String)>,
 }
@@ -47,6 +52,10 @@ impl Library {
         ids.iter().filter_map(|id| self.docs.index.get(id))
     }
 
+    fn root(&self) -> &Item {
+        &self.docs.index[&self.docs.root]
+    }
+
     fn tokens(&self, item: &Item) -> &[Token] {
         self.rendered.get(&item.id).map_or(&[], Vec::as_slice)
     }
@@ -70,13 +79,13 @@ impl Workspace {
         Ok(Self(libraries))
     }
 
-    /// The API of these crates, or of all if none is named.
-    pub(crate) fn api(&self, crates: &[&str]) -> Api {
+    /// The API of all crates, except the internal ones.
+    pub(crate) fn api(&self) -> Api {
         let mut walk = Walk { workspace: self, api: Api::default(), root: "" };
         for (name, library) in &self.0 {
-            if crates.is_empty() || crates.iter().any(|selected| selected.replace('-', "_") == *name) {
+            if !is_hidden(library.root()) && !name.starts_with(&format!("{PROTO}_")) {
                 walk.root = name;
-                walk.item(library, &library.docs.index[&library.docs.root], name, "");
+                walk.item(library, library.root(), name, "");
             }
         }
         walk.api
@@ -110,7 +119,15 @@ impl<'a> Walk<'a> {
     fn item(&mut self, library: &'a Library, item: &'a Item, path: &str, owner: &str) {
         let tokens = library.tokens(item);
         let name = item.name.as_deref().unwrap_or_default();
+        let is_module = matches!(item.inner, ItemEnum::Module(_));
+        let is_package = is_module && self.root == PROTO;
+        if !is_generated(item) && !is_package {
+            let home = library.root().name.clone().unwrap_or_default();
+            self.api.written.insert(path.to_owned(), (home, item.id));
+        }
         match &item.inner {
+            // `buf` compares the sources of generated code. Its details are listed only where another crate exports it.
+            _ if is_generated(item) && self.root == PROTO && !is_module => self.fact(path, "generated"),
             ItemEnum::Module(module) => {
                 self.fact(path, "mod");
                 self.members(library, &module.items, path, "");
@@ -147,7 +164,7 @@ impl<'a> Walk<'a> {
             ItemEnum::Trait(definition) => {
                 self.fact(path, format!("trait{}", after_name(tokens)));
                 self.members(library, &definition.items, path, name);
-                if CLOSED.contains(&self.root) {
+                if !is_generated(item) {
                     let required = library.items(&definition.items).filter(|member| is_required(member));
                     self.fact(path, format!("requires only {}", names(required)));
                 }
@@ -179,11 +196,9 @@ impl<'a> Walk<'a> {
     }
 
     fn members(&mut self, library: &'a Library, ids: &'a [Id], path: &str, owner: &str) {
-        for member in library.items(ids) {
+        for member in library.items(ids).filter(|member| !is_hidden(member)) {
             match (&member.inner, &member.name) {
                 (ItemEnum::Use(export), _) => self.export(library, export, path),
-                // `buf` compares the sources of generated code. It is listed only where another crate exports it.
-                _ if is_generated(member) && self.root == "synod_proto" => {}
                 (_, Some(name)) => self.item(library, member, &format!("{path}::{name}"), owner),
                 (_, None) => {}
             }
@@ -200,9 +215,13 @@ impl<'a> Walk<'a> {
                 ItemEnum::Enum(source) if export.is_glob => {
                     self.members(library, &source.variants, module, "")
                 }
+                _ if is_hidden(target) && target.id != library.docs.root => {}
                 _ => self.renamed(library, target, &path, &export.name),
             },
-            None => self.fact(&path, "from a dependency"),
+            None => {
+                self.api.written.extend(export.id.map(|id| (path.clone(), (self.root.to_owned(), id))));
+                self.fact(&path, "from a dependency");
+            }
         }
     }
 
@@ -219,13 +238,13 @@ impl<'a> Walk<'a> {
         }
         self.fact(path, "exhaustive");
         // A message of the protocol can get new fields.
-        if CLOSED.contains(&self.root) && !is_generated(item) && !members.is_empty() {
+        if !is_generated(item) && !members.is_empty() {
             self.fact(path, format!("only {}", names(library.items(members))));
         }
     }
 
     fn impls(&mut self, library: &'a Library, ids: &'a [Id], path: &str, owner: &str) {
-        for item in library.items(ids) {
+        for item in library.items(ids).filter(|item| !is_hidden(item)) {
             match &item.inner {
                 ItemEnum::Impl(Impl { trait_: None, items, .. }) => self.members(library, items, path, owner),
                 ItemEnum::Impl(block) if is_promise(block) => {
@@ -253,6 +272,10 @@ fn is_required(member: &Item) -> bool {
         ItemEnum::AssocConst { value, .. } => value.is_none(),
         _ => true,
     }
+}
+
+fn is_hidden(item: &Item) -> bool {
+    item.attrs.iter().any(|it| matches!(it, Attribute::Other(text) if text == "#[doc(hidden)]"))
 }
 
 /// Whether a build script has written the item.

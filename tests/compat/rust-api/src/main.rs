@@ -3,10 +3,14 @@
 //! `cargo-semver-checks` does not compare types, and neither it nor `cargo-public-api` follows a re-export into another
 //! crate. So the crate `public-api` renders the signatures, and [`listing`] finds the paths that programs can use.
 //!
-//! A list has one line per path: `PATH FACT | FACT | …`. Every fact of a release must still hold.
+//! A list has one line per path: `PATH FACT | FACT | …`. Every fact of a release must still hold. `compare` prints one line per
+//! problem: the list that it contradicts or `new`, a tab, and the text.
 
+mod additions;
 mod listing;
 mod signature;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,21 +23,30 @@ const SEPARATOR: &str = " | ";
 
 fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
-    match arguments.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-        ["list", docs, crates @ ..] => {
-            for (path, facts) in Workspace::read(Path::new(docs))?.api(crates).items {
-                println!("{path} {}", Vec::from_iter(facts).join(SEPARATOR));
+    let api = |docs: &str| Workspace::read(Path::new(docs)).map(|workspace| workspace.api());
+    let read = |list: &&str| std::fs::read_to_string(list).with_context(|| format!("cannot read {list}"));
+    let lines = match arguments.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+        ["list", docs] => list(&api(docs)?),
+        ["compare", docs, lists @ ..] => {
+            let (now, texts) = (api(docs)?, lists.iter().map(read).collect::<Result<Vec<_>>>()?);
+            let mut lines = Vec::new();
+            for (list, text) in lists.iter().zip(&texts) {
+                lines.extend(differences(text, &now).iter().map(|line| format!("{list}\t{line}")));
             }
+            lines.extend(
+                additions::forbidden(&texts.concat(), &now).iter().map(|line| format!("new\t{line}")),
+            );
+            lines
         }
-        ["compare", docs, list] => {
-            let list = std::fs::read_to_string(list).with_context(|| format!("cannot read {list}"))?;
-            for difference in differences(&list, &Workspace::read(Path::new(docs))?.api(&[])) {
-                println!("{difference}");
-            }
-        }
-        _ => bail!("usage: rust-api list DOC_DIRECTORY [CRATE...] | rust-api compare DOC_DIRECTORY LIST"),
-    }
+        _ => bail!("usage: rust-api list DOC_DIRECTORY | rust-api compare DOC_DIRECTORY LIST..."),
+    };
+    lines.iter().for_each(|line| println!("{line}"));
     Ok(())
+}
+
+fn list(api: &Api) -> Vec<String> {
+    let lines = api.items.iter().map(|(path, facts)| (path, Vec::from_iter(facts.clone()).join(SEPARATOR)));
+    lines.map(|(path, facts)| format!("{path} {facts}")).collect()
 }
 
 /// The items and facts of `release` that `now` lacks. The members of a missing item are not reported.
