@@ -2,6 +2,7 @@
 //! latest one.
 //!
 //! An archive in `data/` has `group.yaml`, the directory `.synod`, and `expected.txt` with reads and the output of the release.
+//! One whose name ends with `-backup` has the backup file `sample.synod` instead of the first two.
 //! To add a release, run `data/record` with its binary for each protocol, and list the new archives below. Never change an
 //! existing archive.
 
@@ -38,6 +39,19 @@ archives! {
     opens_2179b389_paxos_killed: "2179b389-paxos-killed",
     opens_2179b389_log: "2179b389-log",
     opens_2179b389_log_killed: "2179b389-log-killed",
+    opens_feb2c603_raft_killed: "feb2c603-raft-killed",
+    opens_feb2c603_paxos_killed: "feb2c603-paxos-killed",
+    opens_feb2c603_log_killed: "feb2c603-log-killed",
+    restores_feb2c603_backup: "feb2c603-backup",
+}
+
+/// The feature level of the data in an archive.
+fn level_of(name: &str) -> FeatureLevel {
+    match name.split_once('-').unwrap().0 {
+        "cd5f0c6" | "2179b389" => FeatureLevel::FIRST,
+        "feb2c603" => FeatureLevel(2),
+        other => panic!("add the feature level of release {other}"),
+    }
 }
 
 /// The timeout of the sessions that hold the lock `brief` and lead the election `brief-leader`.
@@ -47,11 +61,29 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn check(name: &str) {
     let unpacked = unpack(name);
-    let dir = unpacked.path();
-    let (file, held) = (dir.join("group.yaml"), "spec: {featureLevel: 1, ");
+    if name.ends_with("-backup") { restores(unpacked.path()) } else { opens(name, unpacked.path()) }
+}
+
+fn restores(dir: &Path) {
+    let head = "apiVersion: synod.dev/v1alpha1\nkind: PartitionGroup\nmetadata: {name: empty}";
+    std::fs::write(dir.join("group.yaml"), format!("{head}\nspec: {{partitions: 1, replicas: 1}}\n"))
+        .unwrap();
+    with_standard_ports(async || {
+        let dev = start(dir);
+        dev.wait_for_stdout("Press Ctrl-C to stop").await;
+        stdout(dir, "synod backup restore copy --from sample.synod --replicas 1").await;
+        repeats_reads(dir).await;
+        assert_eq!(stdout(dir, "synod counter increment hits --group copy").await, "43\n");
+        dev.stop().await;
+    });
+}
+
+fn opens(name: &str, dir: &Path) {
+    let level = level_of(name);
+    let (file, held) = (dir.join("group.yaml"), format!("spec: {{featureLevel: {}, ", level.get()));
     let manifest = std::fs::read_to_string(&file).unwrap();
     with_standard_ports(async || {
-        std::fs::write(&file, manifest.replace("spec: {", held)).unwrap();
+        std::fs::write(&file, manifest.replace("spec: {", &held)).unwrap();
         let started = Instant::now();
         let dev = start(dir);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
@@ -65,7 +97,7 @@ fn check(name: &str) {
             );
         }
         repeats_reads(dir).await;
-        eventually(async || replicas_agree(dir, FeatureLevel::FIRST).await).await;
+        eventually(async || replicas_agree(dir, level).await).await;
         dev.stop().await;
 
         std::fs::write(&file, &manifest).unwrap();
