@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, ReplicaName};
 use synod_tests::running::binary;
-use synod_types::PartitionId;
+use synod_types::{FeatureLevel, PartitionId};
 use tokio::process::Command;
 
 use crate::agreement::Agreement;
@@ -88,22 +88,24 @@ fn f14_files_of_newer_version_are_rejected_and_kept() {
 const OLD: &[&str] = &["--simulated-version", "old"];
 const NEW: &[&str] = &["--simulated-version", "new"];
 
-/// In place of arguments: the binary of the last release, or the current one.
+/// In place of arguments: the binary of a release, or the current one.
 const RELEASE: &[&str] = &["release"];
 const CURRENT: &[&str] = &[];
 
-/// The binary of the last release, which `make upgrade` provides. Otherwise the current binary stands in for it.
+/// The binary of a release.
 fn release() -> PathBuf {
-    std::env::var_os("SYNOD_OLD_BINARY").map_or_else(|| binary().to_owned(), PathBuf::from)
+    std::env::var_os("SYNOD_OLD_BINARY")
+        .expect("SYNOD_OLD_BINARY is not set: run tests/processes/upgrade")
+        .into()
+}
+
+fn version_of(program: &Path) -> String {
+    String::from_utf8(std::process::Command::new(program).arg("--version").output().unwrap().stdout).unwrap()
 }
 
 /// The binary of a node, and its additional arguments.
 pub(crate) fn program(arguments: &'static [&'static str]) -> (PathBuf, &'static [&'static str]) {
-    match release() {
-        _ if arguments != RELEASE => (binary().to_owned(), arguments),
-        stand_in if stand_in == binary() => (stand_in, OLD),
-        release => (release, &[]),
-    }
+    if arguments == RELEASE { (release(), &[]) } else { (binary().to_owned(), arguments) }
 }
 
 /// Runs `synod bench` of the release again and again until `stop` is set. No operation may fail.
@@ -136,7 +138,7 @@ async fn run_old_client(endpoints: &str, stop: &Cell<bool>) {
         let report: serde_json::Value = serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
         for operation in report["operations"].as_array().unwrap() {
-            assert_eq!(operation["failed"], 0, "{operation}");
+            assert_eq!(operation["failed"], 0, "the client of the release failed: {report:#}");
             operations += operation["succeeded"].as_u64().unwrap();
         }
     }
@@ -152,12 +154,55 @@ async fn snapshot(cluster: &HostCluster, node: usize, partitions: Range<u32>) {
     }
 }
 
-/// The checksums of the files below a directory, except for logs and chunks. The release records each of its starts in the log
-/// before it reads the feature level, and chunks are not durable.
+/// Raises all partitions to the highest feature level that the running nodes support, and returns it.
+async fn raise_to_supported_level(cluster: &HostCluster) -> FeatureLevel {
+    let (admins, group) = (cluster.view.admins(), format!("default/{GROUP}"));
+    let level = FeatureLevel(admins[0].1.status().await.unwrap().replicas[0].supported_feature_level);
+    let raise = async {
+        loop {
+            for seen in cluster.view.replica_statuses().await {
+                if seen.replica.feature_level < level.get() {
+                    let (_, admin) = admins.iter().find(|(node, _)| *node == seen.node).unwrap();
+                    let replica =
+                        ReplicaName { group: &group, partition: PartitionId(seen.replica.partition) };
+                    // Only the leader accepts this.
+                    drop(admin.raise_feature_level(replica, level).await);
+                }
+            }
+        }
+    };
+    let raised = cluster.view.wait_for("all replicas have the feature level of the release", |seen| {
+        let raised = seen.iter().filter(|seen| seen.replica.feature_level == level.get());
+        (raised.count() == NODES * PARTITIONS).then_some(level)
+    });
+    tokio::select! {
+        level = raised => level,
+        never = raise => never,
+    }
+}
+
+/// Waits until every replica has applied the entries that any has now. If the next node stopped before, its partitions would be
+/// unavailable for a time that depends on the host, and the sessions of clients could expire.
+async fn catch_up(cluster: &HostCluster) {
+    cluster.view.wait_until_healthy().await;
+    let mut goals = None;
+    let caught_up = cluster.view.wait_for("all replicas catch up", |seen| {
+        let seen = Some(seen).filter(|seen| seen.len() == NODES * PARTITIONS)?;
+        let applied: Vec<_> =
+            seen.iter().map(|it| (it.replica.partition, it.replica.applied_log_index)).collect();
+        let is_reached = |goal: &(u32, u64)| applied.iter().all(|now| now.0 != goal.0 || now.1 >= goal.1);
+        goals.get_or_insert_with(|| applied.clone()).iter().all(is_reached).then_some(())
+    });
+    caught_up.await;
+}
+
+/// The checksums of the files below a directory, except for logs, chunks and unfinished files. The release records each of its
+/// starts in the log before it reads the feature level, and the other two are not durable.
 fn checksums(dir: &Path) -> BTreeMap<PathBuf, u32> {
     let mut found = BTreeMap::new();
     for path in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.ends_with("log") || path.ends_with("chunks") {
+        if path.ends_with("log") || path.ends_with("chunks") || path.extension().is_some_and(|it| it == "tmp")
+        {
             continue;
         }
         if path.is_dir() {
@@ -181,13 +226,16 @@ async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
     let name = cluster.view.nodes().nth(node).unwrap();
     let problems = cluster.view.wait_for("the release stops", |seen| {
         let own = seen.iter().filter(|seen| seen.node == name && !seen.replica.problem.is_empty());
+        // A running replica can have a temporary problem.
+        let own = own.filter(|seen| seen.replica.phase() != Phase::Running);
         let problems: Vec<_> = own.map(|seen| (seen.replica.phase(), seen.replica.problem.clone())).collect();
         (problems.len() == PARTITIONS).then_some(problems)
     });
     for (phase, problem) in problems.await {
         println!("{phase:?}: {problem}");
         assert!(
-            problem.contains("feature level 2") && problem.contains("update Synod on this node"),
+            problem.contains(&format!("feature level {}", FeatureLevel::LATEST.get()))
+                && problem.contains("update Synod on this node"),
             "{problem}"
         );
         assert_ne!(phase, Phase::Failed, "a controller would replace the replica");
@@ -200,9 +248,15 @@ async fn release_rejects_raised_level(cluster: &mut HostCluster, node: usize) {
 
 #[test]
 fn rolling_upgrade_from_release_and_back_loses_nothing() {
+    assert_ne!(
+        version_of(&release()),
+        version_of(binary()),
+        "SYNOD_OLD_BINARY must be a release, not this build"
+    );
     run_on_hosts(
         Options { arguments: RELEASE, is_first_level: true, ..Options::default() },
         async |cluster| {
+            let level = raise_to_supported_level(cluster).await;
             let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
             let endpoints: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.clone()).collect();
             let (endpoints, stop) = (endpoints.join(","), Cell::new(false));
@@ -215,13 +269,15 @@ fn rolling_upgrade_from_release_and_back_loses_nothing() {
                     snapshot(cluster, node, 0..PARTITIONS as u32).await;
                     load.record.progress(PROGRESS).await;
                     cluster.restart_with(node, version).await;
-                    cluster.view.wait_until_healthy().await;
+                    catch_up(cluster).await;
                     load.record.progress(PROGRESS).await;
                 }
-                cluster.raise_feature_level().await;
-                load.record.progress(PROGRESS).await;
-                release_rejects_raised_level(cluster, 0).await;
-                load.record.progress(PROGRESS).await;
+                if level < FeatureLevel::LATEST {
+                    cluster.raise_feature_level().await;
+                    load.record.progress(PROGRESS).await;
+                    release_rejects_raised_level(cluster, 0).await;
+                    load.record.progress(PROGRESS).await;
+                }
                 stop.set(true);
             };
             tokio::join!(roll, run_old_client(&endpoints, &stop));
