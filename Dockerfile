@@ -2,6 +2,8 @@
 # The compiler runs on the architecture of the builder, so a build for the other one needs no emulation.
 FROM --platform=$BUILDPLATFORM rust:1.95-bookworm AS build
 ARG TARGETARCH
+# For `synod --version`: --build-arg "SYNOD_COMMIT=$(git rev-parse HEAD)"
+ARG SYNOD_COMMIT
 WORKDIR /source
 COPY . .
 RUN program=$(.ci/program "$TARGETARCH") && cp "$program" /synod

@@ -12,13 +12,16 @@ mod node;
 mod operator;
 
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use synod_commands::{bench, commands, exit, kubectl};
 
+static VERSION: LazyLock<String> = LazyLock::new(|| [synod_commands::VERSION, env!("COMMIT_NOTE")].concat());
+
 /// Coordination service for Kubernetes: replicated maps, sets, queues, counters, locks and elections.
 #[derive(Parser)]
-#[command(name = "synod", version = synod_commands::VERSION, after_long_help = exit::HELP)]
+#[command(name = "synod", version = VERSION.as_str(), after_long_help = exit::HELP)]
 struct Arguments {
     #[command(flatten)]
     logging: logging::Arguments,

@@ -13,7 +13,7 @@ fn version_and_help_print_version_and_commands() {
     let version = synod(&["--version"]).unwrap();
     // Of the profiles that tests run with, only `dev` has debug assertions, and only it is unoptimized.
     let note = if cfg!(debug_assertions) { " (unoptimized build)" } else { "" };
-    let expected = format!("synod {}{note}\n", env!("CARGO_PKG_VERSION"));
+    let expected = format!("synod {}{note}{}\n", env!("CARGO_PKG_VERSION"), env!("COMMIT_NOTE"));
     assert_eq!(String::from_utf8(version.stdout).unwrap(), expected);
     let help = String::from_utf8(synod(&["--help"]).unwrap().stdout).unwrap();
     for command in ["dev", "node", "operator"] {
