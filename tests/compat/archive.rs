@@ -34,12 +34,13 @@ pub(crate) fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Runs a test where the standard ports are free, because the archives have them in the addresses of their members. Root gets
-/// a network namespace. Other users take turns on the ports of the host.
+/// Runs a test where the standard ports are free, because the archives have them in the addresses of their members. It gets
+/// a network namespace if the user can create one. Otherwise the tests take turns on the ports of the host.
 pub(crate) fn with_standard_ports(test: impl AsyncFnOnce() + Send) {
     binary();
     let dir = tempfile::tempdir().unwrap();
-    let host = rustix::process::geteuid().is_root().then(|| Host::start(dir.path(), None));
+    let probe = Command::new("unshare").args(["--net", "--mount", "ip", "link", "set", "lo", "up"]).output();
+    let host = probe.is_ok_and(|probe| probe.status.success()).then(|| Host::start(dir.path(), None));
     let run = || {
         let turn = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("standard-ports.lock")).unwrap();
         // Also with a namespace: several groups at once would overload a small host.

@@ -10,8 +10,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
+use synod_harness::eventually;
 use synod_types::FeatureLevel;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::archive::{data_dir, shell, start, stdout, unpack, with_standard_ports};
 
@@ -57,8 +58,6 @@ fn level_of(name: &str) -> FeatureLevel {
 /// The timeout of the sessions that hold the lock `brief` and lead the election `brief-leader`.
 const BRIEF: Duration = Duration::from_secs(6);
 
-const TIMEOUT: Duration = Duration::from_secs(90);
-
 fn check(name: &str) {
     let unpacked = unpack(name);
     if name.ends_with("-backup") { restores(unpacked.path()) } else { opens(name, unpacked.path()) }
@@ -93,17 +92,17 @@ fn opens(name: &str, dir: &Path) {
                 takes_over(dir, "election", "brief-leader", started),
                 expires(dir, "map get brief-map key"),
                 expires(dir, "value get brief-value"),
-                eventually(async || stdout(dir, "synod set len brief-set").await == "0\n"),
+                eventually("the element expires", async || stdout(dir, "synod set len brief-set").await == "0\n"),
             );
         }
         repeats_reads(dir).await;
-        eventually(async || replicas_agree(dir, level).await).await;
+        eventually("the replicas agree", async || replicas_agree(dir, level).await).await;
         dev.stop().await;
 
         std::fs::write(&file, &manifest).unwrap();
         let dev = start(dir);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
-        eventually(async || replicas_agree(dir, FeatureLevel::LATEST).await).await;
+        eventually("the replicas agree", async || replicas_agree(dir, FeatureLevel::LATEST).await).await;
         repeats_reads(dir).await;
         assert_eq!(stdout(dir, "synod counter increment hits").await, "43\n");
         let version =
@@ -117,14 +116,6 @@ fn opens(name: &str, dir: &Path) {
 
 async fn json(dir: &Path, command: &str) -> Value {
     serde_json::from_str(&stdout(dir, command).await).unwrap()
-}
-
-pub(crate) async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition().await {
-        assert!(Instant::now() < deadline, "the condition does not hold after {TIMEOUT:?}");
-        sleep(Duration::from_millis(500)).await;
-    }
 }
 
 pub(crate) async fn repeats_reads(dir: &Path) {
@@ -165,7 +156,7 @@ async fn takes_over(dir: &Path, kind: &str, name: &str, started: Instant) {
 
 async fn expires(dir: &Path, read: &str) {
     const NOT_FOUND: i32 = 3;
-    eventually(async || shell(dir, &format!("synod {read}")).await.status.code() == Some(NOT_FOUND)).await;
+    eventually(read, async || shell(dir, &format!("synod {read}")).await.status.code() == Some(NOT_FOUND)).await;
 }
 
 /// Whether all replicas are running at this feature level, and those of each partition have the same state.

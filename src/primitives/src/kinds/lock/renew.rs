@@ -47,7 +47,6 @@ mod tests {
     use synod_proto::lock::v1::AcquireRequest;
 
     use super::super::tests::{Lock, write};
-    use super::*;
 
     #[test]
     fn renew_restarts_the_lease_and_can_change_its_length() {

@@ -1,5 +1,6 @@
 //! Compiles the `.proto` files with protox, which does not need `protoc`.
 
+#[path = "build/services.rs"]
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
