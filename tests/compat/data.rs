@@ -92,7 +92,8 @@ fn opens(name: &str, dir: &Path) {
                 takes_over(dir, "election", "brief-leader", started),
                 expires(dir, "map get brief-map key"),
                 expires(dir, "value get brief-value"),
-                eventually("the element expires", async || stdout(dir, "synod set len brief-set").await == "0\n"),
+                eventually("the element expires", async || stdout(dir, "synod set len brief-set").await
+                    == "0\n"),
             );
         }
         repeats_reads(dir).await;
@@ -156,7 +157,8 @@ async fn takes_over(dir: &Path, kind: &str, name: &str, started: Instant) {
 
 async fn expires(dir: &Path, read: &str) {
     const NOT_FOUND: i32 = 3;
-    eventually(read, async || shell(dir, &format!("synod {read}")).await.status.code() == Some(NOT_FOUND)).await;
+    eventually(read, async || shell(dir, &format!("synod {read}")).await.status.code() == Some(NOT_FOUND))
+        .await;
 }
 
 /// Whether all replicas are running at this feature level, and those of each partition have the same state.

@@ -17,7 +17,7 @@ use synod_storage::wal;
 use synod_types::{MemberId, PartitionId};
 
 use super::archive::{files, start, unpack, with_standard_ports};
-use super::data::{eventually, repeats_reads};
+use super::data::repeats_reads;
 
 const ARCHIVE: &str = "2179b389-raft";
 
@@ -105,8 +105,7 @@ fn check(cases: [Case; 3]) {
                 let replicas = admin.status().await.ok()?.replicas;
                 replicas.into_iter().find(|replica| replica.partition == partition)
             };
-            eventually(async || status().await.is_some()).await;
-            let replica = status().await.unwrap();
+            let replica = synod_harness::eventually("the replica stops", &status).await;
             let problem = &replica.problem;
             assert_eq!(replica.phase(), Phase::Outdated, "{problem}");
             assert!(problem.contains(named) && problem.contains("update Synod on this node"), "{problem}");

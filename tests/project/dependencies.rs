@@ -12,7 +12,7 @@ use super::root;
 
 /// The allowed dependencies of each crate. `client` can use `node` only through an optional feature, to run a group
 /// inside the caller's process.
-const ALLOWED: [(&str, &[&str]); 28] = [
+const ALLOWED: [(&str, &[&str]); 29] = [
     ("types", &[]),
     ("signals", &[]),
     ("api", &["types"]),
