@@ -58,7 +58,7 @@ pub(crate) fn with_standard_ports(test: impl AsyncFnOnce() + Send) {
 
 /// Starts `synod dev` on an unpacked archive.
 pub(crate) fn start(dir: &Path) -> Dev {
-    Dev::start(&dir.join(".synod"), &[dir.join("group.yaml").to_str().unwrap()])
+    Dev::start_with_arguments(&dir.join(".synod"), &[dir.join("group.yaml").to_str().unwrap()])
 }
 
 /// Runs a shell command in which `synod` is the current build.
