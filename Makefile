@@ -43,7 +43,8 @@ scale: ## Measure the operator with many groups (needs micromamba): make scale C
 		cargo test --profile dist --package synod-tests --features cluster --test apiserver many_groups -- --nocapture
 
 nemesis: ## Test real processes under pauses and network partitions (needs root): make nemesis SECONDS=600
-	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) .ci/run threads hosts
+	SYNOD_PROCESSES_SECONDS=$(or $(SECONDS),600) cargo test --workspace --features synod-tests/cluster \
+		--test system --test hosts -- --nocapture processes:: network::
 
 protocols: ## Run the tests of processes and faults, and those on Kubernetes, with Log and with Paxos.
 	.ci/run protocols e2e_protocols

@@ -90,6 +90,13 @@ fn only_the_options_of_the_allocator_are_unsafe() {
 }
 
 #[test]
+fn quick_profile_inherits_no_optimization() {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let table = |name: &str| manifest.split_once(name).unwrap().1.split("\n\n").next().unwrap().trim();
+    assert_eq!(table("[profile.release.package]").replace("\"s\"", "0"), table("[profile.quick.package]"));
+}
+
+#[test]
 fn every_module_has_documentation() {
     let undocumented: Vec<_> = rust_files()
         .into_iter()
