@@ -40,7 +40,7 @@ fn pod(name: &str, namespace: &str, group_namespace: &str, image: &str, commands
             "name": format!("c{number}"),
             "image": image,
             "args": command,
-            "env": [{"name": "SYNOD_NAMESPACE", "value": group_namespace}],
+            "env": [{"name": "SYNOD_NAMESPACE", "value": group_namespace}, {"name": "SYNOD_TIMEOUT", "value": "60s"}],
             "volumeMounts": [{"name": "token", "mountPath": "/var/run/secrets/synod.dev"}],
         })
     };

@@ -4,7 +4,7 @@ use std::sync::{Condvar, Mutex};
 use std::time::Instant;
 
 /// Maximum number of tests that share the cluster.
-const PLACES: usize = 3;
+const PLACES: usize = 2;
 
 struct Cluster {
     free: usize,

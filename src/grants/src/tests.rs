@@ -35,8 +35,10 @@ fn signer(ca: &Ca, uri: &str) -> Signer {
     signer_with(ca, uri, &KeyPair::generate().unwrap())
 }
 
+/// The same time for each call, so that two grants are equal.
 fn now() -> Duration {
-    Duration::from_secs(OffsetDateTime::now_utc().unix_timestamp().try_into().unwrap())
+    static START: std::sync::LazyLock<OffsetDateTime> = std::sync::LazyLock::new(OffsetDateTime::now_utc);
+    Duration::from_secs(START.unix_timestamp().try_into().unwrap())
 }
 
 fn grant() -> Grant {
