@@ -154,10 +154,14 @@ fn operator_restores_its_fields(cluster: &TestCluster) {
                 "the operator must keep fields of other managers"
             );
             set["spec"]["replicas"] == 3
+                && set["status"]["observedGeneration"] == set["metadata"]["generation"]
                 && budget["spec"]["maxUnavailable"] == 1
                 && service["spec"]["selector"]["app.kubernetes.io/name"] != "other"
         });
     }
+    // The status might be older than the restarts of the pods.
+    cluster.trigger_reconciliation();
+    cluster.trigger_reconciliation();
     eventually_blocking("the group is ready", || cluster.is_group_ready_with(3));
     cluster.assert_no_writes();
     let objects = ["statefulsets", "poddisruptionbudgets", "services"];
