@@ -18,6 +18,7 @@
 mod run;
 mod snapshot;
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
@@ -28,8 +29,8 @@ use crate::control_plane::ControlPlane;
 use crate::kill_switch::Moment;
 use crate::simulation::Simulation;
 
-/// Maximum number of concurrent runs. They mostly wait.
-const CONCURRENCY: usize = 8;
+/// Maximum number of concurrent runs of a sweep. With more, the operators on a busy host cannot renew their leases.
+const CONCURRENCY: usize = 4;
 
 /// The crashes to test: one at each `stride`th step, from the first one on.
 fn crashes(stride: usize) -> impl Iterator<Item = (usize, Moment)> {
@@ -45,6 +46,8 @@ fn crashes(stride: usize) -> impl Iterator<Item = (usize, Moment)> {
 
 /// Tests a crash at each `stride`th step of a scenario, which must have at least `steps_min` steps.
 fn sweep(scenario: Scenario, steps_min: usize, stride: usize) {
+    static RUNNING: Mutex<()> = Mutex::new(());
+    let _turn = RUNNING.lock();
     let plane = ControlPlane::from_pool();
     plane.allow_leases_in_all_namespaces();
     let simulation = Simulation::start(&plane.kubeconfig("admin"));
