@@ -20,7 +20,7 @@ struct RealFile {
 }
 
 struct RealLock {
-    _file: File,
+    file: File,
 }
 
 /// Converts an [`io::Error`] into a [`DiskError`] with the operation and the path.
@@ -90,7 +90,7 @@ impl Disk for RealDisk {
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(path);
         let file = file.map_err(at(Operation::Lock, dir))?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(RealLock { _file: file })),
+            Ok(()) => Ok(Box::new(RealLock { file })),
             Err(TryLockError::WouldBlock) => {
                 Err(DiskError::new(Operation::Lock, dir, DiskErrorKind::Locked, "locked by another process"))
             }
@@ -136,10 +136,28 @@ impl DiskFile for RealFile {
 
 impl DirLock for RealLock {}
 
+impl Drop for RealLock {
+    /// Closing is not enough: a child that another thread is starting has a copy of the file, which keeps the lock.
+    fn drop(&mut self) {
+        // If this fails, the lock ends with the last copy.
+        let _ = self.file.unlock();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::replace_file;
     use super::*;
+
+    #[test]
+    fn lock_ends_while_a_child_process_has_its_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = File::create(dir.path().join(LOCK_FILE)).unwrap();
+        file.lock().unwrap();
+        let _inherited = file.try_clone().unwrap();
+        drop(RealLock { file });
+        RealDisk.lock_dir(dir.path()).unwrap();
+    }
 
     #[test]
     fn file_operations_work_on_the_real_file_system() {
