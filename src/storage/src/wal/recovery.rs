@@ -50,6 +50,9 @@ use super::segment::{self, Header, Segment, Start};
 use super::{Lsn, Recovered, WalOptions};
 use crate::disk::{Disk, read_all};
 
+/// A run of zeros that a search skips at once.
+const ZEROS: [u8; 128 * ALIGNMENT_BYTES] = [0; _];
+
 /// The content and metadata of a log.
 pub(super) struct Found {
     /// The segments in use, at least one.
@@ -212,7 +215,12 @@ impl LogReader {
             && rest.len() >= record::HEADER_BYTES
         {
             let Some(record) = record::decode_header(rest, self.seed) else {
-                at += ALIGNMENT_BYTES;
+                // Most of a new segment is zeros, and no header is.
+                at += if rest.starts_with(&ZEROS) {
+                    ZEROS.len() - record::HEADER_BYTES
+                } else {
+                    ALIGNMENT_BYTES
+                };
                 continue;
             };
             let record::Place { epoch, lsn, synced } = record.place;

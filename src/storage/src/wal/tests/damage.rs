@@ -268,3 +268,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn zeros_of_any_length_before_a_valid_record_are_corruption() {
+    for payload_bytes in (0..3_000).step_by(record::ALIGNMENT_BYTES) {
+        let disk = SimDisk::new(1);
+        let ends = log_of_groups(&disk, 3, payload_bytes);
+        let mut bytes = disk.contents(&segment_path(1)).unwrap();
+        bytes[ends[0].1 as usize..ends[1].1 as usize].fill(0);
+        disk.write_file(&segment_path(1), &bytes).unwrap();
+        assert!(matches!(try_open(&disk), Err(WalError::Corrupt { .. })), "{payload_bytes}");
+    }
+}
