@@ -85,11 +85,19 @@ impl Interface {
     /// If a difference is not an exception, or an exception is not a difference.
     pub fn check(&self, name: &str) {
         assert!(!self.0.is_empty(), "{name}: nothing found");
-        let file = format!("{name}.txt");
         if is_recording() {
-            return std::fs::write(variable("SYNOD_RECORD").join(file), self.text()).unwrap();
+            return std::fs::write(variable("SYNOD_RECORD").join(format!("{name}.txt")), self.text())
+                .unwrap();
         }
-        let mut problems = String::new();
+        self.compare(name).unwrap_or_else(|problems| panic!("{problems}"));
+    }
+
+    /// The comparison of [`Interface::check`], for an interface that takes time to appear.
+    ///
+    /// # Errors
+    /// One line for each problem.
+    pub fn compare(&self, name: &str) -> Result<(), String> {
+        let (file, mut problems) = (format!("{name}.txt"), String::new());
         for directory in releases() {
             let read = |file: &str| {
                 let path = directory.join(file);
@@ -107,7 +115,11 @@ impl Interface {
                 problems += &format!("delete this line of {release}/exceptions.txt: {prefix}{unused}\n");
             }
         }
-        assert!(problems.is_empty(), "{problems}Keep what a release had, and mark it as deprecated.");
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(problems + "Keep what a release had, and mark it as deprecated.")
+        }
     }
 
     /// The changes that break a user of `release`.

@@ -24,6 +24,10 @@ fn operator_metrics_of_the_releases_exist() {
     eventually_blocking("the group is reconciled", || plane.find("secret/a-ca").is_some());
     operator.wait_for_reconciliations(2);
     let mut interface = Interface::default();
-    operator.metrics().keys().for_each(|series| interface.add_series(series));
+    // The series of conditions follow the status of the group.
+    eventually_blocking("the operator serves all metrics", || {
+        operator.metrics().keys().for_each(|series| interface.add_series(series));
+        interface.compare("operator-metrics")
+    });
     interface.check("operator-metrics");
 }
