@@ -68,6 +68,7 @@ def test_driver(synod_group: Group) -> None:
 def test_program_coexists_with_etcd_forks_and_exits_without_closing(synod_group: Group) -> None:
     program = """
 import os, warnings
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # As docs/python.md says: otherwise gRPC can abort the child.
 from google.protobuf import descriptor_pool, descriptor_pb2
 etcd = descriptor_pb2.FileDescriptorProto(name="etcd/kv.proto", package="mvccpb", message_type=[{"name": "KeyValue"}])
 descriptor_pool.Default().AddSerializedFile(etcd.SerializeToString())
