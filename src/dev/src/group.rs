@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use synod_api::{ProtocolType, VolumePolicy};
+use synod_api::{PartitionGroupSpec, ProtocolType, VolumePolicy};
 use synod_controller::backup::Restores;
 use synod_controller::decide::{bootstrap, limits};
 use synod_controller::membership::{
-    AdminChannel, Node as SeenNode, Nodes, Observation, Replica, Step, can_decommission, carry_out,
-    is_rejection, plan_up_to, register, with_limits,
+    Action, AdminChannel, BootstrapConfiguration, Node as SeenNode, Nodes, Observation, Replica, Step,
+    can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
 };
 use synod_controller::service::{Catalog, GroupView, PartitionView};
 use synod_node::SystemClock;
@@ -75,24 +75,43 @@ struct Partition {
     observe_after: Instant,
 }
 
-impl Group {
-    /// Starts the nodes of a group and publishes the group in the catalog.
-    pub(crate) fn start(shared: Arc<Shared>, state: GroupState) -> anyhow::Result<Self> {
-        let (namespace, name) = state.key();
-        let partition = |id| Partition {
-            id: PartitionId(id),
+impl Partition {
+    fn new(id: PartitionId) -> Self {
+        Self {
+            id,
             observation: Observation::default(),
             step: Step::Wait("the nodes are starting".to_owned()),
             is_busy: false,
             rejections: 0,
             observe_after: Instant::now(),
-        };
+        }
+    }
+
+    /// Plans the next step. An observation that is not fresh might not show the result of the last step, so that step stays.
+    /// But a missing feature level shows at once: it keeps the partition from being ready.
+    fn plan(
+        &mut self,
+        spec: &PartitionGroupSpec,
+        bootstrap: Option<&BootstrapConfiguration>,
+        is_fresh: bool,
+    ) {
+        let step = plan_up_to(&self.observation, bootstrap, spec.feature_level_max());
+        if is_fresh || matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }) {
+            self.step = with_limits(step, &self.observation, &limits::of(spec, &self.observation, &[]));
+        }
+    }
+}
+
+impl Group {
+    /// Starts the nodes of a group and publishes the group in the catalog.
+    pub(crate) fn start(shared: Arc<Shared>, state: GroupState) -> anyhow::Result<Self> {
+        let (namespace, name) = state.key();
         let mut group = Self {
             shared,
             label: format!("{namespace}/{name}"),
             nodes: BTreeMap::new(),
             admin: Nodes::default(),
-            partitions: (0..state.manifest.spec.partitions).map(partition).collect(),
+            partitions: (0..state.manifest.spec.partitions).map(PartitionId).map(Partition::new).collect(),
             steps: JoinSet::new(),
             wake: Arc::new(Notify::new()),
             notices: Notices::default(),
@@ -209,12 +228,9 @@ impl Group {
 
     /// Plans the next steps.
     fn plan(&mut self, fresh: &[PartitionId]) {
-        let spec = &self.state.manifest.spec;
-        for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
+        for partition in &mut self.partitions {
             let configuration = self.state.bootstrapped.get(&partition.id.get());
-            let step = plan_up_to(&partition.observation, configuration, spec.feature_level_max());
-            let limits = limits::of(spec, &partition.observation, &[]);
-            partition.step = with_limits(step, &partition.observation, &limits);
+            partition.plan(&self.state.manifest.spec, configuration, fresh.contains(&partition.id));
         }
     }
 
@@ -358,5 +374,50 @@ impl Group {
         self.shared.observed.publish(&self.state, &view.partitions, statuses);
         self.shared.catalog.publish(group.clone());
         Ok(group)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_controller::membership::{Member, Role, Running};
+    use synod_types::{FeatureLevel, LogIndex, MemberId};
+
+    use super::*;
+
+    /// Whether a partition is ready whose only member has become leader while the bootstrap is still under way.
+    fn is_ready_at(feature_level: FeatureLevel, spec: &str) -> bool {
+        let (id, name) = (MemberId(1), "node-0".to_owned());
+        let member = Member {
+            id,
+            node: name.clone(),
+            client_address: String::new(),
+            votes: true,
+            matched: LogIndex(0),
+            active: true,
+        };
+        let replica = Replica::Running(Running {
+            member: id,
+            role: Role::Leader,
+            members: vec![member],
+            feature_level,
+            supported_feature_level: FeatureLevel::LATEST,
+            ..Running::default()
+        });
+        let mut partition = Partition::new(PartitionId(0));
+        let (peer_address, client_address) = Default::default();
+        partition.observation.nodes =
+            vec![SeenNode { name, peer_address, client_address, desired: true, replica }];
+        partition.plan(&serde_yaml::from_str(spec).unwrap(), None, false);
+        let partitions = vec![PartitionView { observation: &partition.observation, step: &partition.step }];
+        GroupView { namespace: "", name: "", protocol: String::new(), replicas: 1, slots: 1, partitions }
+            .describe()
+            .ready
+    }
+
+    #[test]
+    fn new_partition_is_not_ready_before_it_has_its_feature_level() {
+        assert!(!is_ready_at(FeatureLevel::FIRST, "partitions: 1"));
+        assert!(is_ready_at(FeatureLevel::LATEST, "partitions: 1"));
+        assert!(is_ready_at(FeatureLevel::FIRST, "{partitions: 1, featureLevel: 1}"));
     }
 }
