@@ -89,8 +89,13 @@ impl GroupFile {
         }
         let clients = self.clients(&issuing.new)?;
         let mut done = Vec::from_iter(self.prepare_ca(issuing.rotates, &tls_dir)?);
-        let of_ca = |name| read(&self.dir.join(CA).join(name));
-        let ca = Signer::new(&of_ca("ca.crt")?, &of_ca("ca.key")?).map_err(failed)?;
+        let dir = self.dir.join(CA);
+        let ca = Signer::new(&read(&dir.join("ca.crt"))?, &read(&dir.join("ca.key"))?).map_err(|error| {
+            invalid(format!(
+                "ca.crt or ca.key in \"{}\" is damaged ({error}): restore them from a copy",
+                dir.display()
+            ))
+        })?;
         let period = from_now(issuing.validity);
         let until = (OffsetDateTime::UNIX_EPOCH + time::Duration::seconds(period.end)).date();
         let cas = [CA, NEXT_CA, PREVIOUS_CA].map(|name| self.dir.join(name).join("ca.crt"));
@@ -217,5 +222,22 @@ mod tests {
         let third = issue(true).replace(&new, "");
         fs::rename(file.dir.join(CA), file.dir.join(PREVIOUS_CA)).unwrap();
         assert_eq!(issue(false), format!("{third}{new}"));
+    }
+
+    #[test]
+    fn damaged_ca_is_named_and_replaces_no_certificate() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = GroupFile::parse("{group: main, nodes: {a: a}}", dir.path().to_owned()).unwrap();
+        let issuing = Issuing::new(DAY, Vec::new(), Vec::new(), false);
+        file.issue_certificates(&issuing).unwrap();
+        let issued = || read(&file.dir.join("nodes/a/tls.crt")).unwrap();
+        let before = issued();
+        fs::write(file.dir.join("ca/ca.crt"), "damaged").unwrap();
+        let error = file.issue_certificates(&issuing).unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("ca.key in \"{}\" is damaged", file.dir.join(CA).display())),
+            "{error}"
+        );
+        assert_eq!(issued(), before);
     }
 }
