@@ -44,7 +44,7 @@ impl Run {
     }
 }
 
-/// The replicas on a node, if it responds.
+/// The replicas on a node.
 async fn replicas(cluster: &HostCluster, node: usize) -> Vec<Replica> {
     let name = cluster.view.nodes().nth(node).unwrap();
     let seen = cluster.view.replica_statuses().await.into_iter();
@@ -101,11 +101,8 @@ fn f02_node_with_full_disk_recovers_without_data_loss() {
         let run = Run::start(cluster, 1).await;
         let node = cluster.leader(0).await;
         let filler = fill(cluster, node);
-        // The preallocated log segments are used up first.
-        tokio::select! {
-            () = wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full") => {}
-            () = grow_logs(cluster) => {}
-        }
+        use_up_log_segments(cluster, node).await;
+        wait_until_stopped(cluster, node, Phase::Stalled, "the disk is full").await;
         run.load.record.progress(PROGRESS).await;
         std::fs::remove_file(filler).unwrap();
         cluster.view.wait_until_healthy().await;
@@ -307,14 +304,16 @@ fn fill(cluster: &HostCluster, node: usize) -> PathBuf {
     path
 }
 
-/// Overwrites a large value on each partition until it is canceled.
-async fn grow_logs(cluster: &HostCluster) {
+/// Overwrites a large value on each partition until its replica on the node has stalled, or with 32 MiB in all.
+async fn use_up_log_segments(cluster: &HostCluster, node: usize) {
     let (_client, group) = cluster.view.client().await;
     let map = group.map("ballast");
-    for partition in (0..PARTITIONS as u32).cycle() {
-        let key =
-            (0..).map(|number| format!("{number}")).find(|key| map.partition_of(key).get() == partition);
-        map.put(key.unwrap(), vec![1; 512 << 10]).await.unwrap();
+    for _ in 0..64 {
+        for replica in replicas(cluster, node).await.iter().filter(|it| it.phase() != Phase::Stalled) {
+            let mut keys = (0..).map(|number| format!("{number}"));
+            let key = keys.find(|key| map.partition_of(key).get() == replica.partition);
+            map.put(key.unwrap(), vec![1; 512 << 10]).await.unwrap();
+        }
     }
 }
 

@@ -73,15 +73,20 @@ impl View {
         self.nodes.iter().map(|node| (node.name.clone(), Admin::new(&node.admin).unwrap())).collect()
     }
 
-    /// The current status of all replicas on nodes that respond.
+    /// The status of all replicas. Waits for a response of every node.
     pub async fn replica_statuses(&self) -> Vec<Seen> {
-        replica_statuses(&self.admins()).await
+        let mut seen = Vec::new();
+        for (node, admin) in self.admins() {
+            let status = eventually(&format!("{node} responds"), async || admin.status().await).await;
+            seen.extend(status.replicas.into_iter().map(|replica| Seen { node: node.clone(), replica }));
+        }
+        seen
     }
 
-    /// Waits until the status of the replicas satisfies a condition.
+    /// Waits until the status of the replicas on the nodes that respond satisfies a condition.
     pub async fn wait_for<T>(&self, what: &str, mut find: impl FnMut(&[Seen]) -> Option<T>) -> T {
         eventually(what, async || {
-            let seen = self.replica_statuses().await;
+            let seen = replica_statuses(&self.admins()).await;
             find(&seen).ok_or(seen)
         })
         .await
