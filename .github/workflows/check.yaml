@@ -19,9 +19,11 @@ jobs:
       matrix:
         stages:
         - format scripts dependencies package clippy minimal rustdoc compat console
-        - tests threads sdk
         - hosts upgrade
         - apiserver e2e
+        root: [true]
+        include:
+        - {stages: tests threads sdk, root: false} # the README's test command must work without root
     steps:
     - uses: actions/checkout@v4
       with:
@@ -29,6 +31,7 @@ jobs:
     - uses: ./.github/actions/stages
       with:
         stages: ${{ matrix.stages }}
+        root: ${{ matrix.root }}
   macos:
     runs-on: macos-15
     timeout-minutes: 45

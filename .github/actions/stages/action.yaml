@@ -4,6 +4,9 @@ inputs:
   stages:
     description: The names of the stages.
     required: true
+  root:
+    description: Whether the stages run as root, which they need for network namespaces.
+    default: "true"
 runs:
   using: composite
   steps:
@@ -15,7 +18,12 @@ runs:
   - name: Let the nodes of the local cluster reach each other, which the rules of Docker prevent
     shell: bash
     run: sudo iptables --policy FORWARD ACCEPT
-  - name: Run the stages as root, because tests create network namespaces
+  - name: Run the stages as an ordinary user
+    if: inputs.root != 'true'
+    shell: bash
+    run: SYNOD_TOOLS=$RUNNER_TEMP/tools .ci/run ${{ inputs.stages }}
+  - name: Run the stages as root
+    if: inputs.root == 'true'
     shell: bash
     run: |
       sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "SYNOD_TOOLS=$RUNNER_TEMP/tools" .ci/run ${{ inputs.stages }}
