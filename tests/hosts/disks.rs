@@ -312,7 +312,9 @@ async fn use_up_log_segments(cluster: &HostCluster, node: usize) {
         for replica in replicas(cluster, node).await.iter().filter(|it| it.phase() != Phase::Stalled) {
             let mut keys = (0..).map(|number| format!("{number}"));
             let key = keys.find(|key| map.partition_of(key).get() == replica.partition);
-            map.put(key.unwrap(), vec![1; 512 << 10]).await.unwrap();
+            // The outcome can be unknown, because the leader can be the replica that stalls.
+            let put = map.put(key.unwrap(), vec![1; 512 << 10]).await;
+            assert!(put.as_ref().err().is_none_or(|error| error.code() == ErrorCode::Timeout), "{put:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A running group as seen from outside.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_client::admin::{Admin, Phase, Replica, Role};
 use synod_client::resolver::FixedResolver;
@@ -12,6 +12,8 @@ use crate::running::Dev;
 
 pub const PARTITIONS: usize = 3;
 pub const GROUP: &str = "sample";
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The addresses of a group with three partitions and three replicas each.
 #[derive(Clone, Debug)]
@@ -85,8 +87,10 @@ impl View {
 
     /// Waits until the status of the replicas on the nodes that respond satisfies a condition.
     pub async fn wait_for<T>(&self, what: &str, mut find: impl FnMut(&[Seen]) -> Option<T>) -> T {
+        let start = Instant::now();
         eventually(what, async || {
-            let seen = replica_statuses(&self.admins()).await;
+            // The time grows, because a slow node looks like one that is paused or cut off.
+            let seen = replica_statuses_within(&self.admins(), STATUS_TIMEOUT + start.elapsed() / 4).await;
             find(&seen).ok_or(seen)
         })
         .await
@@ -122,8 +126,12 @@ impl View {
 
 /// The status of all replicas on nodes that respond.
 pub async fn replica_statuses(admins: &[(String, Admin)]) -> Vec<Seen> {
+    replica_statuses_within(admins, STATUS_TIMEOUT).await
+}
+
+async fn replica_statuses_within(admins: &[(String, Admin)], timeout: Duration) -> Vec<Seen> {
     let ask = admins.iter().map(async |(node, admin)| {
-        let status = tokio::time::timeout(Duration::from_secs(1), admin.status()).await;
+        let status = tokio::time::timeout(timeout, admin.status()).await;
         let replicas = status.ok().and_then(Result::ok).map(|status| status.replicas).unwrap_or_default();
         replicas.into_iter().map(|replica| Seen { node: node.clone(), replica }).collect::<Vec<_>>()
     });
