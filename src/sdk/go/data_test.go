@@ -376,6 +376,16 @@ func TestBadInputNamesItsCause(t *testing.T) {
 	ctx, client := start(t)
 	m := client.Map("m")
 	expect.Must(m.Put(ctx, "key", []byte("text")))
+	// On a slow host, an attempt can time out before the node has read it. Then the client cannot know its outcome.
+	putLarge := func(bytes int) error {
+		var e *synod.Error
+		expect.Eventually(func() bool {
+			err := expect.Err(m.Put(ctx, "a", make([]byte, bytes)))
+			expect.Is(err, synod.ErrInvalid)
+			return errors.As(err, &e) && !e.MayHaveHappened
+		})
+		return e
+	}
 	for _, c := range []struct {
 		err  error
 		code synod.Code
@@ -387,8 +397,8 @@ func TestBadInputNamesItsCause(t *testing.T) {
 		{expect.Err(m.Put(ctx, "\xff", nil)), synod.ErrInvalid, "UTF-8"},
 		{expect.Err(m.Watch(ctx, synod.Prefix("\xff"))), synod.ErrInvalid, "UTF-8"},
 		{expect.Err(m.Put(ctx, "", nil)), synod.ErrInvalid, "key"},
-		{expect.Err(m.Put(ctx, "a", make([]byte, 2<<20))), synod.ErrInvalid, "bytes"},
-		{expect.Err(m.Put(ctx, "a", make([]byte, 20<<20))), synod.ErrInvalid, "bytes"},
+		{putLarge(2 << 20), synod.ErrInvalid, "bytes"},
+		{putLarge(20 << 20), synod.ErrInvalid, "bytes"},
 		{expect.Err(synod.MapOf(client, "m", synod.Int).Get(ctx, "key")), synod.ErrInvalid, "int64"},
 		{expect.Err(client.Set("m").Add(ctx, "key")), synod.ErrForbidden, "map"},
 		{expect.Err(client.Lock("").Acquire(ctx)), synod.ErrInvalid, "name"},

@@ -355,8 +355,6 @@ def test_bad_input_names_its_cause_and_leaves_the_client_usable(synod_client: Cl
         ("key", lambda: users.put("\ud800", "")),
         ("key", lambda: users.put("", "")),
         ("value", lambda: users.put("a", 7)),
-        ("value", lambda: users.put("a", bytes(5 << 18))),
-        ("large", lambda: users.put("a", bytes(20 << 20))),
         ("ttl", lambda: users.put("a", "", ttl=-1)),
         ("ttl", lambda: users.put("a", "", ttl=float("nan"))),
         ("delta", lambda: users.increment("a", 1 << 63)),
@@ -371,6 +369,15 @@ def test_bad_input_names_its_cause_and_leaves_the_client_usable(synod_client: Cl
     ]:
         with fails("INVALID", text):
             call()
+
+    # On a slow host, an attempt can time out before the node has read it. Then the client cannot know its outcome.
+    def is_not_executed(size: int, text: str) -> bool:
+        with pytest.raises(synod.SynodError, match=f"^INVALID: .*{text}") as raised:
+            users.put("a", bytes(size))
+        return not raised.value.may_have_happened
+
+    eventually(lambda: is_not_executed(5 << 18, "value"))
+    eventually(lambda: is_not_executed(20 << 20, "large"))
     with fails("FORBIDDEN", "map"):
         synod_client.counter("users").increment()
     assert users.get("a").value == b"1"

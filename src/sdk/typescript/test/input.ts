@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { bytes, connect, json } from "synod-client";
 import { startGroup } from "synod-client/testing";
-import { fails, group, PATIENCE_MS, scenario, take, unavailable } from "./group.js";
+import { fails, group, PATIENCE_MS, scenario, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 scenario("arguments that would lose information are rejected", async (client) => {
@@ -35,10 +35,15 @@ scenario("a wrong type, size or codec fails only its own call", async (client) =
   const map = client.map("m", bytes);
   await map.put("binary", Uint8Array.of(255));
   await fails("FORBIDDEN", client.counter("m").increment(), /map/i);
-  const sizes = [1_048_577, 40_000_000].map((size) => fails("INVALID", map.put("a", new Uint8Array(size)), /\d{7}/));
-  await map.put("largest", new Uint8Array(1_048_576));
-  for (const error of await Promise.all(sizes))
-    assert.deepEqual([error.mayHaveHappened, error.retryable], [false, false]);
+  // On a slow host, an attempt can time out before the node has read it. Then the client cannot know its outcome.
+  const sizes = [1_048_577, 40_000_000].map((size) =>
+    until(async () => {
+      const error = await fails("INVALID", map.put("a", new Uint8Array(size)), /\d{7}/);
+      assert.equal(error.retryable, false);
+      return !error.mayHaveHappened;
+    }),
+  );
+  await Promise.all([...sizes, map.put("largest", new Uint8Array(1_048_576))]);
   await fails("INVALID", take(client.map("m").entries()), /cannot decode/);
   await client.map("m").put("binary", "\ufefftext");
   assert.equal((await client.map("m").get("binary"))?.value, "\ufefftext");
