@@ -32,6 +32,11 @@ fn directory() -> Option<PathBuf> {
     Some(cluster.join("datastore/default/kubernetes")).filter(|directory| directory.exists())
 }
 
+/// Whether replicas of the datastore are killed during the tests.
+pub(crate) fn has_kills() -> bool {
+    directory().is_some()
+}
+
 /// Whether a kill explains an error of the API server. As on etcd, the request might have been executed.
 pub(crate) fn is_interruption(error: &str) -> bool {
     let texts = [
@@ -42,7 +47,7 @@ pub(crate) fn is_interruption(error: &str) -> bool {
         "storage is (re)initializing",
         "Too large resource version",
     ];
-    directory().is_some() && texts.iter().any(|text| error.contains(text))
+    has_kills() && texts.iter().any(|text| error.contains(text))
 }
 
 /// Kills the leader and a follower in turn, until it is dropped.
