@@ -14,7 +14,7 @@ use crate::{Client, ClientBuilder, Group};
 const NAMESPACE: &str = "default";
 const GROUP: &str = "sample";
 
-/// A lease or a session timeout that a test waits for, but that must not expire early on a busy host.
+/// A lease or a timeout that a test waits for, but that must not expire early on a busy host.
 pub(super) const LEASE: Duration = Duration::from_secs(3);
 
 /// The configuration of a cluster.

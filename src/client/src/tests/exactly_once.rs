@@ -10,7 +10,7 @@ use synod_types::ErrorCode;
 use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, Count, LEASE, Shape};
-use crate::{Counter, Group};
+use crate::Counter;
 
 /// Tasks that increment a counter until they are stopped.
 struct Incrementing {
@@ -156,18 +156,17 @@ async fn increments_count_once_on_an_overloaded_replica() {
     let incrementing = Incrementing::start(&counter, 32);
     incrementing.more(500).await;
     assert_eq!(incrementing.finish(&counter).await, 0);
-
-    // With a short timeout, the overload error is returned: only two writes can be in flight.
-    let impatient = cluster.group().await;
-    let overloaded = eventually("an overload error", async || overload_error(&impatient).await).await;
-    assert!(!overloaded.may_have_happened() && overloaded.is_retryable(), "{overloaded}");
 }
 
-/// Sends many increments at once. Returns an overload error if there was one.
-async fn overload_error(group: &Group) -> Option<crate::Error> {
-    let counter = group.counter("hits").request_timeout(Duration::from_millis(1));
-    let outcomes = futures::future::join_all((0..256).map(|_| counter.increment(1))).await;
-    outcomes.into_iter().filter_map(Result::err).find(|error| error.code() == ErrorCode::ResourceExhausted)
+#[tokio::test]
+async fn overload_is_returned_if_it_outlasts_the_timeout() {
+    let mut cluster = Cluster::new(Shape { nodes: 1, ..Shape::default() }).await;
+    cluster.restart_with(0, |config| config.replica.writes_in_flight_max = 0).await;
+    let counter = cluster.group().await.counter("hits");
+    assert_eq!(counter.get().await.unwrap(), 0);
+    let error = counter.request_timeout(LEASE).increment(1).await.unwrap_err();
+    assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
+    assert!(!error.may_have_happened() && error.is_retryable(), "{error}");
 }
 
 #[tokio::test]

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
-use synod_harness::{check, eventually, soon};
+use synod_harness::soon;
 use synod_proto::map::v1 as wire;
 use synod_proto::map::v1::transact_request::Operation;
 use synod_proto::map::v1::transact_request::operation::Operation as Part;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_types::{ErrorCode, PartitionId};
 
-use super::cluster::{Cluster, Shape};
+use super::cluster::{Cluster, LEASE, Shape};
 use crate::map::{Change, TransactionResult};
 use crate::{Consistency, Group, Map, Versioned};
 
@@ -136,12 +136,8 @@ async fn keys_of_an_abandoned_transaction_can_be_read_at_once_and_written_after_
     let (map, _, b) = abandon("long", 60_000).await;
     assert_eq!(map.get(&b).await.unwrap().unwrap().value, "1");
     assert_eq!(map.clone().consistency(Consistency::Sequential).len().await.unwrap(), 2);
-    let impatient = map.request_timeout(Duration::from_millis(200));
-    eventually("a write is rejected before its timeout", async || {
-        let error = impatient.put(&b, "3").await.unwrap_err();
-        check(error, |error| (error.code(), error.may_have_happened()) == (ErrorCode::Locked, false))
-    })
-    .await;
+    let error = map.request_timeout(LEASE).put(&b, "3").await.unwrap_err();
+    assert_eq!((error.code(), error.may_have_happened()), (ErrorCode::Locked, false), "{error}");
 
     let (map, a, b) = abandon("short", 1_000).await;
     assert_eq!(map.put(&b, "3").await.unwrap().previous.unwrap().value, "1");

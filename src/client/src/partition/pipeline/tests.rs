@@ -233,6 +233,18 @@ fn overload_is_retried_later_and_a_conflict_is_returned() {
 }
 
 #[test]
+fn overload_is_returned_at_the_deadline() {
+    let mut client = Client::in_session();
+    let mut write = client.write("a");
+    let sent = client.send_writes();
+    client.reject(sent[0].0, Error::new(ErrorCode::ResourceExhausted, "too much"));
+    client.pass(SECOND * 10);
+    let error = write.try_recv().unwrap().unwrap_err();
+    assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
+    assert!(!error.may_have_happened() && error.is_retryable(), "{error}");
+}
+
+#[test]
 fn limit_that_is_the_result_of_a_write_is_returned() {
     let mut client = Client::in_session();
     let mut write = client.write("a");
