@@ -48,6 +48,10 @@ async fn f17_group_recovers_from_overload() {
     let unknown: u64 = writers.join_all().await.into_iter().sum();
     let (client, group) = cluster.view.client().await;
     let counter = group.counter("surge");
+    // A write that has timed out can still be executed, but not after a later one of its client.
+    for (_, group) in &clients {
+        group.counter("surge").increment(0).await.unwrap();
+    }
     // No queue remains: a write of each client is accepted, and no request of the surge is executed in between.
     let first = counter.increment(1).await.unwrap();
     for ((_, group), expected) in clients.iter().zip(first + 1..) {
