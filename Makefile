@@ -11,7 +11,7 @@ build: ## Build the optimized binary with the operator, as in the image.
 check: ## Check formatting and lints, and run the unit tests: the quick check after an edit.
 	.ci/run format clippy unit
 
-test: ## Run all tests.
+test: ## Run the tests that need neither root nor a cluster.
 	cargo test --workspace
 
 lint: ## Check formatting, scripts, dependencies and lints (needs micromamba).

@@ -1,4 +1,4 @@
-# The stages of `.ci/run release` or `.ci/run nightly`, each in its own job.
+# The stages of `.ci/run release` or `.ci/run nightly`, each in its own job. The former level also builds the Dockerfile.
 name: Level
 on:
   workflow_call:
@@ -41,3 +41,12 @@ jobs:
       with:
         name: failing-inputs
         path: tests/fuzz/artifacts
+  dockerfile:
+    if: inputs.level == 'release'
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    steps:
+    - uses: actions/checkout@v4
+    - run: docker build --build-arg "SYNOD_COMMIT=${GITHUB_SHA::8}" --tag synod . && docker run --rm synod --version

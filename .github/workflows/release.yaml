@@ -12,13 +12,8 @@ jobs:
     uses: ./.github/workflows/level.yaml
     with:
       level: release
-  dockerfile:
-    runs-on: ubuntu-24.04
-    steps:
-    - uses: actions/checkout@v4
-    - run: docker build --build-arg "SYNOD_COMMIT=${GITHUB_SHA::8}" --tag synod . && docker run --rm synod --version
   release:
-    needs: [check, stages, dockerfile]
+    needs: [check, stages]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
