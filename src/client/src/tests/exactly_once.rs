@@ -151,7 +151,7 @@ async fn timeout_is_ambiguous_only_if_the_write_was_sent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn increments_count_once_on_an_overloaded_replica() {
     let adjust = |config: &mut synod_node::Config| config.replica.writes_in_flight_max = 2;
-    let (cluster, group) = Cluster::with_group(Shape { nodes: 1, adjust, ..Shape::default() }).await;
+    let (_cluster, group) = Cluster::with_group(Shape { nodes: 1, adjust, ..Shape::default() }).await;
     let counter = group.counter("hits");
     let incrementing = Incrementing::start(&counter, 32);
     incrementing.more(500).await;
