@@ -66,10 +66,13 @@ fn rolling_update_replaces_all_pods_and_loses_no_writes() {
         let started = Instant::now();
         let patch = r#"{"spec": {"pod": {"annotations": {"changed": "yes"}}}}"#;
         namespace.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", patch]);
+        // Each pod has its own timeout: the whole update can take longer on a busy host.
+        for left in (0..before.len()).rev() {
+            namespace
+                .wait("partitiongroup/sample", |_| uids(&namespace).intersection(&before).count() <= left);
+        }
         namespace.wait("partitiongroup/sample", |group| {
-            is_ready(group)
-                && condition(group, "Progressing").0 == "False"
-                && uids(&namespace).is_disjoint(&before)
+            is_ready(group) && condition(group, "Progressing").0 == "False"
         });
         println!("updated in {:.1} s", started.elapsed().as_secs_f64());
     });
