@@ -67,9 +67,10 @@ fn rolling_update_replaces_all_pods_and_loses_no_writes() {
         let patch = r#"{"spec": {"pod": {"annotations": {"changed": "yes"}}}}"#;
         namespace.kubectl(&["patch", "partitiongroup/sample", "--type=merge", "--patch", patch]);
         // Each pod has its own timeout: the whole update can take longer on a busy host.
+        let is_old = |pod: &&Value| before.contains(pod["metadata"]["uid"].as_str().unwrap());
         for left in (0..before.len()).rev() {
             namespace
-                .wait("partitiongroup/sample", |_| uids(&namespace).intersection(&before).count() <= left);
+                .wait("pods", |pods| pods["items"].as_array().unwrap().iter().filter(is_old).count() <= left);
         }
         namespace.wait("partitiongroup/sample", |group| {
             is_ready(group) && condition(group, "Progressing").0 == "False"
