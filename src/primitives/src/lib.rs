@@ -31,6 +31,8 @@ pub use engine::context::{Environment, Placement, UnfinishedTransaction};
 pub use engine::meter::Meter;
 pub use engine::query::query;
 pub use engine::quota::{message_bytes_max, state_bytes_with_reserve};
+#[doc(hidden)]
+pub use engine::quota::{message_limit, set_message_limit};
 pub use engine::recovery::{raise_floor, skip_numbers};
 pub use engine::restore::release_all;
 pub use engine::scan::{ScanChunks, scan};

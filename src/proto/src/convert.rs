@@ -86,6 +86,7 @@ impl From<&Limits> for wire::Limits {
             history_bytes,
             state_bytes,
             object_bytes,
+            message_bytes: 0,
         }
     }
 }

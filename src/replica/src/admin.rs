@@ -5,7 +5,7 @@ use prost::Message as _;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::log::v1::{Proposal, RaiseFeatureLevel};
 use synod_protocol::{Change, Protocol, Rejected, Role, Status};
-use synod_types::{Error, ErrorCode, FeatureLevel, Limits, LogIndex, MemberId, Monotonic, Quorums};
+use synod_types::{Error, ErrorCode, FeatureLevel, LogIndex, MemberId, Monotonic, Quorums};
 
 use crate::Effect;
 use crate::event::{Admin, Options};
@@ -72,7 +72,7 @@ impl Administration<'_> {
                 .and_then(|()| self.change_membership(request, member, &Change::Remove(member))),
             Admin::Transfer(to) => self.transfer(request, to),
             Admin::RaiseFeatureLevel(level) => self.raise_feature_level(request, level),
-            Admin::SetLimits(limits) => self.set_limits(request, &limits),
+            Admin::SetLimits(limits) => self.propose(request, Body::SetLimits((&limits).into())),
             Admin::Snapshot => {
                 self.snapshots.request_now(request);
                 Ok(())
@@ -93,11 +93,12 @@ impl Administration<'_> {
         Ok(())
     }
 
-    fn set_limits(&mut self, request: u64, limits: &Limits) -> Result<(), Error> {
+    /// Starts a request that is a proposal for the log.
+    pub(crate) fn propose(&mut self, request: u64, body: Body) -> Result<(), Error> {
         if self.protocol.leadership().role != Role::Leader {
             return Err(not_leader(self.protocol, self.member));
         }
-        let proposal = Proposal { body: Some(Body::SetLimits(limits.into())), ..Proposal::default() };
+        let proposal = Proposal { body: Some(body), ..Proposal::default() };
         self.options.features.check_for_log(&proposal, self.machine, self.protocol.leadership().term)?;
         self.proposals.push(proposal, Waiter::Admin(request));
         Ok(())

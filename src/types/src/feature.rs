@@ -77,6 +77,22 @@ features! {
         /// This depends on the level that the replica supports.
         NoTakeoverAfterRestart,
     }
+    3 => {
+        /// Results and events refer to the payloads of messages. The subject and size of a message are in memory.
+        PayloadReferences,
+        /// The changes of a keyspace stay in memory, so a compaction reads no file.
+        ChangesInMemory,
+        /// A large command continues over several entries, or gets more work, instead of failing.
+        LargeCommands,
+        /// A full volume rejects every command that adds data, and the log gets only the hash of a large one.
+        VolumeGuard,
+        /// The messages of a partition have a limit of their own.
+        MessageLimit,
+        /// An administrator can discard data of which no replica has an intact copy.
+        DiscardLost,
+        /// A move that the destination rejects leaves its source as it was.
+        ExactReturns,
+    }
 }
 
 impl FeatureLevel {

@@ -63,6 +63,10 @@ reasons! {
     PermissionNotGranted = 27, Conflict, Some("permission is not granted to the role");
     InvalidToken = 28, Unauthenticated, Some("invalid auth token");
     InvalidAuthManagement = 29, Invalid, Some("invalid auth management");
+
+    WriteInProgress = 30, Unavailable, None;
+    DataLost = 31, Corrupt, None;
+    VolumeFull = 32, ResourceExhausted, None;
 }
 
 impl Reason {

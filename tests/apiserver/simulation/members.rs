@@ -20,8 +20,9 @@ use synod_proto::admin::v1::{
     TransferLeadershipRequest, TransferLeadershipResponse,
 };
 use synod_proto::admin::v1::{
-    BackupStatus, CreateBackupRequest, CreateBackupResponse, ExportBackupRequest, ExportBackupResponse,
-    PlanRestoreRequest, PlanRestoreResponse, RestoreCut, RestorePlan, RestoreRequest, RestoreResponse,
+    BackupStatus, CreateBackupRequest, CreateBackupResponse, DiscardLostRequest, DiscardLostResponse,
+    ExportBackupRequest, ExportBackupResponse, PlanRestoreRequest, PlanRestoreResponse, RestoreCut,
+    RestorePlan, RestoreRequest, RestoreResponse,
 };
 use synod_proto::primitive::v1::{Command, Query, command};
 use synod_proto::session::v1::session_server::{Session, SessionServer};
@@ -464,6 +465,13 @@ impl Admin for Service {
             self.bootstrap(request.map(|request| request.bootstrap.unwrap_or_default())).await?;
         }
         Ok(Response::new(RestoreResponse { is_done, read_bytes, total_bytes: 100 }))
+    }
+
+    async fn discard_lost(
+        &self,
+        _: Request<DiscardLostRequest>,
+    ) -> Result<Response<DiscardLostResponse>, Status> {
+        Err(Status::unimplemented("not implemented by simulated replicas"))
     }
 
     async fn create_backup(

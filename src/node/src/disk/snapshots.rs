@@ -123,7 +123,11 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
     let mut missing = Vec::new();
     if !reader.file_ids().is_empty() {
         let files = ChunkId::encode_all(reader.file_ids().iter().copied()).into();
-        let offer = client.offer_files(OfferFilesRequest { message: Some(message.clone()), files });
+        let offer = client.offer_files(OfferFilesRequest {
+            message: Some(message.clone()),
+            files,
+            serves_pieces: false,
+        });
         let silent =
             |_| Error::new(ErrorCode::Unavailable, "the receiver has not answered the offer of files");
         let answer = tokio::time::timeout(OFFER_TIMEOUT, offer).await.map_err(silent)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_primitives::UnfinishedTransaction;
+use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
 use synod_protocol::{Leadership, Message, Persist};
@@ -64,6 +65,10 @@ pub(crate) enum Mail {
     Backup(BackupMail),
     /// A request from an operator.
     Admin(synod_replica::Admin, oneshot::Sender<Result<u64, Error>>),
+    /// A request from an operator that is a proposal for the log.
+    Propose(proposal::Body, oneshot::Sender<Result<u64, Error>>),
+    /// Work that needs the core.
+    With(Box<dyn FnOnce(&mut Replica) + Send>),
 }
 
 /// Everything that a driver works with.
@@ -315,6 +320,12 @@ impl Worker {
                 self.admin.insert(self.last_admin, answer);
                 self.replica.handle(now, Input::Admin(self.last_admin, admin));
             }
+            Mail::Propose(body, answer) => {
+                self.last_admin += 1;
+                self.admin.insert(self.last_admin, answer);
+                self.replica.propose_for_admin(self.last_admin, body);
+            }
+            Mail::With(work) => work(&mut self.replica),
         }
     }
 

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use prost::Message as _;
 use synod_proto::session::v1::{InChosenSession, Request, in_chosen_session, request};
 use synod_protocol::{Leadership, Message, Role};
-use synod_replica::ClientId;
+use synod_replica::{ClientId, Replica};
 use synod_storage::identity::Identity;
 use synod_types::{Clock as _, Error, ErrorCode, LogIndex, MemberId, Reason, SlotTable};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::clock::SystemClock;
 use crate::disk::replica_dir::ReplicaDir;
@@ -241,6 +241,19 @@ impl Running {
     /// Adds an item to the replica's queue. Returns false if the replica has stopped.
     pub(crate) fn send(&self, mail: Mail) -> bool {
         self.driver.inbox.push(mail)
+    }
+
+    /// Runs short work on the core, between two of its steps.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Unavailable`] if the replica has stopped.
+    pub(crate) async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Replica) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let (answer, answered) = oneshot::channel();
+        self.send(Mail::With(Box::new(|replica| drop(answer.send(work(replica))))));
+        answered.await.map_err(|_| Error::new(ErrorCode::Unavailable, "the replica does not respond"))
     }
 
     /// Whether the replica has stopped permanently.

@@ -10,13 +10,14 @@ use synod_proto::admin::v1::admin_server::Admin;
 use synod_proto::admin::v1::{
     AddLearnerRequest, AddLearnerResponse, BootstrapRequest, BootstrapResponse,
     Configuration as WireConfiguration, ConfigureRequest, ConfigureResponse, CreateBackupRequest,
-    CreateBackupResponse, DiscardRequest, DiscardResponse, ExportBackupRequest, ExportBackupResponse,
-    MemberStatus, Phase, PlanRestoreRequest, PlanRestoreResponse, PrepareRequest, PrepareResponse,
-    PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, RecoverRequest,
-    RecoverResponse, RemoveRequest, RemoveResponse, Replica, RestoreRequest, RestoreResponse, Role,
-    SetLimitsRequest, SetLimitsResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse,
+    CreateBackupResponse, DiscardLostRequest, DiscardLostResponse, DiscardRequest, DiscardResponse,
+    ExportBackupRequest, ExportBackupResponse, MemberStatus, Phase, PlanRestoreRequest, PlanRestoreResponse,
+    PrepareRequest, PrepareResponse, PromoteRequest, PromoteResponse, RaiseFeatureLevelRequest,
+    RaiseFeatureLevelResponse, RecoverRequest, RecoverResponse, RemoveRequest, RemoveResponse, Replica,
+    RestoreRequest, RestoreResponse, Role, SetLimitsRequest, SetLimitsResponse, SnapshotRequest,
+    SnapshotResponse, StatusRequest, StatusResponse, TransferLeadershipRequest, TransferLeadershipResponse,
 };
+use synod_proto::log::v1::proposal::Body;
 use synod_proto::types::v1::{Limits as WireLimits, MemberRole};
 use synod_protocol as protocol;
 use synod_replica::machine::check_member;
@@ -156,9 +157,12 @@ impl Admin for AdminService {
         request: Request<SetLimitsRequest>,
     ) -> Result<Response<SetLimitsResponse>, Status> {
         let SetLimitsRequest { group, partition, limits } = authorized(request, |request| &request.group)?;
-        let limits = Limits::from(&limits.unwrap_or_default());
+        let given = limits.unwrap_or_default();
+        let limits = Limits::from(&given);
         self.host.check_limits(&limits).map_err(status)?;
-        self.command(&group, partition, Command::SetLimits(limits)).await?;
+        let body = Body::SetLimits(WireLimits { message_bytes: given.message_bytes, ..(&limits).into() });
+        let running = self.host.running(&group, partition).map_err(status)?;
+        ask(&running, |answer| Mail::Propose(body, answer)).await.map_err(status)?;
         Ok(Response::new(SetLimitsResponse {}))
     }
 
@@ -182,6 +186,14 @@ impl Admin for AdminService {
         let SnapshotRequest { group, partition } = authorized(request, |request| &request.group)?;
         let log_index = self.command(&group, partition, Command::Snapshot).await?;
         Ok(Response::new(SnapshotResponse { log_index }))
+    }
+
+    async fn discard_lost(
+        &self,
+        request: Request<DiscardLostRequest>,
+    ) -> Result<Response<DiscardLostResponse>, Status> {
+        authorized(request, |request| &request.group)?;
+        Err(status(Error::new(ErrorCode::NotSupported, "this node cannot discard lost data")))
     }
 
     async fn create_backup(
@@ -255,8 +267,16 @@ impl AdminService {
 
 /// Sends an operator's command to a replica and waits for the result.
 pub(crate) async fn run_command(running: &Running, command: Command) -> Result<u64, Error> {
+    ask(running, |answer| Mail::Admin(command, answer)).await
+}
+
+/// Sends a request of an operator to a replica and waits for the result.
+pub(crate) async fn ask(
+    running: &Running,
+    mail: impl FnOnce(oneshot::Sender<Result<u64, Error>>) -> Mail,
+) -> Result<u64, Error> {
     let (answer, answered) = oneshot::channel();
-    running.send(Mail::Admin(command, answer));
+    running.send(mail(answer));
     let gone = || Error::ambiguous(ErrorCode::Unavailable, "the replica has stopped");
     let late = || Error::ambiguous(ErrorCode::Timeout, "timeout: the change might still happen");
     timeout(TIMEOUT, answered).await.map_err(|_| late())?.map_err(|_| gone())?
@@ -323,22 +343,23 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
         }
         ReplicaStatus::Failed(member, error) => failed(handle, base, member, &error),
         ReplicaStatus::Running(running) => {
-            let (answer, answered) = oneshot::channel();
-            running.send(Mail::Status(answer));
-            match answered.await {
-                Ok(status) => {
+            let inspect = |core: &mut synod_replica::Replica| {
+                (core.status(), synod_primitives::message_limit(core.machine().store()))
+            };
+            match running.with(inspect).await {
+                Ok((status, message_limit)) => {
                     let receive_error = handle.receive_error(status.applied);
                     let problem = problem_text(status.snapshot_problem.as_ref().or(receive_error.as_ref()));
+                    let message_bytes = message_limit.ok().flatten().unwrap_or_default();
+                    let limits = Some(WireLimits { message_bytes, ..(&status.limits).into() });
                     Replica {
                         problem,
+                        limits,
                         backup: backup::status(&running).await,
                         ..running_replica(base, &status)
                     }
                 }
-                Err(_) => {
-                    let error = Error::new(ErrorCode::Unavailable, "the replica does not respond");
-                    failed(handle, base, Some(running.member), &error)
-                }
+                Err(error) => failed(handle, base, Some(running.member), &error),
             }
         }
     }
@@ -399,6 +420,8 @@ pub fn running_replica(base: Replica, status: &CoreStatus) -> Replica {
         supported_feature_level: status.supported_feature_level.get(),
         limits: Some((&status.limits).into()),
         state_bytes: status.state_bytes,
+        object_bytes: status.object_bytes,
+        message_bytes: status.message_bytes,
         configuration: status.protocol.configuration.as_ref().map(configuration_to_wire),
         proposal: status.protocol.proposal.as_ref().map(configuration_to_wire),
         accept_quorum: membership.accept_quorum,

@@ -6,7 +6,8 @@ use futures::StreamExt as _;
 use prost::Message as _;
 use synod_proto::peer::v1::peer_server::Peer;
 use synod_proto::peer::v1::{
-    Frame, FrameResponse, InstallSnapshotResponse, OfferFilesRequest, OfferFilesResponse, SnapshotChunk,
+    Frame, FrameResponse, InstallSnapshotResponse, OfferFilesRequest, OfferFilesResponse, ReadPiecesRequest,
+    ReadPiecesResponse, SnapshotChunk,
 };
 use synod_replica::machine::ADDRESS_BYTES_MAX;
 use tokio::sync::watch;
@@ -70,6 +71,13 @@ impl Peer for PeerService {
         let first = chunks.next().await.transpose()?.unwrap_or_default();
         snapshot_receiver::receive(&self.host, &peer, first, chunks).await.map_err(status)?;
         Ok(Response::new(InstallSnapshotResponse {}))
+    }
+
+    async fn read_pieces(
+        &self,
+        _: Request<ReadPiecesRequest>,
+    ) -> Result<Response<ReadPiecesResponse>, Status> {
+        Err(Status::unimplemented("this node serves no pieces"))
     }
 
     async fn offer_files(

@@ -9,18 +9,19 @@
 //! | needs some space to empty the partition, such as the fetch of a message | the limit and its reserve |
 //! | [ends something](crate::engine::state_machine::StateMachine::ends_something), such as a lock or a transaction | none |
 //!
-//! The messages of streams and queues have [their own limit](message_bytes_max), for all commands that have a ceiling.
+//! The messages of streams and queues have [their own limit](message_limit), for all commands that have a ceiling.
 //!
 //! At the first feature level, only commands that add data are checked: before they run, and by the size of their request.
 
 use prost::Message as _;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
-use synod_storage::state::StateRead;
+use synod_storage::state::{Fault, StateRead, StateStore, Table};
 use synod_types::{Error, ErrorCode, Feature, Limits, REDUCE_STATE, Reason, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
+use crate::records::keys;
 
 /// The reserve is one part in this number of the limit. The results of sessions use it, too.
 const RESERVE_SHARE: u64 = 8;
@@ -33,9 +34,29 @@ pub const fn state_bytes_with_reserve(limits: &Limits) -> u64 {
     limits.state_bytes.saturating_add(limits.state_bytes / RESERVE_SHARE)
 }
 
-/// The maximum size of the messages on disk. At the first feature level, they are part of the state, so it is never less than that.
+/// The maximum size of the messages on disk, unless they have a limit of their own. At the first feature level, they are part of the state, so it is never less than that.
 pub fn message_bytes_max(limits: &Limits) -> u64 {
     limits.object_bytes.max(limits.state_bytes)
+}
+
+/// Internal: the limit of the messages on disk, if they have one of their own.
+///
+/// # Errors
+/// [`Fault`] if the store cannot be read.
+#[doc(hidden)]
+pub fn message_limit(store: &dyn StateRead) -> Result<Option<u64>, Fault> {
+    let stored = store.get(Table::Registry, keys::REGISTRY_MESSAGE_LIMIT)?;
+    Ok(stored.and_then(|stored| stored.last_chunk().copied().map(u64::from_be_bytes)))
+}
+
+/// Internal: sets the limit of the messages on disk. 0 removes it.
+///
+/// # Errors
+/// [`Fault`] if the store fails.
+#[doc(hidden)]
+pub fn set_message_limit(store: &mut dyn StateStore, bytes: u64) -> Result<(), Fault> {
+    let stored = [&[1][..], &bytes.to_be_bytes()].concat();
+    store.replace(Table::Registry, keys::REGISTRY_MESSAGE_LIMIT, (bytes > 0).then_some(&stored)).map(drop)
 }
 
 /// Whether a timer can add records. Otherwise, it must try again later.
@@ -80,18 +101,12 @@ impl Quota {
         store: &dyn StateRead,
         environment: &Environment<'_>,
         response_bytes: usize,
-    ) -> Result<(), Error> {
+    ) -> Outcome<()> {
         let (limits, after) = (environment.limits, store.bytes());
         let stored = if environment.session == SessionId::default() { 0 } else { response_bytes as u64 };
         let ceiling = if environment.meter.has_added_data() { limits.state_bytes } else { self.ceiling };
-        let (messages, max) = (self.messages_before, message_bytes_max(limits));
-        if ceiling != u64::MAX && store.payload_bytes() > messages.max(max) {
-            let message = format!(
-                "its streams and queues have {messages} bytes, and {} more exceed the limit of {max}: \
-                 consume or purge messages, or raise spec.limits.objectBytes",
-                store.payload_bytes() - messages
-            );
-            return Err(Reason::PartitionFull.error(message));
+        if ceiling != u64::MAX && store.payload_bytes() > self.messages_before {
+            check_messages(store, environment, self.messages_before)?;
         }
         let exceeds_ceiling = after > self.before.max(ceiling);
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
@@ -101,8 +116,24 @@ impl Quota {
             return Ok(());
         }
         let added = if exceeds_ceiling { after } else { after + stored } - self.before;
-        Err(full(self.before, added, limits))
+        Err(full(self.before, added, limits).into())
     }
+}
+
+/// Rejects a command that has grown the messages beyond their limit.
+fn check_messages(store: &dyn StateRead, environment: &Environment<'_>, before: u64) -> Outcome<()> {
+    let own = if environment.has(Feature::MessageLimit) { message_limit(store)? } else { None };
+    let max = own.unwrap_or_else(|| message_bytes_max(environment.limits));
+    if store.payload_bytes() <= max {
+        return Ok(());
+    }
+    let setting = if own.is_some() { "spec.storage.size" } else { "spec.limits.objectBytes" };
+    let message = format!(
+        "its streams and queues have {before} bytes, and {} more exceed the limit of {max}: \
+         consume or purge messages, or raise {setting}",
+        store.payload_bytes() - before
+    );
+    Err(Reason::PartitionFull.error(message).into())
 }
 
 fn full(bytes: u64, added_bytes: u64, limits: &Limits) -> Error {

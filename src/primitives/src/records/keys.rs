@@ -13,6 +13,7 @@
 //! | `Registry` | `e` primitive(8) | 1 | caches that exceed a limit |
 //! | `Registry` | `p` primitive(8) | {cleared before version, next subkey, primitive type} | maps and sets, during a clear |
 //! | `Registry` | `f` | 1, the number after which the counters of new primitives start(8) | recovery |
+//! | `Registry` | `m` | 1, the limit of the messages in bytes(8) | changes of the limits |
 //! | `Ownership` | session(8) primitive(8) subkey | 1 | locks and elections, for requests and candidates of a session |
 //! | `Ownership` | session(8) 0(8) sequence(8) primitive(8) request ID | 1 | lock commands that a session has not acknowledged |
 //! | `Timers` | deadline ms(8) index(8) primitive(8) subkey | 1 | TTLs, leases, waits |
@@ -134,6 +135,9 @@
 use smallvec::SmallVec;
 use synod_storage::state::KeyRange;
 use synod_types::{Index, LogTime, PrimitiveId, SessionId};
+
+/// The key of the limit of the messages.
+pub(crate) const REGISTRY_MESSAGE_LIMIT: &[u8] = b"m";
 
 /// The kind of record under a key of the table `Data`. The numbers are persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

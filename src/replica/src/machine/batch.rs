@@ -139,7 +139,9 @@ impl Machine {
                 Ok(configuration.save(&mut *self.store)?)
             }
             (Some(Body::SetLimits(limits)), _) => Ok(self.set_limits(&limits)?),
-            (Some(Body::Command(_)) | None, _) => return Err(Fault("a proposal was not decoded".to_owned())),
+            (Some(Body::Command(_) | Body::RejectedCommand(_) | Body::DiscardLost(_)) | None, _) => {
+                return Err(Fault("a proposal was not decoded".to_owned()));
+            }
         };
         let result = result.map(|()| Bytes::new());
         Ok(Outcome { index: self.context.applied.index, result, is_final: false })
@@ -147,6 +149,7 @@ impl Machine {
 
     fn set_limits(&mut self, limits: &wire::Limits) -> Result<(), Fault> {
         self.context.configuration.limits = limits.into();
+        primitives::set_message_limit(&mut *self.store, limits.message_bytes)?;
         self.context.configuration.save(&mut *self.store)
     }
 

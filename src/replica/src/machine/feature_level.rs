@@ -46,6 +46,9 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::RedriveOne, "redriving one dead letter", &[4, 1111]),
     Addition::field(Feature::RedriveOne, "redriving a failed message", &[4, 1411]),
     Addition::field(Feature::KeyspaceImport, "an import into a keyspace", &[4, 1315]),
+    Addition::field(Feature::MessageLimit, "a limit of the messages", &[8, 12]),
+    Addition::field(Feature::VolumeGuard, "a rejected command", &[12]),
+    Addition::field(Feature::DiscardLost, "discarding lost data", &[13]),
 ];
 
 /// Something that a feature level added to the log.
@@ -192,7 +195,13 @@ impl Features {
                     self.check_level(FeatureLevel(raise.level))?;
                     None
                 }
-                Some(Body::OpenSession(_) | Body::CloseSession(_) | Body::SetLimits(_)) => None,
+                Some(
+                    Body::OpenSession(_)
+                    | Body::CloseSession(_)
+                    | Body::SetLimits(_)
+                    | Body::RejectedCommand(_)
+                    | Body::DiscardLost(_),
+                ) => None,
                 None => return Err(unknown()),
             });
         }

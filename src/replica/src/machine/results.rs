@@ -83,6 +83,7 @@ impl Results {
             command_hash: slot.command_hash,
             index: outcome.index.get(),
             outcome: Some(stored),
+            referenced_bytes: 0,
         };
         let (key, value) = (key(slot.session, slot.sequence), encode(&record));
         *self.bytes.entry(slot.session).or_default() += pair_bytes(Table::Results, &key, &value);

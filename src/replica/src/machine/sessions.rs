@@ -225,7 +225,9 @@ pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
                 "an earlier attempt of this request was rejected, and its response with the reason was lost";
             Err(Error::new(ErrorCode::from_number(error.code), message))
         }
-        None => return Err(Fault("cannot read a stored result: unknown format or corrupt data".to_owned())),
+        Some(StoredOutcome::InProgress(_)) | None => {
+            return Err(Fault("cannot read a stored result: unknown format or corrupt data".to_owned()));
+        }
     };
     Ok(Outcome { index: Index(kept.index), result, is_final: true })
 }

@@ -220,6 +220,13 @@ impl Replica {
         }
     }
 
+    /// Internal: as [`Input::Admin`], for a request that is a proposal for the log.
+    #[doc(hidden)]
+    pub fn propose_for_admin(&mut self, request: u64, body: synod_proto::log::v1::proposal::Body) {
+        let started = if self.failed { Err(stopped()) } else { self.administration().propose(request, body) };
+        self.effects.extend(started.err().map(|error| Effect::AdminReply(request, Err(error))));
+    }
+
     /// Reports what the wall clock shows at `now`, in milliseconds since 1970. Call it before each step. Without wall clocks,
     /// log time stops while no replica runs.
     pub fn set_wall_clock(&mut self, now: Monotonic, wall_ms: u64) {
@@ -245,8 +252,7 @@ impl Replica {
 
     /// Rejects a request to a stopped replica. Nothing was done, so the client can retry on another replica.
     fn reject(&mut self, input: Input) {
-        let error =
-            Error::new(ErrorCode::Unavailable, "this replica has stopped permanently: use another one");
+        let error = stopped();
         match input {
             Input::Request(client, request) => self.reject_request(client, request.tag, &error),
             Input::Admin(request, _) => self.effects.push(Effect::AdminReply(request, Err(error))),
@@ -624,6 +630,10 @@ impl Replica {
         self.fail_pending();
         self.effects.push(Effect::Failed(error));
     }
+}
+
+fn stopped() -> Error {
+    Error::new(ErrorCode::Unavailable, "this replica has stopped permanently: use another one")
 }
 
 pub(crate) fn compacted() -> Error {

@@ -151,7 +151,9 @@ impl Replica {
             ProposalBody::OpenSession(open) => check_open(open),
             ProposalBody::CloseSession(CloseSession { expired: _ })
             | ProposalBody::RaiseFeatureLevel(RaiseFeatureLevel { level: _ })
-            | ProposalBody::SetLimits(_) => Ok(()),
+            | ProposalBody::SetLimits(_)
+            | ProposalBody::RejectedCommand(_)
+            | ProposalBody::DiscardLost(_) => Ok(()),
         }
     }
 
