@@ -75,7 +75,7 @@ fn layout_of_a_snapshot_with_files_is_stable() {
     let store = SnapshotStore::open(shared, Path::new("/s")).unwrap().with_chunks(chunks.clone());
     let mut state = MemoryStore::with_chunks_in(chunks);
     state.put(Table::Chunks, b"c", b"in a file").unwrap();
-    state.put(Table::Payloads, b"p1", b"in memory").unwrap();
+    state.put(Table::Payloads, b"p1", b"in memory, but too long for the index").unwrap();
     state.put(Table::Payloads, b"p2", b"i").unwrap();
     let meta = SnapshotMeta { id: SnapshotId { index: LogIndex(0x1f), term: Term(2) }, header: Bytes::new() };
     let mut writer = store.writer_with_files(&meta, state.snapshot()).unwrap();

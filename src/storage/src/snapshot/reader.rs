@@ -71,7 +71,7 @@ impl SnapshotReader {
         Ok(file.ok_or(SnapshotError::InvalidFile { file: id })?.read_all()?.into())
     }
 
-    fn handles(&self) -> &[ChunkFile] {
+    pub(super) fn handles(&self) -> &[ChunkFile] {
         self.files.as_ref().map_or(&[], |(_, files)| files)
     }
 
@@ -124,6 +124,22 @@ impl SnapshotReader {
     /// # Errors
     /// As [`SnapshotReader::open`].
     pub fn verify_paced(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
+        self.verify_content(pause)?;
+        for file in self.handles() {
+            if !file.is_intact()? {
+                let reason = format!("its file {} is missing or damaged", file.id());
+                return Err(SnapshotError::Damaged { path: self.path.clone(), offset: 0, reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Internal: as [`SnapshotReader::verify_paced`], without the files that it refers to. Their values are repaired one by one.
+    ///
+    /// # Errors
+    /// As [`SnapshotReader::open`].
+    #[doc(hidden)]
+    pub fn verify_content(&self, pause: &mut dyn FnMut(u64)) -> Result<()> {
         let mut hash = StateHash::default();
         let add = if self.is_first_version() { StateHash::add_as_first_version } else { StateHash::add };
         let put = &mut |table, key: &[u8], value: &[u8]| {
@@ -133,14 +149,7 @@ impl SnapshotReader {
         let mut loader = Loader::new(&[], None);
         let footer = self.visit(put, &mut loader, &mut |_, _, _| Ok(()), pause)?;
         hash.add_hash(loader.hash.as_u128());
-        self.check_hash(&footer, hash)?;
-        for file in self.handles() {
-            if !file.is_intact()? {
-                let reason = format!("its file {} is missing or damaged", file.id());
-                return Err(SnapshotError::Damaged { path: self.path.clone(), offset: 0, reason });
-            }
-        }
-        Ok(())
+        self.check_hash(&footer, hash)
     }
 
     /// Loads the state into an empty store, and passes the records of sections to `section` in the order in which they

@@ -82,15 +82,8 @@ impl SnapshotReceiver {
     /// [`SnapshotError::InvalidFile`], [`SnapshotError::NewerVersion`], and disk errors. There is no new snapshot then, except that there might be one
     /// if only the last sync of the directory failed.
     pub fn finish(self) -> Result<SnapshotFile> {
-        if self.received_bytes < self.total_bytes {
-            return Err(SnapshotError::Incomplete { received: self.received_bytes, total: self.total_bytes });
-        }
+        let mut reader = self.open()?;
         self.file.sync_data()?;
-        let mut reader = SnapshotReader::open(&*self.disk, &self.temporary.path)?;
-        let found = reader.meta().id;
-        if found != self.id {
-            return Err(SnapshotError::WrongSnapshot { found, expected: self.id });
-        }
         if let Some(first) = reader.file_ids().first() {
             let files = self.files.as_ref().ok_or(SnapshotError::InvalidFile { file: *first })?;
             reader.files = Some(files.take_received(reader.file_ids())?);
@@ -98,5 +91,33 @@ impl SnapshotReceiver {
         reader.verify()?;
         let path = files::install(self.temporary, self.id, reader.files.as_ref())?;
         Ok(SnapshotFile { id: self.id, path, bytes: self.total_bytes })
+    }
+
+    /// Internal: opens the received data without making it a snapshot. The files that it refers to are those of the sender: a
+    /// state that is loaded from it cannot read them.
+    ///
+    /// # Errors
+    /// As [`SnapshotReceiver::finish`].
+    #[doc(hidden)]
+    pub fn open_foreign(&self) -> Result<SnapshotReader> {
+        let mut reader = self.open()?;
+        if let Some(dir) =
+            self.files.as_ref().filter(|_| !reader.file_ids().is_empty()).map(|files| files.dir.foreign())
+        {
+            reader.files = Some((dir.clone(), reader.file_ids().iter().map(|id| dir.listed(*id)).collect()));
+        }
+        Ok(reader)
+    }
+
+    fn open(&self) -> Result<SnapshotReader> {
+        if self.received_bytes < self.total_bytes {
+            return Err(SnapshotError::Incomplete { received: self.received_bytes, total: self.total_bytes });
+        }
+        let reader = SnapshotReader::open(&*self.disk, &self.temporary.path)?;
+        let found = reader.meta().id;
+        if found != self.id {
+            return Err(SnapshotError::WrongSnapshot { found, expected: self.id });
+        }
+        Ok(reader)
     }
 }

@@ -108,9 +108,26 @@ impl SnapshotStore {
     /// [`SnapshotError::NewerVersion`] or [`SnapshotError::OlderVersion`] if one of them has another format, and disk
     /// errors while listing the directory.
     pub fn newest(&self) -> Result<Newest> {
+        self.newest_with(SnapshotReader::verify)
+    }
+
+    /// Internal: as [`SnapshotStore::newest`], but the files that the snapshot refers to can be damaged.
+    ///
+    /// # Errors
+    /// As [`SnapshotStore::newest`].
+    #[doc(hidden)]
+    pub fn newest_despite_files(&self) -> Result<Newest> {
+        self.newest_with(|reader| {
+            reader.verify_content(&mut |_| {})?;
+            // This notes the missing ones.
+            reader.handles().iter().try_for_each(|file| Ok(file.is_intact().map(drop)?))
+        })
+    }
+
+    fn newest_with(&self, verify: impl Fn(&SnapshotReader) -> Result<()>) -> Result<Newest> {
         let mut damaged = Vec::new();
         for id in self.list()? {
-            let checked = self.reader(id).and_then(|reader| reader.verify().map(|()| reader));
+            let checked = self.reader(id).and_then(|reader| verify(&reader).map(|()| reader));
             match checked {
                 Ok(reader) => {
                     let reader = Some(reader);

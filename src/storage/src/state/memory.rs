@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::pair::Pair;
 use super::tree::Tree;
 use super::{
-    ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Scan, StateHash, StateRead, StateSnapshot,
-    StateStore, Table, pair_bytes, read_and_write,
+    ArchivedPairs, Blob, ChunkDir, Fault, FileTables, KeyRange, Piece, Scan, StateHash, StateRead,
+    StateSnapshot, StateStore, Table, pair_bytes, read_and_write,
 };
 
 /// A [`StateStore`] in memory. With a directory, it keeps the older values of [some tables](Table::is_in_files) in files. A
@@ -118,6 +118,20 @@ impl StateRead for MemoryStore {
         self.files.archive.last(range)
     }
 
+    fn last_key(&self, table: Table, range: KeyRange) -> Option<Blob> {
+        if table.is_in_files() {
+            return self.files.get(table).last(range).map(|(key, _)| key);
+        }
+        Some(self.scan_back(table, range).next()?.ok()?.0)
+    }
+
+    fn piece(&self, table: Table, key: &[u8]) -> Result<Option<Piece>, Fault> {
+        if table.is_in_files() {
+            return self.files.get(table).piece(key);
+        }
+        Ok(self.get(table, key)?.map(|value| Piece::in_memory(table, key, value)))
+    }
+
     fn len(&self) -> u64 {
         let trees = Table::ALL.iter().filter_map(|table| self.tables.get(*table)).map(Tree::len);
         trees.chain(self.files.all().map(|table| table.len())).sum::<usize>() as u64
@@ -186,6 +200,18 @@ impl StateStore for MemoryStore {
     fn set_file_tables(&mut self, tables: FileTables) -> Result<(), Fault> {
         self.files = tables;
         Ok(())
+    }
+
+    fn files(&self) -> Option<&FileTables> {
+        Some(&self.files)
+    }
+
+    fn files_mut(&mut self) -> Option<&mut FileTables> {
+        Some(&mut self.files)
+    }
+
+    fn fork(&self) -> Option<Box<dyn StateStore>> {
+        Some(Box::new(self.clone()))
     }
 }
 

@@ -16,6 +16,7 @@ mod hash;
 mod memory;
 mod pair;
 mod pairs;
+mod piece;
 mod range;
 mod sorted;
 mod tree;
@@ -28,14 +29,30 @@ pub use hash::StateHash;
 pub use memory::MemoryStore;
 pub use pair::Blob;
 pub use pairs::StatePairs;
+#[doc(hidden)]
+pub use piece::{Piece, PieceId};
 pub use range::KeyRange;
 
 use synod_types::{Error, ErrorCode};
 
-/// The engine failed to read or write. The replica must stop, because its state might no longer match the log.
+/// The engine failed to read or write. Its state might no longer match the log, unless the fault is only of a read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("state store: {0}")]
 pub struct Fault(pub String);
+
+impl Fault {
+    const OF_FILE: &str = "cannot read a chunk: ";
+
+    fn of_file(detail: impl std::fmt::Display) -> Self {
+        Self(format!("{}{detail}", Self::OF_FILE))
+    }
+
+    /// Internal: whether a file could not be read. Another attempt can succeed, after a repair or without one.
+    #[doc(hidden)]
+    pub fn is_of_file(&self) -> bool {
+        self.0.starts_with(Self::OF_FILE)
+    }
+}
 
 impl From<Fault> for Error {
     fn from(fault: Fault) -> Self {
@@ -138,6 +155,18 @@ const fn disk_bytes(table: Table, value_bytes: usize) -> u64 {
 /// The (key, value) pairs of a scan.
 pub type Scan<'a> = Box<dyn Iterator<Item = Result<(Blob, Blob), Fault>> + 'a>;
 
+/// Internal: the space of the tables with files, in bytes. It differs between replicas.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileUsage {
+    /// All segments, including the records that were removed.
+    pub stored_bytes: u64,
+    /// The part of it that can be in memory. Snapshots copy it.
+    pub recent_bytes: u64,
+    /// The part of [`StateRead::bytes`] that is in these segments.
+    pub archived_bytes: u64,
+}
+
 /// Read access to a store or a snapshot.
 pub trait StateRead {
     /// Returns the value of a key.
@@ -157,6 +186,21 @@ pub trait StateRead {
 
     /// Returns the last key in a range of [`Table::Archive`] and the length of its value, without reading the value.
     fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)>;
+
+    /// Internal: returns the last key in a range, without reading its value.
+    #[doc(hidden)]
+    fn last_key(&self, table: Table, range: KeyRange) -> Option<Blob> {
+        self.keys(table, range).last()
+    }
+
+    /// Internal: the value of a key, to be read later. The engines of this crate do not access the disk for it.
+    ///
+    /// # Errors
+    /// [`Fault`] if the engine cannot read.
+    #[doc(hidden)]
+    fn piece(&self, table: Table, key: &[u8]) -> Result<Option<Piece>, Fault> {
+        Ok(self.get(table, key)?.map(|value| Piece::in_memory(table, key, value)))
+    }
 
     /// The number of keys in all tables.
     fn len(&self) -> u64;
@@ -222,6 +266,24 @@ pub trait StateStore: StateRead + Send {
     /// [`Fault`] if the engine does not use such files.
     fn set_file_tables(&mut self, _tables: FileTables) -> Result<(), Fault> {
         Err(Fault("the engine cannot use the files of a snapshot".into()))
+    }
+
+    /// Internal: the tables with files, if the engine has them.
+    #[doc(hidden)]
+    fn files(&self) -> Option<&FileTables> {
+        None
+    }
+
+    /// Internal: as [`StateStore::files`], for changes of the layout. They affect neither the content nor the hash.
+    #[doc(hidden)]
+    fn files_mut(&mut self) -> Option<&mut FileTables> {
+        None
+    }
+
+    /// Internal: an independent store with the same content, if the engine has files. O(1).
+    #[doc(hidden)]
+    fn fork(&self) -> Option<Box<dyn StateStore>> {
+        None
     }
 }
 

@@ -202,9 +202,9 @@ fn damaged_or_missing_file_disqualifies_only_the_snapshots_that_refer_to_it() {
         if is_missing { replica.disk.remove(&new) } else { replica.disk.flip_bit(&new, 20, 0) }.unwrap();
         replica.chunks.check(&mut |_| {});
         assert!(replica.chunks.damage().is_some());
-        assert!(matches!(replica.save(3, &state), Err(SnapshotError::State(_))));
         drop(state);
         replica.chunks.reset();
+        assert_eq!(replica.snapshots.newest_despite_files().unwrap().reader.unwrap().meta().id, id(2));
         let newest = replica.snapshots.newest().unwrap();
         assert_eq!((newest.reader.unwrap().meta().id, newest.damaged.len()), (id(1), 1));
         assert_eq!(replica.chunks.damage(), None);

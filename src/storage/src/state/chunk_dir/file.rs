@@ -4,7 +4,14 @@ use std::sync::Arc;
 
 use super::{ChunkDir, ChunkId};
 use crate::disk::{self, DiskFile};
-use crate::state::Fault;
+use crate::state::{Blob, Fault, PieceId, piece};
+
+/// The bytes of a record before its key.
+pub(in crate::state) const RECORD_HEADER_BYTES: u64 = 8;
+
+/// The file of the last read, which the next one can use.
+#[derive(Default)]
+pub(in crate::state) struct OpenFile(Option<(ChunkId, Box<dyn DiskFile>)>);
 
 /// Keeps a file from being removed. It is opened for each access, so the number of files has no limit.
 pub(crate) struct ChunkFile {
@@ -27,11 +34,49 @@ impl ChunkFile {
         self.dir.handle(self.id, |file| file.is_in_state = true)
     }
 
-    pub(in crate::state) fn read(&self, offset: u64, bytes: usize) -> Result<Vec<u8>, Fault> {
-        let mut value = vec![0; bytes];
-        let read = self.open().and_then(|file| file.read_at(offset, &mut value));
-        value.truncate(read.map_err(|error| self.dir.unreadable(self.id, &error))?);
-        Ok(value)
+    /// Reads and checks the value of the record at an offset.
+    pub(in crate::state) fn read_piece(
+        &self,
+        id: &PieceId,
+        offset: u64,
+        OpenFile(open): &mut OpenFile,
+    ) -> Result<Blob, Fault> {
+        let mut value = vec![0; id.bytes as usize];
+        let file =
+            open.take().filter(|(of, _)| *of == self.id).map_or_else(|| self.open(), |(_, file)| Ok(file));
+        let start = offset.saturating_add(RECORD_HEADER_BYTES + id.key.len() as u64);
+        match file.and_then(|file| open.insert((self.id, file)).1.read_at(start, &mut value)) {
+            Ok(read) => value.truncate(read),
+            Err(error) if error.is_damage() => value.clear(),
+            Err(error) => return Err(Fault::of_file(error)),
+        }
+        piece::checked(id, &value).ok_or_else(|| {
+            self.damaged();
+            self.damage_at(offset)
+        })
+    }
+
+    /// The fault for a record that is damaged.
+    pub(in crate::state) fn damage_at(&self, offset: u64) -> Fault {
+        Fault::of_file(format_args!(
+            "\"{}\" is damaged at offset {offset}",
+            self.dir.path_of(self.id).display()
+        ))
+    }
+
+    /// Whether the file is known to be damaged.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.dir.files().suspects.contains_key(&self.id)
+    }
+
+    /// Whether no snapshot refers to the file yet.
+    pub(in crate::state) fn is_temporary(&self) -> bool {
+        self.dir.update(self.id, |file| file.is_temporary).unwrap_or_default()
+    }
+
+    /// Treats the file like one that a snapshot refers to, whatever its condition.
+    pub(in crate::state) fn keep(&self) {
+        self.dir.update(self.id, |file| file.is_temporary = false);
     }
 
     /// Reads and checks the whole file.
@@ -63,17 +108,20 @@ impl ChunkFile {
     }
 
     /// Makes the content durable, before a snapshot refers to it. A failure counts as damage.
+    ///
+    /// Fails for a damaged file that no snapshot refers to yet, because the log can still rebuild it.
     pub(crate) fn make_durable(&self) -> Result<(), Fault> {
-        let state = self.dir.update(self.id, |file| (file.is_synced, file.has_failed_sync));
-        let (is_synced, has_failed_sync) = state.unwrap_or_default();
-        if has_failed_sync || self.dir.files().suspects.contains(&self.id) {
-            return Err(self.damaged());
+        let state =
+            self.dir.update(self.id, |file| (file.is_temporary, file.is_synced, file.has_failed_sync));
+        let (is_temporary, is_synced, has_failed_sync) = state.unwrap_or_default();
+        if has_failed_sync || self.is_suspect() {
+            return if is_temporary { Err(self.damaged()) } else { Ok(()) };
         }
         if !is_synced {
             let file = self.open().map_err(|error| self.dir.unreadable(self.id, &error))?;
             if let Err(error) = file.sync_data() {
                 self.dir.update(self.id, |file| file.has_failed_sync = true);
-                return Err(self.dir.note(self.id, format!("cannot store a chunk: {error}")));
+                return Err(self.dir.note(self.id, Fault::of_file(error)));
             }
         }
         self.dir.update(self.id, |file| (file.is_temporary, file.is_synced) = (false, true));

@@ -40,6 +40,11 @@ impl ChunkId {
         Self { number, bytes: content.len() as u64, checksum: xxh3_64(content) }
     }
 
+    /// The ID of a file that was never written.
+    pub(super) const fn missing(number: u64, bytes: u64) -> Self {
+        Self { number, bytes, checksum: 0 }
+    }
+
     pub(crate) fn matches(self, content: &[u8]) -> bool {
         Self::of(self.number, content) == self
     }

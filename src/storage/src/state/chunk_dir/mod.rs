@@ -4,6 +4,9 @@
 //! its last handle. Loading the state again from the snapshot and the log rebuilds it. Once a snapshot refers to a file, it is
 //! durable, and only a [sweep](crate::snapshot::SnapshotStore::sweep) removes it.
 //!
+//! A damaged file is not repaired in place. Its values are written again, from the file or from another replica, and it ends
+//! like any other.
+//!
 //! Every access to these files passes through here. So the directory knows whether one of them is damaged, regardless of
 //! whether a command, a scan, a snapshot or the background check has read it.
 
@@ -15,8 +18,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(crate) use self::file::ChunkFile;
+pub(super) use self::file::{OpenFile, RECORD_HEADER_BYTES};
 pub use self::id::ChunkId;
-use super::Fault;
+use super::{Fault, Piece, PieceId};
 use crate::disk::{self, Disk, DiskError, DiskErrorKind, DiskFile, remove_if_exists};
 
 /// The sizes from which parts of a state are in files. They affect neither its hash nor its limits.
@@ -58,10 +62,16 @@ struct Files {
     /// The greatest number of a file. No number is used twice.
     last: u64,
     used: BTreeMap<ChunkId, Use>,
-    /// The files that could not be read, or had the wrong content.
-    suspects: BTreeSet<ChunkId>,
-    damage: Option<Fault>,
+    /// The files that are missing or have the wrong content, and their first problem.
+    suspects: BTreeMap<ChunkId, Fault>,
     write_error: Option<DiskError>,
+    is_space_short: bool,
+}
+
+impl Files {
+    fn is_in_state(&self, id: &ChunkId) -> bool {
+        self.used.get(id).is_some_and(|file| file.is_in_state)
+    }
 }
 
 #[derive(Default)]
@@ -98,7 +108,7 @@ impl ChunkDir {
     pub fn reset(&self) {
         let mut files = self.files();
         files.used.values_mut().for_each(|file| file.is_in_state = false);
-        (files.damage, files.write_error) = (None, None);
+        files.write_error = None;
     }
 
     /// The disk error that made a store return a fault, once.
@@ -106,29 +116,83 @@ impl ChunkDir {
         self.files().write_error.take()
     }
 
-    /// The first damaged or missing file of the state that a read or [`ChunkDir::check`] has found.
+    /// A damaged or missing file of the state that a read or [`ChunkDir::check`] has found.
     pub fn damage(&self) -> Option<Fault> {
-        self.files().damage.clone()
+        let files = self.files();
+        files.suspects.iter().find(|(id, _)| files.is_in_state(id)).map(|(_, fault)| fault.clone())
     }
 
-    /// Reads and checks all files of the state, until it finds [damage](ChunkDir::damage). Calls `pause` with the size of each.
+    /// Reads and checks all files of the state, to find [damage](ChunkDir::damage). Calls `pause` with the size of each.
     pub fn check(&self, pause: &mut dyn FnMut(u64)) {
-        let ids: Vec<_> = self.files().used.keys().copied().collect();
-        for id in ids {
-            let files = self.files();
-            if files.damage.is_some() {
-                return;
+        self.check_from(0, pause);
+    }
+
+    /// Internal: as [`ChunkDir::check`], beginning at the file that a number selects. With a random one, checks that are
+    /// interrupted still cover all files.
+    #[doc(hidden)]
+    pub fn check_from(&self, start: u64, pause: &mut dyn FnMut(u64)) {
+        let mut ids: Vec<_> = self.files().used.keys().copied().collect();
+        let first = start.checked_rem(ids.len() as u64).and_then(|first| usize::try_from(first).ok());
+        ids.rotate_left(first.unwrap_or(0));
+        for id in ids.into_iter().filter(|id| self.files().is_in_state(id)) {
+            match self.read(id) {
+                Ok(Some(_)) => {}
+                Ok(None) => drop(self.damaged(id)),
+                Err(error) => drop(self.unreadable(id, &error)),
             }
-            if files.used.get(&id).is_some_and(|file| file.is_in_state) {
-                drop(files);
-                match self.read(id) {
-                    Ok(None) => drop(self.damaged(id)),
-                    Err(error) if error.is_damage() => drop(self.unreadable(id, &error)),
-                    Ok(Some(_)) | Err(_) => {}
-                }
-                pause(id.bytes);
-            }
+            pause(id.bytes);
         }
+    }
+
+    /// Internal: the piece whose record is at an offset of a file, if the file is in use.
+    #[doc(hidden)]
+    pub fn piece_at(self: &Arc<Self>, file: ChunkId, offset: u64, id: PieceId) -> Option<Piece> {
+        self.update(file, |file| file.handles += 1)?;
+        Some(Piece::in_file(id, ChunkFile::counted(self.clone(), file), offset))
+    }
+
+    /// Internal: sets whether snapshots must save space, and refer to all files instead of copying small states.
+    #[doc(hidden)]
+    pub fn set_space_short(&self, is_short: bool) {
+        self.files().is_space_short = is_short;
+    }
+
+    /// The size of all files up to which a snapshot copies them.
+    pub(super) fn copied_bytes(&self) -> u64 {
+        if self.files().is_space_short { 0 } else { self.thresholds.copied_bytes }
+    }
+
+    pub(super) fn has_files(&self) -> bool {
+        !self.files().used.is_empty()
+    }
+
+    pub(super) fn suspects(&self) -> BTreeSet<ChunkId> {
+        self.files().suspects.keys().copied().collect()
+    }
+
+    /// A file for a state that was never written: its records are missing.
+    pub(super) fn hole(self: &Arc<Self>, bytes: u64) -> ChunkFile {
+        let file = self.listed(ChunkId::missing(self.next_number(), bytes)).for_state();
+        file.damaged();
+        file
+    }
+
+    /// An empty directory for the handles of the files of another replica.
+    pub(crate) fn foreign(&self) -> Arc<Self> {
+        Self::new(self.disk.clone(), self.path.join("foreign"), self.thresholds)
+    }
+
+    /// Removes all files but these, also if they are in use. Reads then find them damaged.
+    pub(super) fn remove_all_but(&self, kept: &BTreeSet<ChunkId>) -> disk::Result<()> {
+        let removed: Vec<_> = self.files().used.keys().filter(|id| !kept.contains(id)).copied().collect();
+        removed.into_iter().try_for_each(|id| remove_if_exists(&*self.disk, &self.path_of(id)))?;
+        self.remove_unused(self.unused(kept)?)
+    }
+
+    fn next_number(&self) -> u64 {
+        let mut files = self.files();
+        files.last += 1;
+        files.last
     }
 
     pub(super) const fn thresholds(&self) -> FileThresholds {
@@ -137,12 +201,8 @@ impl ChunkDir {
 
     /// Writes a temporary file for a state.
     pub(super) fn write(self: &Arc<Self>, content: &[u8]) -> disk::Result<ChunkFile> {
-        let number = {
-            let mut files = self.files();
-            files.last += 1;
-            files.last
-        };
-        let file = self.handle(ChunkId::of(number, content), |file| file.is_temporary = file.handles == 1);
+        let file = self
+            .handle(ChunkId::of(self.next_number(), content), |file| file.is_temporary = file.handles == 1);
         self.create(&self.path_of(file.id()))?.write_at(0, content)?;
         // Only now, so that a check does not take the unfinished file for a damaged one.
         Ok(file.for_state())
@@ -196,7 +256,7 @@ impl ChunkDir {
         let mut names = if self.disk.exists(&self.path)? { self.disk.list(&self.path)? } else { Vec::new() };
         let Files { last, used, suspects, .. } = &mut *self.files();
         let is_needed = |id: &ChunkId| listed.contains(id) || used.contains_key(id);
-        suspects.retain(is_needed);
+        suspects.retain(|id, _| is_needed(id));
         names.retain(|name| {
             let id = ChunkId::of_file(name);
             *last = id.map_or(0, |id| id.number).max(*last);
@@ -218,7 +278,7 @@ impl ChunkDir {
 
     /// Whether a file exists and has its size. Checks its content if `reads`, or if it was found damaged.
     fn is_intact(&self, id: ChunkId, reads: bool) -> disk::Result<bool> {
-        let is_intact = if reads || self.files().suspects.contains(&id) {
+        let is_intact = if reads || self.files().suspects.contains_key(&id) {
             self.read(id).map(|content| content.is_some())
         } else {
             self.disk.open(&self.path_of(id)).and_then(|file| Ok(file.size()? == id.bytes))
@@ -271,20 +331,18 @@ impl ChunkDir {
     }
 
     fn damaged(&self, id: ChunkId) -> Fault {
-        self.note(id, format!("the chunk in \"{}\" is damaged", self.path_of(id).display()))
+        self.note(id, Fault::of_file(format_args!("\"{}\" is damaged", self.path_of(id).display())))
     }
 
+    /// Only lost data is damage, unlike too many open files.
     fn unreadable(&self, id: ChunkId, error: &DiskError) -> Fault {
-        self.note(id, format!("cannot read a chunk: {error}"))
+        let fault = Fault::of_file(error);
+        if error.is_damage() { self.note(id, fault) } else { fault }
     }
 
     /// Records a problem of a file. It is damage only if the current state has the file.
-    fn note(&self, id: ChunkId, problem: String) -> Fault {
-        let (fault, mut files) = (Fault(problem), self.files());
-        files.suspects.insert(id);
-        if files.used.get(&id).is_some_and(|file| file.is_in_state) {
-            files.damage.get_or_insert_with(|| fault.clone());
-        }
+    fn note(&self, id: ChunkId, fault: Fault) -> Fault {
+        self.files().suspects.entry(id).or_insert_with(|| fault.clone());
         fault
     }
 }

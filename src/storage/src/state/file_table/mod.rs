@@ -8,9 +8,11 @@
 //!
 //! Source: Sheehy and Smith, "Bitcask: A Log-Structured Hash Table for Fast Key/Value Data".
 
+mod catch_up;
 mod index;
 mod page;
 mod place;
+mod repair;
 mod segments;
 pub(crate) mod stored;
 
@@ -21,7 +23,7 @@ use self::page::Page;
 use self::place::{Place, Record};
 use self::segments::{Segment, Segments};
 use super::pair::Pair;
-use super::{Blob, ChunkDir, Fault, KeyRange, StateHash, Table, disk_bytes, hash, memory_bytes};
+use super::{Blob, ChunkDir, Fault, KeyRange, Piece, StateHash, Table, disk_bytes, hash, memory_bytes};
 
 /// The sums over the pairs of a table.
 #[derive(Clone, Copy, Default)]
@@ -73,6 +75,10 @@ impl FileTable {
         self.index.get(key).map(|place| self.value(key, place)).transpose()
     }
 
+    pub(super) fn piece(&self, key: &[u8]) -> Result<Option<Piece>, Fault> {
+        self.index.get(key).map(|place| self.piece_at(key, place)).transpose()
+    }
+
     /// The keys in a range, in ascending order. Reads no value.
     pub(super) fn keys(&self, range: KeyRange) -> impl Iterator<Item = Blob> {
         self.index.ascending(range).map(|(key, _)| key)
@@ -99,12 +105,22 @@ impl FileTable {
         if value.len() <= self.segments.layout().inline_bytes {
             return self.set(key, Some(Place::Inline(value)));
         }
-        if let Some((start, segment)) = self.segments.to_reclaim() {
-            for (key, value) in self.pairs_of(start, &segment)? {
-                self.append(&key, &value)?;
-            }
+        // So the total size does not grow.
+        if self.segments.is_at_boundary() {
+            self.reclaim(false)?;
         }
         self.append(key, value)
+    }
+
+    /// Appends the records of a sparse segment again, which removes it. Returns whether it has.
+    fn reclaim(&mut self, is_space_short: bool) -> Result<bool, Fault> {
+        let Some((start, segment)) = self.segments.to_reclaim(is_space_short) else { return Ok(false) };
+        let pairs = match self.pairs_of(start, &segment) {
+            // The directory has noted any damage.
+            Err(fault) if fault.is_of_file() => return Ok(false),
+            pairs => pairs?,
+        };
+        pairs.iter().try_for_each(|(key, value)| self.append(key, value).map(drop)).map(|()| true)
     }
 
     /// Returns whether the key had a value. Does not read it.
@@ -134,6 +150,32 @@ impl FileTable {
             Place::Inline(value) => Ok(Pair::new(&[], value)?.value()),
             Place::Record(record) => self.segments.value(key, record),
         }
+    }
+
+    fn piece_at(&self, key: &[u8], place: &[u8]) -> Result<Piece, Fault> {
+        match Place::decode(place) {
+            Some(Place::Record(record)) => self.segments.piece(key, record),
+            _ => Ok(Piece::in_memory(self.table, key, self.value(key, place)?)),
+        }
+    }
+
+    /// The pieces whose key and place satisfy a condition, in the order of the keys. Reads no file.
+    fn into_pieces(
+        self,
+        selects: impl Fn(&[u8], Place<'_>) -> bool + Send + 'static,
+    ) -> impl Iterator<Item = Result<Piece, Fault>> + Send {
+        self.index.clone().into_pages().flat_map(move |page| {
+            let page = Page::decode(&page);
+            let selected = page
+                .entries()
+                .filter(|(key, place)| Place::decode(place).is_none_or(|place| selects(key, place)));
+            selected.map(|(key, place)| self.piece_at(key, place)).collect::<Vec<_>>()
+        })
+    }
+
+    /// The hash of the pair with a key.
+    fn hash_of(&self, key: &[u8]) -> Option<u128> {
+        Some(Place::decode(self.index.get(key)?)?.hash(self.table, key))
     }
 
     /// The records of a segment that the index refers to.

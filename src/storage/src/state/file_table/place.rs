@@ -3,7 +3,7 @@
 use smallvec::SmallVec;
 
 use crate::fields::{Fields, write_varint};
-use crate::state::{Table, hash};
+use crate::state::{PieceId, Table, hash};
 
 /// An encoded place.
 pub(super) type Encoded = SmallVec<[u8; 40]>;
@@ -27,6 +27,12 @@ pub(super) struct Record {
     pub(super) value_bytes: u32,
     /// The hash of the key and the value. It also verifies each read.
     pub(super) hash: u128,
+}
+
+impl Record {
+    pub(super) fn id(self, table: Table, key: &[u8]) -> PieceId {
+        PieceId { table, key: key.to_vec(), hash: self.hash, bytes: self.value_bytes }
+    }
 }
 
 impl<'a> Place<'a> {

@@ -3,6 +3,7 @@
 //! A record is the length of the key and that of the value (u32, little-endian), the key and the value. Its position is the
 //! number of bytes that were appended before it. A segment is removed when its last record is released.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use imbl::OrdMap;
@@ -10,9 +11,8 @@ use imbl::OrdMap;
 use super::place::Record;
 use crate::disk;
 use crate::fields::Fields;
-use crate::state::chunk_dir::{ChunkDir, ChunkFile};
-use crate::state::pair::Pair;
-use crate::state::{Blob, Fault, FileThresholds, SMALL_BYTES, Table, hash};
+use crate::state::chunk_dir::{ChunkDir, ChunkFile, ChunkId, OpenFile, RECORD_HEADER_BYTES};
+use crate::state::{Blob, Fault, FileThresholds, Piece, PieceId, SMALL_BYTES, Table, piece};
 
 /// Maximum size of the segments that stay in memory because their files could not be written.
 pub(super) const UNWRITTEN_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 16 << 20 };
@@ -43,14 +43,17 @@ impl Layout {
             Table::Payloads => ((recent_bytes / 2).min(1 << 20), recent_bytes / 2),
             _ => (chunk_bytes, 0),
         };
-        let inline_bytes = chunk_bytes.saturating_sub(1).min(SMALL_BYTES as u64) as usize;
+        let inline_bytes = match table {
+            Table::Payloads => SMALL_BYTES,
+            _ => chunk_bytes.saturating_sub(1).min(SMALL_BYTES as u64) as usize,
+        };
         Self { inline_bytes, segment_bytes, memory_bytes }
     }
 }
 
 /// The size of a record.
 const fn record_bytes(key: &[u8], value_bytes: u32) -> u64 {
-    8 + key.len() as u64 + value_bytes as u64
+    RECORD_HEADER_BYTES + key.len() as u64 + value_bytes as u64
 }
 
 /// The records in the bytes of a segment: offset, key and value.
@@ -61,6 +64,13 @@ pub(super) fn records(bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8]
         let (key_bytes, value_bytes) = (fields.u32()?, fields.u32()?);
         Some((offset, fields.bytes(key_bytes)?, fields.bytes(value_bytes)?))
     })
+}
+
+/// The value of the record at an offset of a segment in memory.
+fn value_in(segment: &[u8], id: &PieceId, offset: u64) -> Result<Blob, Fault> {
+    let start = usize::try_from(offset + record_bytes(&id.key, 0)).ok();
+    let value = start.and_then(|start| segment.get(start..start + id.bytes as usize));
+    value.and_then(|value| piece::checked(id, value)).ok_or_else(damaged_in_memory)
 }
 
 pub(super) fn damaged_in_memory() -> Fault {
@@ -92,6 +102,10 @@ impl Segment {
             Content::Memory(_) => None,
             Content::File(file) => Some(file.clone()),
         }
+    }
+
+    fn is_one_of(&self, files: &BTreeSet<ChunkId>) -> bool {
+        !files.is_empty() && matches!(&*self.content(), Content::File(file) if files.contains(&file.id()))
     }
 
     /// Reads and checks all records.
@@ -192,6 +206,13 @@ impl Segments {
         Ok((position, value_bytes))
     }
 
+    /// Appends a record whose value is missing, in a segment of its own. Returns its position.
+    pub(super) fn append_hole(&mut self, key: &[u8], value_bytes: u32) -> Option<u64> {
+        let (position, bytes) = (self.end, record_bytes(key, value_bytes));
+        self.push(position, bytes, Content::File(self.dir.as_ref()?.hole(bytes)))?;
+        self.retain(key, Record { position, value_bytes, hash: 0 }).map(|()| position)
+    }
+
     /// Adds a segment of a snapshot after all others. Its records are unused until they are [retained](Segments::retain).
     pub(super) fn push(&mut self, start: u64, bytes: u64, content: Content) -> Option<()> {
         let end = start.checked_add(bytes).filter(|_| start >= self.end && bytes > 0)?;
@@ -225,34 +246,72 @@ impl Segments {
         }
     }
 
+    /// Reads a value.
     pub(super) fn value(&self, key: &[u8], record: Record) -> Result<Blob, Fault> {
         let (start, segment) = self.segments.get_prev(&record.position).ok_or_else(damaged_in_memory)?;
-        let (offset, count) = (record.position - start + record_bytes(key, 0), record.value_bytes as usize);
-        let checked = |value: &[u8]| {
-            (hash::pair(self.table, key, value) == record.hash).then(|| Ok(Pair::new(&[], value)?.value()))
-        };
+        let (id, offset) = (record.id(self.table, key), record.position - start);
         let value = match &*segment.content() {
-            Content::Memory(bytes) => {
-                let value = usize::try_from(offset).ok().and_then(|at| bytes.get(at..at + count));
-                return value.and_then(checked).ok_or_else(damaged_in_memory)?;
-            }
-            Content::File(file) => checked(&file.read(offset, count)?).ok_or_else(|| file.damaged())?,
+            Content::Memory(bytes) => return value_in(bytes, &id, offset),
+            Content::File(file) => file.read_piece(&id, offset, &mut OpenFile::default())?,
         };
         // Only past versions are not read in the order in which they were written.
-        if self.table != Table::Archive && record.position - start <= segment.bytes / PREFETCH_PARTS {
+        if self.table != Table::Archive && offset <= segment.bytes / PREFETCH_PARTS {
             let next = self.segments.get_next(&(start + 1)).and_then(|(_, next)| next.file());
             next.iter().for_each(ChunkFile::prefetch);
         }
-        value
+        Ok(value)
     }
 
-    /// A segment whose records must be appended again, so that it is removed. If a new segment is due and more than half of all
-    /// bytes are unused, this is the segment with the smallest share in use. So the total size does not grow.
-    pub(super) fn to_reclaim(&self) -> Option<(u64, Segment)> {
-        let is_sparse = self.bytes > 2 * self.live_bytes + self.layout.memory_bytes;
-        self.segments.get_max().filter(|(_, last)| is_sparse && last.bytes >= self.layout.segment_bytes)?;
-        let sparsest =
-            self.segments.iter().min_by_key(|(_, segment)| segment.live_bytes * 1_000 / segment.bytes);
+    /// A value, without reading a file. One in memory is copied, so that it does not keep its whole segment there.
+    pub(super) fn piece(&self, key: &[u8], record: Record) -> Result<Piece, Fault> {
+        let (start, segment) = self.segments.get_prev(&record.position).ok_or_else(damaged_in_memory)?;
+        let (id, offset) = (record.id(self.table, key), record.position - start);
+        Ok(match &*segment.content() {
+            Content::Memory(bytes) => {
+                let value = value_in(bytes, &id, offset)?;
+                Piece::checked(id, value)
+            }
+            Content::File(file) => Piece::in_file(id, file.clone(), offset),
+        })
+    }
+
+    /// The positions of the segments whose files are known to be damaged.
+    pub(super) fn suspects(&self) -> Vec<std::ops::Range<u64>> {
+        let files = self.suspect_files();
+        let suspects = self.segments.iter().filter(|(_, segment)| segment.is_one_of(&files));
+        suspects.map(|(start, segment)| *start..start + segment.bytes).collect()
+    }
+
+    fn suspect_files(&self) -> BTreeSet<ChunkId> {
+        self.dir.as_ref().map(|dir| dir.suspects()).unwrap_or_default()
+    }
+
+    /// The size of all segments, of those that can be in memory, and of the records in use.
+    pub(super) fn sizes(&self) -> [u64; 3] {
+        [self.bytes, self.bytes.min(self.layout.memory_bytes + self.layout.segment_bytes), self.live_bytes]
+    }
+
+    /// Whether the next record starts a segment.
+    pub(super) fn is_at_boundary(&self) -> bool {
+        self.segments.get_max().is_some_and(|(_, last)| last.bytes >= self.layout.segment_bytes)
+    }
+
+    /// A segment whose records must be appended again, so that it is removed. If more than half of all bytes are unused, this is the
+    /// segment with the smallest share in use. If space is short, a ninth is enough. A damaged one must be repaired instead.
+    pub(super) fn to_reclaim(&self, is_space_short: bool) -> Option<(u64, Segment)> {
+        let tolerated = match is_space_short {
+            true => self.live_bytes / 8 + self.layout.segment_bytes,
+            false => self.live_bytes + self.layout.memory_bytes,
+        };
+        if self.bytes - self.live_bytes <= tolerated {
+            return None;
+        }
+        let (suspects, is_open) = (self.suspect_files(), !self.is_at_boundary());
+        let closed = self.segments.iter().take(self.segments.len() - usize::from(is_open));
+        let candidates = closed.filter(|(_, segment)| {
+            segment.live_bytes < segment.bytes - segment.bytes / 16 && !segment.is_one_of(&suspects)
+        });
+        let sparsest = candidates.min_by_key(|(_, segment)| segment.live_bytes * 1_000 / segment.bytes);
         sparsest.map(|(start, segment)| (*start, segment.clone()))
     }
 

@@ -45,6 +45,10 @@ impl FileTables {
         Self { dir, chunks, archive, payloads }
     }
 
+    pub(super) fn dir(&self) -> Option<&ChunkDir> {
+        self.dir.as_deref()
+    }
+
     pub(in crate::state) const fn all(&self) -> [&FileTable; 3] {
         [&self.chunks, &self.archive, &self.payloads]
     }
@@ -65,8 +69,8 @@ impl FileTables {
         }
     }
 
-    /// The files, and the records that refer to them. `None` if they are in another directory, or so small that a snapshot
-    /// should have its own copy.
+    /// The files, and the records that refer to them. `None` if they are in another directory, or if the snapshot should have its
+    /// own copy: they are small and intact, and there is space.
     pub(crate) fn into_records(self, dir: &Arc<ChunkDir>) -> Option<(Vec<ChunkFile>, Records)> {
         self.dir.filter(|own| Arc::ptr_eq(own, dir))?;
         let mut files = Vec::new();
@@ -88,7 +92,8 @@ impl FileTables {
                 )
             });
         let bytes: u64 = files.iter().map(|file| file.id().bytes).sum();
-        (bytes > dir.thresholds().copied_bytes)
+        let is_kept = |file: &ChunkFile| file.is_suspect() && !file.is_temporary();
+        (bytes > dir.copied_bytes() || files.iter().any(is_kept))
             .then(|| (files, Box::new(tables.into_iter().flatten()) as Records))
     }
 }
