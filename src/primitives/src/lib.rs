@@ -31,12 +31,17 @@ pub use engine::context::{Environment, Placement, UnfinishedTransaction};
 pub use engine::meter::Meter;
 pub use engine::query::query;
 pub use engine::quota::{message_bytes_max, state_bytes_with_reserve};
-#[doc(hidden)]
-pub use engine::quota::{message_limit, set_message_limit};
 pub use engine::recovery::{raise_floor, skip_numbers};
 pub use engine::restore::release_all;
 pub use engine::scan::{ScanChunks, scan};
 pub use engine::timers::next_deadline;
+#[doc(hidden)]
+pub use engine::{
+    deferred::{Completed, Deferred},
+    files::{discard_lost, might_read_files, name_pieces, read_ahead},
+    quota::{fills_volume, message_limit, set_message_limit, volume_full},
+    references::{References, piece_from_wire, piece_to_wire},
+};
 pub use features::cache::{
     CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches,
 };

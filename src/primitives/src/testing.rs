@@ -8,7 +8,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as QueryOperation;
-use synod_proto::primitive::v1::{Command, Create, Options, Query};
+use synod_proto::primitive::v1::{self as wire, Command, Create, Options, Query};
 use synod_storage::state::{KeyRange, MemoryStore, StateHash, StateRead as _, StateStore as _, Table};
 use synod_types::{
     Error, ErrorCode, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
@@ -16,7 +16,8 @@ use synod_types::{
 };
 
 use crate::{
-    Change, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer, query, session_ended,
+    Change, Completed, Deferred, Environment, Meter, Placement, UnfinishedTransaction, apply, fire_timer,
+    query, session_ended,
 };
 
 /// Applies commands one by one, each at its own index, as a replica does. After every rejected command it checks that
@@ -44,6 +45,9 @@ pub(crate) struct Machine {
     changes: Vec<Change>,
     unfinished: Vec<UnfinishedTransaction>,
     last_error: Option<Error>,
+    /// Whether the last command continues in timers, and the results of such commands.
+    is_in_progress: bool,
+    pub(crate) completed: Vec<Completed>,
 }
 
 /// The ID of a primitive, and the command that creates it.
@@ -59,7 +63,7 @@ impl Machine {
         Self {
             store: MemoryStore::default(),
             level: FeatureLevel::LATEST,
-            meter: Box::leak(Box::default()),
+            meter: Box::leak(Box::new(Meter::deferring())),
             limits: Limits::default(),
             placement: Placement { partition: PartitionId(0), slots },
             index: Index(0),
@@ -75,6 +79,8 @@ impl Machine {
             changes: Vec::new(),
             unfinished: Vec::new(),
             last_error: None,
+            is_in_progress: false,
+            completed: Vec::new(),
         }
     }
 
@@ -116,19 +122,38 @@ impl Machine {
         self.decode(encoded)
     }
 
-    /// Applies one command and returns its encoded response.
+    /// Applies one command, and the timers that continue it. Returns its encoded response.
     pub(crate) fn apply_encoded(&mut self, command: Command) -> Result<Bytes, Error> {
+        let result = self.begin(command)?;
+        let index = self.index;
+        while self.is_in_progress {
+            assert!(self.fire_timer(self.now), "no timer continues the command");
+            if let Some(completed) = self.completed.pop_if(|completed| completed.index == index) {
+                return Ok(completed.result);
+            }
+        }
+        Ok(result)
+    }
+
+    /// Applies one command, but no timer.
+    pub(crate) fn begin(&mut self, command: Command) -> Result<Bytes, Error> {
         self.index = self.index.next();
         let (hash, seen) = (self.store.hash(), self.changes.len());
         let environment = self.environment();
         let result = apply(&mut self.store, environment, command, &mut self.changes).unwrap();
         self.delayed = None;
-        self.count(seen);
+        let deferred = self.settle(seen);
+        self.is_in_progress = deferred.is_in_progress;
         if let Err(error) = &result {
             assert_eq!(self.store.hash(), hash, "a rejected command changed the state: {error}");
             assert_eq!(self.changes.len(), seen, "a rejected command emitted an event: {error}");
         }
-        result
+        result.map(|result| {
+            deferred
+                .result
+                .iter()
+                .fold(result, |result, references| references.fill(result, |_| false).unwrap())
+        })
     }
 
     /// Executes one query.
@@ -150,9 +175,17 @@ impl Machine {
         })
     }
 
-    /// Advances the position by the number of changes after the first `seen`.
-    fn count(&mut self, seen: usize) {
+    /// Ends an operation: counts the changes after the first `seen`, and adds their payloads.
+    fn settle(&mut self, seen: usize) -> Deferred {
         self.position.0 += (self.changes.len() - seen) as u64;
+        let mut deferred = self.meter.take_deferred().unwrap_or_default();
+        for (at, references) in &deferred.events {
+            let event = wire::Event { event: Some(self.changes[*at].event.clone()), ..Default::default() };
+            let filled = references.fill(event.encode_to_vec().into(), |_| false).unwrap();
+            self.changes[*at].event = wire::Event::decode(filled).unwrap().event.unwrap();
+        }
+        self.completed.append(&mut deferred.completed);
+        deferred
     }
 
     /// Creates a primitive of the application "default".
@@ -197,7 +230,7 @@ impl Machine {
         if has_fired {
             self.index = self.index.next();
         }
-        self.count(seen);
+        self.settle(seen);
         has_fired
     }
 
@@ -212,7 +245,7 @@ impl Machine {
         self.index = self.index.next();
         let (environment, seen) = (self.environment(), self.changes.len());
         session_ended(&mut self.store, environment, session, &mut self.changes).unwrap();
-        self.count(seen);
+        self.settle(seen);
     }
 
     /// A machine with the same state, loaded pair by pair as from a snapshot.
@@ -224,6 +257,12 @@ impl Machine {
                 store.put(table, &key, &value).unwrap();
             }
         }
+        Self { store, ..self.copy() }
+    }
+
+    /// A machine with the same state.
+    pub(crate) fn copy(&self) -> Self {
+        let store = self.store.clone();
         Self {
             store,
             limits: self.limits.clone(),
@@ -232,6 +271,7 @@ impl Machine {
             changes: Vec::new(),
             unfinished: Vec::new(),
             last_error: None,
+            completed: Vec::new(),
             ..*self
         }
     }

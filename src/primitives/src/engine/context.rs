@@ -6,7 +6,7 @@ use synod_proto::map::v1::Transaction;
 use synod_proto::primitive::v1::FenceGuard;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::options::OfType as Options;
-use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
+use synod_storage::state::{Blob, Fault, KeyRange, Piece, StateRead, StateStore, Table};
 use synod_types::{
     Error, ErrorCode, Feature, FeatureLevel, Index, Limits, LogTime, PartitionId, Position, PrimitiveId,
     Reason, Sequence, SessionId, SlotTable, Version,
@@ -14,6 +14,7 @@ use synod_types::{
 
 use crate::Change;
 use crate::engine::meter::Meter;
+use crate::engine::references::{Holder, Payloads};
 use crate::engine::{metered, ownership, quota, registry, timers};
 use crate::features::cache::Cache;
 use crate::records::keys::{self, Record, Timer};
@@ -165,6 +166,12 @@ impl<'a> View<'a> {
     /// The value of a record.
     pub(crate) fn get(&self, record: Record, subkey: &[u8]) -> Result<Option<Blob>, Fault> {
         self.store.get(self.table, &keys::data_inline(self.primitive, record, subkey))
+    }
+
+    /// The value of a record that must exist, without reading it.
+    pub(crate) fn piece(&self, record: Record, subkey: &[u8]) -> Outcome<Piece> {
+        let piece = self.store.piece(self.table, &keys::data_inline(self.primitive, record, subkey))?;
+        piece.ok_or_else(|| Failure::unreadable("value of a message"))
     }
 
     /// A structured record. `name` describes it in the fault that is returned if it cannot be decoded.
@@ -453,6 +460,15 @@ impl<'a> Context<'a> {
         let key = key.into();
         self.environment.meter.charge(EVENT_WORK + metered::copying(key.len() + event.encoded_len()));
         self.changes.push(Change { index: self.environment.index, primitive: self.primitive, key, event });
+    }
+
+    /// Names the payloads that the response lacks, or the last event.
+    pub(crate) fn refer(&self, holder: Holder, payloads: Payloads) {
+        let Some(references) = payloads.of(holder) else { return };
+        self.environment.meter.defer(|deferred| match holder {
+            Holder::Event => deferred.events.push((self.changes.len().saturating_sub(1), references)),
+            _ => deferred.result = Some(references),
+        });
     }
 
     /// Asks the leader to end a transaction, because its client has not done it. Only for timers.

@@ -9,14 +9,23 @@
 //! | above [`Meter::SHARE`] | a loop that can continue later [ends](Meter::is_exhausted): a page, or a step of a timer |
 //! | above [`Meter::BUDGET`] | a command or query is aborted, undone and rejected |
 //!
+//! The budget stops commands that multiply work. One that is only large must succeed: it continues in timers if its type can hide
+//! the steps, and otherwise [earns](Meter::earn) a larger budget with the data that it changes.
+//!
 //! Work decides results. So **all replicas must count the same work**: within a feature level, neither the costs nor the accesses
-//! of a command can change. The test `work_of_the_latest_level_is_fixed` notices that. At the first level, commands and timers are
+//! of a command can change. The test `work_of_each_level_is_fixed` notices that. At the first level, commands and timers are
 //! counted, but not limited.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, PoisonError};
 
 use synod_types::{Error, ErrorCode};
+
+use crate::engine::deferred::Deferred;
+
+/// The most work that a command can add to its budget.
+const EARNED_MAX: u64 = 19 * Meter::BUDGET;
 
 /// Counts work. Only one thread uses it: the fields are atomic because a store must be `Send`.
 #[derive(Debug, Default)]
@@ -30,6 +39,14 @@ pub struct Meter {
     decoding: AtomicU64,
     /// Whether the current command has turned out to add data.
     adds_data: AtomicBool,
+    /// Whether the current command can add to its budget, and how much it has.
+    can_earn: AtomicBool,
+    earned: AtomicU64,
+    /// Whether the current entry says that the volume is full.
+    is_volume_full: AtomicBool,
+    /// `None` if operations must do everything themselves.
+    deferred: Option<Mutex<Deferred>>,
+    has_deferred: AtomicBool,
 }
 
 impl Meter {
@@ -38,6 +55,61 @@ impl Meter {
 
     /// The work after which an operation leaves the rest to a later one, if it can.
     pub const SHARE: u64 = Self::BUDGET / 5;
+
+    /// Internal: a meter whose operations can [leave work](Meter::take_deferred) to the caller.
+    #[doc(hidden)]
+    pub fn deferring() -> Self {
+        Self { deferred: Some(Mutex::default()), ..Self::default() }
+    }
+
+    /// Internal: what the operations since the last call have left, if anything. Call it after each one.
+    #[doc(hidden)]
+    pub fn take_deferred(&self) -> Option<Deferred> {
+        let deferred = self.deferred.as_ref().filter(|_| self.has_deferred.load(Relaxed))?;
+        self.has_deferred.store(false, Relaxed);
+        Some(std::mem::take(&mut deferred.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+
+    /// Internal: sets whether the following commands find the volume full.
+    #[doc(hidden)]
+    pub fn set_volume_full(&self, is_full: bool) {
+        self.is_volume_full.store(is_full, Relaxed);
+    }
+
+    pub(crate) fn is_volume_full(&self) -> bool {
+        self.is_volume_full.load(Relaxed)
+    }
+
+    /// Whether operations can leave work to the caller.
+    pub(crate) const fn defers(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    pub(crate) fn defer(&self, note: impl FnOnce(&mut Deferred)) {
+        if let Some(deferred) = &self.deferred {
+            note(&mut deferred.lock().unwrap_or_else(PoisonError::into_inner));
+            self.has_deferred.store(true, Relaxed);
+        }
+    }
+
+    /// Drops the references of a response that is not the result.
+    pub(crate) fn forget_result(&self) {
+        if self.has_deferred.load(Relaxed) {
+            self.defer(|deferred| deferred.result = None);
+        }
+    }
+
+    /// Lets the current command [earn](Meter::earn).
+    pub(crate) fn allow_earning(&self) {
+        self.can_earn.store(true, Relaxed);
+    }
+
+    /// Adds to the budget of the current command, for work that grows only with the data that it changes.
+    pub(crate) fn earn(&self, work: u64) {
+        if self.can_earn.load(Relaxed) {
+            self.earned.store(self.earned.load(Relaxed).saturating_add(work).min(EARNED_MAX), Relaxed);
+        }
+    }
 
     /// All work so far.
     pub fn total(&self) -> u64 {
@@ -61,6 +133,8 @@ impl Meter {
         self.has_budget.store(is_limited && can_be_rejected, Relaxed);
         self.set_decoding(0);
         self.adds_data.store(false, Relaxed);
+        self.can_earn.store(false, Relaxed);
+        self.earned.store(0, Relaxed);
     }
 
     /// Records that the current command adds data, which its [quota](super::quota) must not take from the reserve.
@@ -99,7 +173,7 @@ impl Meter {
 
     /// Whether the current operation must be rejected.
     pub(crate) fn is_over_budget(&self) -> bool {
-        self.has_budget.load(Relaxed) && self.is_above(Self::BUDGET)
+        self.has_budget.load(Relaxed) && self.is_above(Self::BUDGET + self.earned.load(Relaxed))
     }
 }
 

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 use synod_storage::state::{
-    Blob, Fault, KeyRange, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
+    Blob, Fault, KeyRange, Piece, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
 };
 
 use crate::engine::context::{Failure, Outcome};
@@ -24,6 +24,9 @@ const FILE: u64 = 20_000;
 
 /// The work of reading a message, which can be in a file with many others, and that of changing the index of messages.
 const MESSAGE: u64 = 3_000;
+
+/// How often a command can copy a value that it replaces: into its events and its result.
+const COPIES: u64 = 4;
 
 /// How many bytes in memory can be compared for one unit of work.
 const BYTES_COMPARED: u64 = 16;
@@ -66,8 +69,10 @@ pub(crate) struct Metered<'a, S> {
 #[derive(Default)]
 struct Journal {
     replaced: Vec<(Table, SmallVec<[u8; 48]>, Previous)>,
-    /// The state before the first removal of a value that can be in a file. So a removal does not read the file.
+    /// The state before the first removal of a value that can be in a file. So neither the removal nor its undoing reads the file.
     snapshot: Option<Box<dyn StateSnapshot>>,
+    /// How many writes came before that.
+    before_snapshot: usize,
 }
 
 enum Previous {
@@ -96,7 +101,10 @@ impl<'a, S> Metered<'a, S> {
             Table::Chunks => FILE + copying(bytes),
             Table::Archive => WRITE + copying(bytes),
             Table::Payloads if bytes > SMALL_BYTES => {
-                MESSAGE + copying(bytes) + self.meter.decoding(bytes as u64)
+                let work = MESSAGE + copying(bytes) + self.meter.decoding(bytes as u64);
+                // Only messages of earlier feature levels are read to learn their subject.
+                self.meter.earn(work);
+                work
             }
             Table::Payloads => LOOKUP,
             _ => comparing(bytes) + self.meter.decoding(bytes as u64),
@@ -120,7 +128,12 @@ impl<'a, S> Metered<'a, S> {
 impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
     /// Restores what the writes have replaced.
     pub(crate) fn undo(mut self) -> Result<(), Fault> {
-        let Journal { replaced, snapshot } = self.journal.unwrap_or_default();
+        let Journal { mut replaced, snapshot, before_snapshot } = self.journal.unwrap_or_default();
+        if let Some(tables) = snapshot.as_ref().and_then(|snapshot| snapshot.file_tables()) {
+            self.store.set_file_tables(tables)?;
+            let later = replaced.split_off(before_snapshot);
+            replaced.extend(later.into_iter().filter(|(table, ..)| !table.is_in_files()));
+        }
         for (table, key, previous) in replaced.into_iter().rev() {
             let value = match (previous, &snapshot) {
                 (Previous::Value(value), _) => value,
@@ -144,8 +157,9 @@ impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
             _ => 0,
         };
         let (existed, previous) = if value.is_none() && table.is_in_files() {
-            if let Some(journal) = &mut self.journal {
-                journal.snapshot.get_or_insert_with(|| self.store.snapshot());
+            if let Some(journal) = self.journal.as_mut().filter(|journal| journal.snapshot.is_none()) {
+                (journal.snapshot, journal.before_snapshot) =
+                    (Some(self.store.snapshot()), journal.replaced.len());
             }
             (self.store.delete(table, key)?, Previous::InSnapshot)
         } else {
@@ -157,7 +171,9 @@ impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
         if let Some(journal) = &mut self.journal {
             journal.replaced.push((table, SmallVec::from_slice(key), previous));
         }
-        self.charge(WRITE + file + copying(key.len() + value.map_or(0, <[u8]>::len)) + comparing(hashed))?;
+        let work = WRITE + file + copying(key.len() + value.map_or(0, <[u8]>::len)) + comparing(hashed);
+        self.meter.earn(work + COPIES * copying(hashed));
+        self.charge(work)?;
         Ok(existed)
     }
 }
@@ -186,6 +202,16 @@ impl<S: Deref<Target: StateRead>> StateRead for Metered<'_, S> {
     fn last_archived(&self, range: KeyRange) -> Option<(Blob, usize)> {
         self.meter.charge(LOOKUP + ITEM);
         self.store.last_archived(range)
+    }
+
+    fn last_key(&self, table: Table, range: KeyRange) -> Option<Blob> {
+        self.meter.charge(LOOKUP + ITEM);
+        self.store.last_key(table, range)
+    }
+
+    fn piece(&self, table: Table, key: &[u8]) -> Result<Option<Piece>, Fault> {
+        self.charge(LOOKUP + ITEM + comparing(key.len()))?;
+        self.store.piece(table, key)
     }
 
     fn len(&self) -> u64 {

@@ -5,14 +5,19 @@ pub(crate) mod apply;
 pub(crate) mod bounds;
 pub(crate) mod change;
 pub(crate) mod context;
+pub(crate) mod deferred;
 #[cfg(test)]
 mod determinism;
+pub(crate) mod files;
+#[cfg(test)]
+mod first_level;
 pub(crate) mod meter;
 pub(crate) mod metered;
 pub(crate) mod ownership;
 pub(crate) mod query;
 pub(crate) mod quota;
 pub(crate) mod recovery;
+pub(crate) mod references;
 pub(crate) mod registry;
 pub(crate) mod restore;
 pub(crate) mod scan;

@@ -11,13 +11,15 @@
 //!
 //! The messages of streams and queues have [their own limit](message_limit), for all commands that have a ceiling.
 //!
+//! On a full volume, a command that [fills it](fills_volume) is undone if it has added anything.
+//!
 //! At the first feature level, only commands that add data are checked: before they run, and by the size of their request.
 
 use prost::Message as _;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
-use synod_types::{Error, ErrorCode, Feature, Limits, REDUCE_STATE, Reason, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Limits, PrimitiveKind, REDUCE_STATE, Reason, SessionId};
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
@@ -70,6 +72,8 @@ pub(crate) struct Quota {
     /// The size of the state before the command.
     before: u64,
     messages_before: u64,
+    /// The size of the objects before the command, if the volume is full and the command is not exempt.
+    objects_before: Option<u64>,
     ceiling: u64,
 }
 
@@ -92,7 +96,11 @@ impl Quota {
             Some(operation) if ends_something(operation) => u64::MAX,
             _ => state_bytes_with_reserve(limits),
         };
-        Ok(Self { before: store.bytes(), messages_before: store.payload_bytes(), ceiling })
+        let is_guarded = environment.meter.is_volume_full()
+            && environment.has(Feature::VolumeGuard)
+            && command.operation.as_ref().is_some_and(fills_volume);
+        let objects_before = is_guarded.then(|| store.disk_bytes());
+        Ok(Self { before: store.bytes(), messages_before: store.payload_bytes(), objects_before, ceiling })
     }
 
     /// Rejects a command that has added too much, or whose session has no space for its result.
@@ -105,6 +113,11 @@ impl Quota {
         let (limits, after) = (environment.limits, store.bytes());
         let stored = if environment.session == SessionId::default() { 0 } else { response_bytes as u64 };
         let ceiling = if environment.meter.has_added_data() { limits.state_bytes } else { self.ceiling };
+        if self.objects_before.is_some_and(|objects| {
+            after + store.payload_bytes() + store.disk_bytes() > self.before + self.messages_before + objects
+        }) {
+            return Err(volume_full().into());
+        }
         if ceiling != u64::MAX && store.payload_bytes() > self.messages_before {
             check_messages(store, environment, self.messages_before)?;
         }
@@ -205,6 +218,27 @@ pub(crate) fn ends_something(operation: &Operation) -> bool {
             | TopKExpire(_)
     );
     sets_ttl || operation.kind().is_none_or(|kind| state_machine(kind).ends_something(operation))
+}
+
+/// Internal: whether a full volume can reject a command. Locks, permits, candidates and leases are small and end by themselves,
+/// and programs need them to keep running.
+#[doc(hidden)]
+pub fn fills_volume(operation: &Operation) -> bool {
+    match (operation, operation.kind()) {
+        (_, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
+        | (Operation::KeyspaceGrantLease(_), _) => false,
+        (Operation::MapPrepare(_), _) => true,
+        _ => adds_data(operation),
+    }
+}
+
+/// Internal: the rejection of a command for which the volume has no space.
+#[doc(hidden)]
+pub fn volume_full() -> Error {
+    Reason::VolumeFull.error(
+        "the volume of the partition's leader is full, or those of most replicas are: delete data, purge messages, or raise \
+         spec.storage.size",
+    )
 }
 
 /// Whether a command can store data of clients.

@@ -11,6 +11,7 @@ use synod_proto::primitive::v1::scan::Operation as Scan;
 use synod_types::{AccessLevel, ErrorCode, PrimitiveKind};
 
 use crate::engine::context::{Context, Failure, Outcome, View};
+use crate::engine::files::WithFiles;
 use crate::engine::scan::Listing;
 use crate::features::cache::CacheEntries;
 use crate::features::moves::Move;
@@ -96,6 +97,11 @@ pub(crate) trait StateMachine: Sync {
     /// cannot grow the state again and again. By default, no command is like this.
     fn ends_something(&self, _: &Command) -> bool {
         false
+    }
+
+    /// How the type uses the tables with files. By default, it does not.
+    fn files(&self) -> Option<&'static dyn WithFiles> {
+        None
     }
 
     /// The work for each byte that a command or query reads, if the type computes with all of them. See [`crate::Meter`].

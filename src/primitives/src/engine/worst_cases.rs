@@ -173,10 +173,14 @@ fn full_partition_accepts_every_command_that_adds_nothing() {
 /// Replicas of different versions execute the same log, and work decides results. If this fails, restore the accesses of the
 /// type, or add a feature level. Only new operations or other samples are a reason to change the numbers.
 #[test]
-fn work_of_the_latest_level_is_fixed() {
-    let work = PrimitiveKind::ALL.map(|kind| {
+fn work_of_each_level_is_fixed() {
+    assert_eq!([2, FeatureLevel::LATEST.get()].map(|level| work_at(FeatureLevel(level))), WORK);
+}
+
+fn work_at(level: FeatureLevel) -> [u64; 20] {
+    PrimitiveKind::ALL.map(|kind| {
         let mut machine = Machine::new();
-        (machine.level, machine.session) = (FeatureLevel(2), SessionId(1));
+        (machine.level, machine.session) = (level, SessionId(1));
         let (primitive, mut random, samples) =
             (machine.create_on_first_use(kind, "p"), SeededRandom::new(1), Samples::default());
         for number in 0..300 {
@@ -188,15 +192,21 @@ fn work_of_the_latest_level_is_fixed() {
         }
         machine.end_session(SessionId(1));
         machine.meter.total()
-    });
-    assert_eq!(work, WORK);
+    })
 }
 
-/// The work of the test above, for each type.
-const WORK: [u64; 20] = [
-    1_153_125, 1_845_883, 1_595_582, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
-    3_251_285, 3_260_568, 5_480_872, 2_691_526, 4_688_171, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
-    2_252_764, 9_933_591,
+/// The work of the test above, for each level from 2 and each type.
+const WORK: [[u64; 20]; 2] = [
+    [
+        1_153_125, 1_845_883, 1_595_582, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
+        3_251_285, 3_260_568, 5_480_872, 2_691_526, 4_688_171, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
+        2_252_764, 9_933_591,
+    ],
+    [
+        1_153_125, 1_845_883, 1_595_582, 2_615_465, 5_082_813, 18_507_028, 1_511_000, 2_163_998, 2_685_260,
+        3_251_285, 3_258_321, 5_480_872, 2_690_212, 4_365_200, 2_903_421, 2_520_654, 6_861_899, 6_525_093,
+        2_252_764, 9_933_591,
+    ],
 ];
 
 /// The work of a part of a test.
@@ -266,8 +276,9 @@ fn bug_sorts_by_value_count_the_bytes_that_they_compare() {
 }
 
 #[test]
-fn bug_deletion_that_copies_too_much_is_undone_and_a_lease_ends_in_steps() {
+fn at_level_2_deletion_that_copies_too_much_is_undone_and_a_lease_ends_in_steps() {
     let (mut machine, keyspace) = large_keyspace(120);
+    machine.level = FeatureLevel(2);
     let delete = etcd::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
     let delete = transact([etcd::request_op::Request::RequestDeleteRange(delete)]);
     // The machine checks that a rejected command has changed nothing.

@@ -23,6 +23,7 @@
 //! | `Archive` | contents(8) 1, then revision(8) number(4) of the last change | 2, then for each change: distance from that revision, bytes shared with the previous key, other bytes (3 varints), these bytes | keyspaces |
 //! | `Archive` | contents(8) 2 key, escaped, revision(8) | as the `Item` of a keyspace; empty if the key was deleted in this revision | keyspaces |
 //! | `Payloads` | contents(8) record(1) subkey | `Item` and `Subject` of a stream, as in `Data`, from feature level 2 on | streams |
+//! | `Payloads` | contents(8) 1 sequence(8), then the message {subject, size, time ms, log time minus that} | `Item` of a stream, from feature level 3 on | streams |
 //! | `Payloads` | contents(8) 1 payload(8) | a value above 256 bytes, without a format byte | queues |
 //!
 //! Contents of `Data` for each primitive type and [`Record`]. A value in braces is a format byte of 1, then a protobuf
@@ -53,7 +54,8 @@
 //! | stream | `Item` | none | `synod.stream.v1.Options` |
 //! | stream | `Queue` | consumer(8) index(8) | as of a queue, with the name of the consumer |
 //! | queue, stream | `Request` | request ID | subkey of `Queue` |
-//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes, time ms of the import} |
+//! | keyspace | `Header` | none | {contents, revision, compacted revision, timer of the compaction?, history, three numbers about users, revision of the last step of the compaction, maximum age ms, its timer?, trimmed changes, time ms of the import, changes of a long write} |
+//! | keyspace | `Header` | `w`, during a long write | {index, session, sequence, lease?, {operations that are left, response of the first}, response} |
 //! | keyspace | `Header` | `i`, during an import | {contents, revision, compacted revision, revision of the last version, its changes, timer} |
 //! | keyspace | `Queue` | none | {revisions}, see `keyspace/age.rs` |
 //! | bloom | `Header` | none | {contents, capacity, errors per million, parts}; see `bloom/size.rs` |
@@ -83,7 +85,7 @@
 //! | queue | `Holder` | receipt(8) | as `Item` |
 //! | queue | `Dead` | number(8) | as `Item` |
 //! | keyspace | `Item` | key | `mvccpb.KeyValue` without the key |
-//! | keyspace | `Change` | revision(8) number(4) | 1, key |
+//! | keyspace | `Change` | revision(8) number(4) | 1, key; from feature level 3 on, also packed as in `Archive` |
 //! | keyspace | `Holder` | lease(8) | {TTL ms, time ms of the last renewal, whether it has ended, timer} |
 //! | keyspace | `Request` | lease(8) key | 1 |
 //! | keyspace | `User` | name | {hash of the password, index of its last change, roles}; a role is {name, ID} |
@@ -122,7 +124,7 @@
 //! - map: 255 partition(4) index(8) reports(1) for a transaction
 //! - lock: `l` request ID for a lease, `w` index(8) for a wait, `d` for the lock delay
 //! - queue: index(8) for a wait, `c` to continue to deliver, `l` and a subkey of `Item` to apply a lower maximum of deliveries
-//! - keyspace: `c` to continue a compaction, `a` to compact by age, `i` to discard an idle import
+//! - keyspace: `c` to continue a compaction, `a` to compact by age, `i` to discard an idle import, `w` to continue a long write
 //! - list: `c` to continue a trim
 //! - stream: consumer(8) index(8) for a wait; `d` or `e` and the name of a consumer for its next delivery or its expiry; `s`
 //!   consumer(8) to continue to deliver; `r` to remove messages; `f` to forget message IDs; `x` and the name of a

@@ -55,7 +55,14 @@ pub fn apply(
 ) -> Result<Result<Bytes, Error>, Fault> {
     let (meter, is_limited, seen) = (environment.meter, environment.has(Feature::WorkBudget), changes.len());
     meter.begin(is_limited, true);
+    if environment.has(Feature::LargeCommands) {
+        meter.allow_earning();
+    }
     let mut store = if is_limited { Metered::with_journal(store, meter) } else { Metered::new(store, meter) };
+    let has_references = matches!(
+        command.operation,
+        Some(Operation::StreamFetch(_) | Operation::QueueReceive(_) | Operation::QueuePop(_))
+    );
     let outcome = Quota::admit(&store, &environment, &command).and_then(|quota| {
         let response = dispatch(&mut store, environment, command, changes)?;
         meter.charge(metered::copying(response.len()));
@@ -63,10 +70,17 @@ pub fn apply(
         Ok(response)
     });
     match metered::check_budget(meter, outcome) {
-        Ok(response) => Ok(Ok(response)),
+        Ok(response) => {
+            // A move uses a pop, but returns another response.
+            if !has_references {
+                meter.forget_result();
+            }
+            Ok(Ok(response))
+        }
         Err(Failure::Rejected(error)) => {
             debug_assert!(is_limited || changes.len() == seen, "a rejected command emits nothing");
             changes.truncate(seen);
+            meter.take_deferred();
             store.undo()?;
             Ok(Err(error))
         }

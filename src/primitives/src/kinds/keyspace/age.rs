@@ -46,6 +46,8 @@ pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()
     notes.revisions.push(header.revision);
     let old = if notes.revisions.len() > NOTES { notes.revisions.remove(0) } else { 0 };
     context.write(Record::Queue, b"", &notes)?;
+    // The rest of a long write can read any revision that its check has found.
+    let old = if header.unfinished_changes > 0 { 0 } else { old };
     let is_due = old > header.compacted;
     header.compacted = header.compacted.max(old);
     start(context, &mut header)?;

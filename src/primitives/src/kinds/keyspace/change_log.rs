@@ -1,15 +1,16 @@
 //! The keys that each revision has changed.
 //!
-//! A new change has a record `Change` of its own. Later, all of these move to the table `Archive`, where neighbors are packed
-//! into one record: each key omits the prefix that it shares with the key before it. So archived changes are older than the
-//! others. In both tables, the subkey of a record is that of its last change.
+//! A new change has a record `Change` of its own. Later, neighbors are packed into one record: each key omits the prefix that it
+//! shares with the key before it. Before feature level 3, packed records moved to the table `Archive`, so those are the oldest
+//! ones. In both tables, the subkey of a record is that of its last change.
 
 use prost::encoding::{decode_varint, encode_varint};
 use synod_storage::state::{Blob, Fault, KeyRange, Table};
+use synod_types::Feature;
 
 use super::history::Section;
 use crate::engine::context::{Context, Failure, Outcome, View};
-use crate::records::keys::Record;
+use crate::records::keys::{self, Record};
 
 /// The formats of a record.
 const SINGLE: u8 = 1;
@@ -41,14 +42,25 @@ pub(super) fn complete(contents: &mut Context<'_>, revision: i64, count: u32) ->
 
 /// Packs the latest changes.
 pub(super) fn pack(contents: &mut Context<'_>) -> Outcome<()> {
-    let records: Vec<_> = contents.view().scan(Record::Change).collect::<Result<_, _>>()?;
+    let (view, stays) = (contents.view(), contents.environment.has(Feature::ChangesInMemory));
+    let latest = view.store.scan_back(Table::Data, keys::data_range(view.primitive, Record::Change, b""));
+    let singles =
+        latest.take_while(|pair| pair.as_ref().map_or(true, |(_, stored)| stored.first() == Some(&SINGLE)));
+    let mut records: Vec<_> = singles
+        .map(|pair| pair.map(|(key, stored)| (keys::subkey(&key).to_vec(), stored)))
+        .collect::<Result<_, _>>()?;
+    records.reverse();
     let (mut changes, mut key_bytes) = (Vec::with_capacity(PACKED_MAX), 0);
     for (position, (subkey, stored)) in records.iter().enumerate() {
         decode(subkey, stored, &mut changes).ok_or_else(unreadable)?;
         contents.delete(Record::Change, subkey)?;
         key_bytes += stored.len();
         if changes.len() == PACKED_MAX || key_bytes >= PACKED_KEY_BYTES || position + 1 == records.len() {
-            contents.put_archived(&archived(&contents.view(), subkey), &encode(&changes))?;
+            if stays {
+                contents.put(Record::Change, subkey, &encode(&changes))?;
+            } else {
+                contents.put_archived(&archived(&contents.view(), subkey), &encode(&changes))?;
+            }
             changes.clear();
             key_bytes = 0;
         }
@@ -56,19 +68,29 @@ pub(super) fn pack(contents: &mut Context<'_>) -> Outcome<()> {
     Ok(())
 }
 
-/// The changes from a revision on, in their order.
+/// The changes from a revision and number on, in their order. Each comes with the number after it, if that ends a packed record:
+/// only such numbers can be the start.
 pub(super) fn since<'a>(
     contents: &'a View<'_>,
     first: i64,
-) -> impl Iterator<Item = Outcome<Change>> + use<'a> {
-    records(contents, first, 0).flat_map(move |record| {
-        let mut changes = Vec::new();
+    number: u32,
+) -> impl Iterator<Item = Outcome<(Change, Option<u32>)>> + use<'a> {
+    records(contents, first, number).flat_map(move |record| {
+        let (mut changes, mut next) = (Vec::new(), None);
         let error = match record {
-            Ok((subkey, stored)) => decode(&subkey, &stored, &mut changes).is_none().then(unreadable),
+            Ok((subkey, stored, _)) => {
+                let last = subkey.last_chunk().filter(|_| stored.first() == Some(&PACKED));
+                next = last.map(|last| u32::from_be_bytes(*last).saturating_add(1));
+                decode(&subkey, &stored, &mut changes).is_none().then(unreadable)
+            }
             Err(fault) => Some(fault.into()),
         };
-        let changes = changes.into_iter().filter(move |(revision, _)| *revision >= first);
-        error.map(Err).into_iter().chain(changes.map(Ok))
+        let last = changes.len().saturating_sub(1);
+        let changes = changes.into_iter().enumerate().filter(move |(_, (revision, _))| *revision >= first);
+        error
+            .map(Err)
+            .into_iter()
+            .chain(changes.map(move |(at, change)| Ok((change, next.filter(|_| at == last)))))
     })
 }
 
@@ -85,7 +107,7 @@ pub(super) fn read(
         return Ok(first);
     }
     for record in records(contents, revision, first) {
-        let ((subkey, stored), mut found) = (record?, Vec::new());
+        let ((subkey, stored, _), mut found) = (record?, Vec::new());
         decode(&subkey, &stored, &mut found).ok_or_else(unreadable)?;
         changes.extend(found.into_iter().filter(|(own, _)| *own == revision));
         let Some(number) = subkey.strip_prefix(&revision.to_be_bytes()).and_then(<[u8]>::first_chunk) else {
@@ -102,7 +124,9 @@ pub(super) fn read(
 pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) -> Outcome<Vec<Change>> {
     let mut taken = Vec::new();
     while taken.len() < count {
-        let Some((subkey, stored)) = records(&contents.view(), 0, 0).next().transpose()? else { break };
+        let Some((subkey, stored, table)) = records(&contents.view(), 0, 0).next().transpose()? else {
+            break;
+        };
         let before = taken.len();
         decode(&subkey, &stored, &mut taken).ok_or_else(unreadable)?;
         let rest = taken.split_off(taken.partition_point(|(revision, _)| *revision < end).min(count));
@@ -110,12 +134,11 @@ pub(super) fn take_before(contents: &mut Context<'_>, end: i64, count: usize) ->
             break;
         }
         let key = archived(&contents.view(), &subkey);
-        if stored.first() == Some(&SINGLE) {
-            contents.delete(Record::Change, &subkey)?;
-        } else if rest.is_empty() {
-            contents.delete_archived(&key)?;
-        } else {
-            contents.put_archived(&key, &encode(&rest))?;
+        match (table, rest.is_empty()) {
+            (Table::Data, true) => contents.delete(Record::Change, &subkey)?,
+            (Table::Data, false) => contents.put(Record::Change, &subkey, &encode(&rest))?,
+            (_, true) => contents.delete_archived(&key)?,
+            (_, false) => contents.put_archived(&key, &encode(&rest))?,
         }
     }
     Ok(taken)
@@ -130,18 +153,21 @@ fn archived(contents: &View<'_>, subkey: &[u8]) -> Vec<u8> {
     [&Section::Changes.prefix(contents.primitive), subkey].concat()
 }
 
-/// The subkeys and values of the records that end at a change or later, in their order.
+/// The subkeys, values and tables of the records that end at a change or later, in their order.
 fn records<'a>(
     contents: &'a View<'_>,
     revision: i64,
     number: u32,
-) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
+) -> impl Iterator<Item = Result<(Vec<u8>, Blob, Table), Fault>> + use<'a> {
     let (prefix, first) = (Section::Changes.prefix(contents.primitive), subkey(revision, number));
     let range = KeyRange::prefix(prefix).starting_at(archived(contents, &first));
     let packed = contents.store.scan(Table::Archive, range).map(move |pair| {
-        pair.map(|(key, stored)| (key.get(prefix.len()..).unwrap_or_default().to_vec(), stored))
+        pair.map(|(key, stored)| {
+            (key.get(prefix.len()..).unwrap_or_default().to_vec(), stored, Table::Archive)
+        })
     });
-    packed.chain(contents.scan_from(Record::Change, &first))
+    let latest = contents.scan_from(Record::Change, &first);
+    packed.chain(latest.map(|pair| pair.map(|(subkey, stored)| (subkey, stored, Table::Data))))
 }
 
 fn unreadable() -> Failure {

@@ -46,16 +46,27 @@ impl Execute for ChangesRequest {
             _ => Interval::new(&self.key, &self.range_end),
         };
         let contents = view.within(header.contents);
-        // A revision cannot be split.
+        // Unless the request allows it, a revision cannot be split.
         view.environment.meter.waive_budget();
-        let (mut bytes, mut last) = (0, after);
-        for (position, change) in change_log::since(&contents, after + 1).enumerate() {
-            let (revision, key) = change?;
+        let (mut bytes, mut last, mut next_change) = (0, after, None);
+        for (position, change) in
+            change_log::since(&contents, after + 1, self.first_change.unwrap_or(0)).enumerate()
+        {
+            let ((revision, key), next) = change?;
             let is_full = bytes >= BYTES_MAX || position >= PAGE_CHANGES_MAX || view.is_exhausted();
+            // The changes of a long write are not visible yet.
+            if revision > header.revision {
+                break;
+            }
             if revision > last && is_full {
                 response.through_revision = last;
                 break;
             }
+            if let Some(next_change) = next_change.filter(|_| is_full && self.first_change.is_some()) {
+                (response.through_revision, response.next_change) = (revision - 1, next_change);
+                break;
+            }
+            next_change = next;
             if interval.contains(&key) {
                 let mut event = event(&contents, &key, revision)?;
                 if bytes <= PREVIOUS_BYTES_MAX {

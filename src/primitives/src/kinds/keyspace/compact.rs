@@ -7,7 +7,7 @@ use synod_types::ErrorCode;
 use super::history::{DELETION_BYTES, revision_of, versions_before};
 use super::record::{COMPACTION, Header, compacted, future};
 use super::users::Access;
-use super::{age, change_log};
+use super::{age, change_log, long_write};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::timers::StoredTimer;
@@ -53,6 +53,7 @@ impl Apply for CompactRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<CompactResponse> {
         let mut header = Header::read(&context.view())?;
         Access::of(&context.view(), &header, self.identity.as_ref())?.root()?;
+        long_write::check_idle(&header)?;
         if self.revision > header.revision {
             return Err(future(self.revision, header.revision));
         }

@@ -8,7 +8,7 @@ use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::{self as primitive, Create, Delete};
 use synod_storage::state::{KeyRange, StateRead as _, Table};
-use synod_types::{ErrorCode, PrimitiveKind};
+use synod_types::{ErrorCode, FeatureLevel, PrimitiveKind};
 
 use super::tests::{Keyspace, everything, put};
 use crate::testing::described;
@@ -35,19 +35,23 @@ fn packed_changes_are_listed_from_every_revision_before_and_after_compactions() 
 }
 
 #[test]
-fn older_changes_are_archived_in_few_records() {
-    let mut keyspace = Keyspace::new();
-    for revision in 2..=320 {
-        keyspace.put(&revision.to_string(), "");
+fn older_changes_are_packed_into_few_records() {
+    for (level, archived) in [(FeatureLevel(2), 10), (FeatureLevel::LATEST, 0)] {
+        let mut keyspace = Keyspace::new();
+        keyspace.machine.level = level;
+        for revision in 2..=320 {
+            keyspace.put(&revision.to_string(), "");
+        }
+        // The registry and the header, the keys, and the changes.
+        assert_eq!(keyspace.machine.store.len(), 3 + 319 + 10);
+        assert_eq!(keyspace.machine.store.keys(Table::Archive, KeyRange::all()).count(), archived);
     }
-    // The registry and the header, the keys, and the changes.
-    assert_eq!(keyspace.machine.store.len(), 3 + 319 + 10);
-    assert_eq!(keyspace.machine.store.keys(Table::Archive, KeyRange::all()).count(), 10);
 }
 
 #[test]
-fn large_revision_is_archived_at_once_in_bounded_records() {
+fn at_level_2_large_revision_is_archived_at_once_in_bounded_records() {
     let mut keyspace = Keyspace::new();
+    keyspace.machine.level = FeatureLevel(2);
     keyspace.run((100..200).map(|number| put(&number.to_string().repeat(1_000), "")).collect()).unwrap();
     let records = keyspace.machine.store.scan(Table::Archive, KeyRange::all());
     let sizes: Vec<_> = records.map(|record| record.unwrap().1.len()).collect();

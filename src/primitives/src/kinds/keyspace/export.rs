@@ -27,6 +27,7 @@ impl Execute for ExportRequest {
     fn execute(&self, view: &View<'_>) -> Outcome<ExportResponse> {
         let mut header = Header::read(view)?;
         Access::of(view, &header, self.identity.as_ref())?.root()?;
+        super::long_write::check_idle(&header)?;
         if self.import_id != 0 {
             let Import { contents, revision, .. } = Import::find(view, self.import_id)?;
             header = Header { contents, revision, ..Header::default() };

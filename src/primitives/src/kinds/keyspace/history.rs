@@ -57,7 +57,7 @@ pub(super) fn revision_of(version: &[u8]) -> i64 {
 }
 
 /// The key that a version belongs to.
-fn key_of(version: &[u8]) -> Vec<u8> {
+pub(super) fn key_of(version: &[u8]) -> Vec<u8> {
     let escaped = version.get(Section::PREFIX_BYTES..version.len().saturating_sub(9)).unwrap_or_default();
     let (mut key, mut is_escape) = (Vec::with_capacity(escaped.len()), false);
     for &byte in escaped {

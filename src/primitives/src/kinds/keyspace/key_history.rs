@@ -13,8 +13,10 @@ impl Execute for HistoryRequest {
     type Response = HistoryResponse;
 
     fn execute(&self, view: &View<'_>) -> Outcome<HistoryResponse> {
-        let contents = view.within(Header::read(view)?.contents);
-        let before = if self.before_revision > 0 { self.before_revision } else { i64::MAX };
+        let header = Header::read(view)?;
+        let (contents, next) = (view.within(header.contents), header.revision.saturating_add(1));
+        // A long write has versions of the next revision.
+        let before = if self.before_revision > 0 { self.before_revision.min(next) } else { next };
         let mut page = Page::new(0);
         if let Some(current) = current(&contents, &self.key)?.filter(|found| found.mod_revision < before) {
             let bytes = current.value.len();

@@ -16,6 +16,7 @@ use synod_types::{Feature, LogTime, Reason};
 use super::budget::Budget;
 use super::history;
 use super::interval::successor;
+use super::long_write::{self, LongWrite};
 use super::record::{Header, Lease};
 use super::users::Access;
 use super::write::{Writer, of_lease};
@@ -35,7 +36,10 @@ const TTL_MAX_MS: u64 = 9_000_000_000_000;
 /// Maximum number of leases that one request renews.
 const RENEWALS_MAX: u64 = 10_000;
 
-/// How many keys of an ended lease one command deletes. All replicas must use the same number.
+/// How long a lease that has expired waits for a long write before it is checked again.
+const WAIT_MS: u64 = 500;
+
+/// Before feature level 3: how many keys of an ended lease one command deletes. All replicas must use the same number.
 const KEYS_AT_ONCE: usize = 10_000;
 
 /// The same in work. More than the usual share, because etcd deletes all keys of a lease in one revision.
@@ -122,18 +126,53 @@ impl Apply for RevokeLeaseRequest {
     fn apply(self, context: &mut Context<'_>) -> Outcome<RevokeLeaseResponse> {
         let mut writer = Writer::start(context)?;
         let access = Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
+        long_write::check_idle(&writer.header)?;
         access.lease(&writer.view(), self.id, Access::write, &mut Budget::default())?;
         let lease = find(&writer.view(), self.id)?;
         if let Some(timer) = lease.timer {
             deadlines::cancel(&mut writer.contents(), timer.timer(), &self.id.to_be_bytes())?;
         }
-        end(&mut writer, self.id, lease)?;
-        Ok(RevokeLeaseResponse { revision: writer.finish()? })
+        if end(&mut writer, self.id, lease)? {
+            return Ok(RevokeLeaseResponse { revision: writer.finish()? });
+        }
+        LongWrite::of_lease(self.id).begin(writer).map(|()| RevokeLeaseResponse::default())
     }
 }
 
-/// Deletes the keys of a lease, in their order, and then the lease. If there are too many, a timer continues.
-fn end(writer: &mut Writer<'_, '_>, id: i64, lease: Lease) -> Outcome<()> {
+/// Deletes the keys of a lease, in their order, and then the lease. Returns false if a long write must continue.
+fn end(writer: &mut Writer<'_, '_>, id: i64, lease: Lease) -> Outcome<bool> {
+    if !writer.view().environment.has(Feature::LargeCommands) {
+        return end_in_revisions(writer, id, lease).map(|()| true);
+    }
+    let is_done = delete_keys(writer, id)?;
+    if !is_done {
+        writer.contents().write(
+            Record::Holder,
+            &id.to_be_bytes(),
+            &Lease { has_ended: true, timer: None, ..lease },
+        )?;
+    }
+    Ok(is_done)
+}
+
+/// Deletes keys of a lease until the writer must pause, and the lease after the last one. Returns whether it has.
+pub(super) fn delete_keys(writer: &mut Writer<'_, '_>, id: i64) -> Outcome<bool> {
+    let mut from = Vec::new();
+    loop {
+        let Some(key) = keys(&writer.view(), id, &from).next().transpose()? else { break };
+        if writer.must_pause() {
+            return Ok(false);
+        }
+        if let Some(previous) = history::current(&writer.view(), &key)? {
+            writer.delete(&previous)?;
+        }
+        from = successor(&key);
+    }
+    Ok(writer.contents().delete(Record::Holder, &id.to_be_bytes()).map(|()| true)?)
+}
+
+/// As [`end`], before feature level 3. If there are too many keys, a timer continues, with another revision.
+fn end_in_revisions(writer: &mut Writer<'_, '_>, id: i64, lease: Lease) -> Outcome<()> {
     let keys: Vec<_> = keys(&writer.view(), id, &[]).take(KEYS_AT_ONCE).collect::<Outcome<_>>()?;
     let mut has_more = keys.len() == KEYS_AT_ONCE;
     for key in &keys {
@@ -175,10 +214,15 @@ pub(super) fn timer_fired(context: &mut Context<'_>, fired: Timer) -> Outcome<()
     let lease = lease.filter(|lease| lease.timer.map(StoredTimer::timer) == Some(timer));
     let (Some(lease), Some(id)) = (lease, lease_id(&subkey)) else { return Ok(()) };
     let deadline = lease.deadline(&writer.header, leader_since);
-    if lease.has_ended || deadline <= writer.contents().now() {
-        end(&mut writer, id, lease)?;
+    let (now, must_wait) = (writer.contents().now(), writer.header.unfinished_changes > 0);
+    let is_due = lease.has_ended || deadline <= now;
+    if is_due && !must_wait {
+        if !end(&mut writer, id, lease)? {
+            return LongWrite::of_lease(id).suspend(writer);
+        }
     } else {
-        let mut contents = writer.contents();
+        let (mut contents, deadline) =
+            (writer.contents(), if is_due { now.plus_ms(WAIT_MS) } else { deadline });
         let timer = Some(deadlines::set(&mut contents, deadline, &subkey)?.into());
         contents.write(Record::Holder, &subkey, &Lease { timer, ..lease })?;
     }
@@ -197,6 +241,9 @@ impl Execute for GetLeaseRequest {
         let access = Access::of(view, &header, self.identity.as_ref())?;
         let contents = view.within(header.contents);
         let lease = find(&contents, self.id)?;
+        if !self.without_keys {
+            long_write::check_idle(&header)?;
+        }
         let LogTime(deadline_ms) = lease.deadline(&header, view.environment.leader_since);
         let start = if self.after_key.is_empty() { Vec::new() } else { successor(&self.after_key) };
         let mut page = Page::new(0);

@@ -13,35 +13,35 @@ use synod_types::ErrorCode;
 use super::tests::{Keyspace, delete};
 
 impl Keyspace {
-    fn grant(&mut self, id: i64, ttl_ms: u64) -> Result<GrantLeaseResponse, ErrorCode> {
+    pub(super) fn grant(&mut self, id: i64, ttl_ms: u64) -> Result<GrantLeaseResponse, ErrorCode> {
         let request = GrantLeaseRequest { id, ttl_ms, ..Default::default() };
         self.machine.apply(self.id, Operation::KeyspaceGrantLease(request))
     }
 
-    fn put_leased(&mut self, key: &str, lease: i64) {
+    pub(super) fn put_leased(&mut self, key: &str, lease: i64) {
         let put = PutRequest { key: key.to_owned().into(), lease, ..Default::default() };
         self.run(vec![Request::RequestPut(put)]).unwrap();
     }
 
-    fn renew(&mut self, ids: &[i64]) -> Vec<u64> {
+    pub(super) fn renew(&mut self, ids: &[i64]) -> Vec<u64> {
         let request = RenewLeasesRequest { ids: ids.to_vec(), ..Default::default() };
         let renewed: RenewLeasesResponse =
             self.machine.apply(self.id, Operation::KeyspaceRenewLeases(request)).unwrap();
         renewed.ttls_ms
     }
 
-    fn lease(&mut self, id: i64) -> Result<GetLeaseResponse, ErrorCode> {
+    pub(super) fn lease(&mut self, id: i64) -> Result<GetLeaseResponse, ErrorCode> {
         let request = GetLeaseRequest { id, ..Default::default() };
         self.machine.query(self.id, Query::KeyspaceGetLease(request))
     }
 
-    fn leases(&mut self) -> Vec<i64> {
+    pub(super) fn leases(&mut self) -> Vec<i64> {
         let listed: ListLeasesResponse =
             self.machine.query(self.id, Query::KeyspaceListLeases(ListLeasesRequest::default())).unwrap();
         listed.ids
     }
 
-    fn revoke(&mut self, id: i64) -> Result<RevokeLeaseResponse, ErrorCode> {
+    pub(super) fn revoke(&mut self, id: i64) -> Result<RevokeLeaseResponse, ErrorCode> {
         let request = RevokeLeaseRequest { id, ..Default::default() };
         self.machine.apply(self.id, Operation::KeyspaceRevokeLease(request))
     }
@@ -81,8 +81,9 @@ fn leader_change_restarts_the_ttl() {
 }
 
 #[test]
-fn revoked_lease_with_many_keys_ends_in_steps_and_cannot_be_renewed() {
+fn at_level_2_revoked_lease_with_many_keys_ends_in_steps_and_cannot_be_renewed() {
     let mut keyspace = Keyspace::new();
+    keyspace.machine.level = synod_types::FeatureLevel(2);
     keyspace.machine.limits.transaction_operations = 20_000;
     let id = keyspace.grant(0, 60_000).unwrap().id;
     assert!(id > 0);

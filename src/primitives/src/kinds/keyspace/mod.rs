@@ -12,11 +12,11 @@
 //!
 //! Source: the API of etcd v3. Its error messages begin those of this module, and programs compare them.
 //!
-//! Records: `Header`, also for an import in progress; `Queue`, revisions for the compaction by age.
+//! Records: `Header`, also for an import or a long write in progress; `Queue`, revisions for the compaction by age.
 //! In the [contents](crate::records::contents): `Item`, the current version of each key;
-//! `Change`, the keys that the latest revisions have changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
+//! `Change`, the keys that the revisions have changed; `Holder`, the leases; `Request`, the keys of each lease; `Deadline`, the
 //! ends of the leases; `User` and `Role`, who can do what if etcd clients must authenticate.
-//! The earlier changes and versions of keys are in the table `Archive`.
+//! The earlier versions of keys are in the table `Archive`, as are the changes from before feature level 3.
 
 mod age;
 mod budget;
@@ -26,11 +26,13 @@ mod check;
 mod compact;
 mod compare;
 mod export;
+mod files;
 mod history;
 mod import;
 mod interval;
 mod key_history;
 mod lease;
+mod long_write;
 mod range;
 mod record;
 mod recovery;
@@ -45,6 +47,8 @@ mod compaction_tests;
 mod import_tests;
 #[cfg(test)]
 mod lease_tests;
+#[cfg(test)]
+mod long_write_tests;
 #[cfg(test)]
 mod tests;
 
@@ -65,6 +69,7 @@ use self::record::Header;
 pub(crate) use self::recovery::skip_revisions;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View};
+use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::records::keys::{Record, Timer};
@@ -214,12 +219,17 @@ impl StateMachine for Keyspace {
         key.and_then(|key| key.utf8_chunks().next()).map_or("", |chunk| chunk.valid())
     }
 
+    fn files(&self) -> Option<&'static dyn WithFiles> {
+        Some(&Self)
+    }
+
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {
         Ok(view.get(Record::Header, b"")?.is_some() || view.contains(Record::Header, import::SUBKEY))
     }
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         let mut header = Header::read(&context.view())?;
+        long_write::check_idle(&header)?;
         age::stop(context, &mut header)?;
         import::discard(context)?;
         context.delete(Record::Header, b"")?;
@@ -237,6 +247,7 @@ impl StateMachine for Keyspace {
         match &*subkey {
             record::COMPACTION => compact::continue_compaction(context, timer),
             import::SUBKEY => import::timer_fired(context, timer),
+            long_write::SUBKEY => long_write::step(context),
             age::TIMER => age::timer_fired(context, timer),
             _ => lease::timer_fired(context, timer),
         }

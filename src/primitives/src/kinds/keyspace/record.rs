@@ -51,6 +51,9 @@ pub(super) struct Header {
     /// The time at which the keyspace was imported, or 0.
     #[prost(uint64, tag = "13")]
     pub(super) imported_ms: u64,
+    /// How many keys a [long write](super::long_write) has changed so far. 0 if there is none.
+    #[prost(uint32, tag = "14")]
+    pub(super) unfinished_changes: u32,
 }
 
 /// A lease.
@@ -84,7 +87,7 @@ impl Header {
         Ok(timer.map_or(Ok(()), |timer| context.cancel_timer(timer, COMPACTION))?)
     }
 
-    /// The past revision that a request reads, or `None` for the current one.
+    /// The past revision that a request reads, or `None` for the current one. During a long write, that is a past one, too.
     pub(super) fn past(&self, requested: i64) -> Outcome<Option<i64>> {
         if requested > self.revision {
             return Err(future(requested, self.revision));
@@ -92,7 +95,8 @@ impl Header {
         if requested > 0 && requested < self.compacted {
             return Err(compacted(requested, self.compacted));
         }
-        Ok(Some(requested).filter(|requested| *requested > 0 && *requested < self.revision))
+        let past = Some(requested).filter(|requested| *requested > 0 && *requested < self.revision);
+        Ok(past.or((self.unfinished_changes > 0).then_some(self.revision)))
     }
 }
 

@@ -10,6 +10,8 @@ use crate::engine::recovery::{self, Gap};
 
 /// Skips the revisions that lost entries might have issued.
 pub(crate) fn skip_revisions(context: &mut Context<'_>, gap: Gap) -> Outcome<()> {
+    // Without a limit on the work, one step is enough.
+    super::long_write::step(context)?;
     let header = Header::read(&context.view())?;
     let header = header.after_gap(gap.after(header.revision.unsigned_abs()), gap.after(header.auth_revision));
     if header.contents == 0 { header.write(context) } else { compact::start(context, header) }

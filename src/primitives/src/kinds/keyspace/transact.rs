@@ -1,7 +1,7 @@
 //! Compares keys, then reads and writes atomically and in one revision.
 //!
 //! All comparisons see the state before the transaction, also those of nested transactions. Everything that can fail is
-//! checked before the first write.
+//! checked before the first write. So a deletion of many keys can become a [long write](super::long_write).
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,11 @@ use synod_proto::etcd::etcdserverpb::{
 };
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1::{TransactRequest, TransactResponse};
-use synod_types::Reason;
+use synod_types::{Feature, Reason};
 
 use super::budget::Budget;
 use super::interval::Interval;
+use super::long_write::{self, LongWrite, Rest};
 use super::range::whole;
 use super::users::Access;
 use super::write::Writer;
@@ -29,6 +30,9 @@ use crate::engine::context::{Context, Failure, Outcome, View};
 
 /// At least the size of a version without its key and value.
 const METADATA_BYTES: usize = 64;
+
+/// How many keys a deletion reads ahead. All replicas must use the same number.
+const KEYS_AT_ONCE: usize = 64;
 
 /// The operations of a transaction, after its comparisons.
 struct Branch {
@@ -51,6 +55,7 @@ impl Apply for TransactRequest {
         let transaction = self.transaction.unwrap_or_default();
         check::transaction(&transaction, context.limits().transaction_operations)?;
         let mut writer = Writer::start(context)?;
+        long_write::check_idle(&writer.header)?;
         let access = Access::of(&writer.view(), &writer.header, self.identity.as_ref())?;
         access.transaction(&writer.view(), &transaction, &mut Budget::default())?;
         let mut budget = Budget::default();
@@ -63,8 +68,14 @@ impl Apply for TransactRequest {
             // The check has counted at least as much. A transaction must not fail after its first write.
             budget = Budget::UNLIMITED;
         }
-        let responses = execute(&mut writer, branch, &mut budget)?;
-        Ok(TransactResponse { revision: writer.finish()?, succeeded, responses })
+        let mut rest = Rest::default();
+        let responses = execute(&mut writer, branch, &mut budget, &mut rest)?;
+        if rest.operations.is_empty() {
+            return Ok(TransactResponse { revision: writer.finish()?, succeeded, responses });
+        }
+        LongWrite::of_transaction(rest, TransactResponse { revision: 0, succeeded, responses })
+            .begin(writer)?;
+        Ok(TransactResponse::default())
     }
 }
 
@@ -189,6 +200,13 @@ impl Precheck<'_, '_, '_> {
     }
 
     fn delete(&mut self, delete: &DeleteRangeRequest) -> Outcome<()> {
+        // Only results have a limit.
+        if self.writer.view().environment.has(Feature::LargeCommands)
+            && !delete.prev_kv
+            && self.puts.is_none()
+        {
+            return Ok(());
+        }
         let interval = Interval::new(&delete.key, &delete.range_end);
         for found in history::scan(&self.writer.view(), &interval) {
             let found = found?;
@@ -207,22 +225,63 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..Default::default() })
 }
 
-fn execute(writer: &mut Writer<'_, '_>, branch: Branch, budget: &mut Budget) -> Outcome<Vec<ResponseOp>> {
+/// Executes the steps until a deletion must pause. That one and all later ones are added to `rest`, and have empty responses.
+fn execute(
+    writer: &mut Writer<'_, '_>,
+    branch: Branch,
+    budget: &mut Budget,
+    rest: &mut Rest,
+) -> Outcome<Vec<ResponseOp>> {
     let mut responses = Vec::with_capacity(branch.steps.len());
     for step in branch.steps {
+        let is_paused = !rest.operations.is_empty();
+        let mut postpone = |request| {
+            rest.operations.push(RequestOp { request: Some(request) });
+            None
+        };
         let response = match step {
-            Step::Range(request) => Response::ResponseRange(range(writer, &request, budget)?),
-            Step::Put(request, previous) => Response::ResponsePut(put(writer, request, previous)?),
-            Step::Delete(request) => Response::ResponseDeleteRange(delete(writer, &request)?),
-            Step::Transaction(branch) => Response::ResponseTxn(TxnResponse {
+            Step::Range(request) if is_paused => postpone(Request::RequestRange(request)),
+            Step::Put(request, _) if is_paused => postpone(Request::RequestPut(request)),
+            Step::Delete(request) if is_paused => postpone(Request::RequestDeleteRange(request)),
+            Step::Range(request) => Some(Response::ResponseRange(range(writer, &request, budget)?)),
+            Step::Put(request, previous) => Some(Response::ResponsePut(put(writer, request, previous)?)),
+            Step::Delete(request) => match delete(writer, &request, &mut rest.deleted)? {
+                true => Some(Response::ResponseDeleteRange(std::mem::take(&mut rest.deleted))),
+                false => postpone(Request::RequestDeleteRange(request)),
+            },
+            Step::Transaction(branch) => Some(Response::ResponseTxn(TxnResponse {
                 header: header(0),
                 succeeded: branch.succeeded,
-                responses: execute(writer, branch, budget)?,
-            }),
+                responses: execute(writer, branch, budget, rest)?,
+            })),
         };
-        responses.push(ResponseOp { response: Some(response) });
+        responses.push(ResponseOp { response });
     }
     Ok(responses)
+}
+
+/// Continues with the rest of a transaction. Returns the responses of the operations that are complete now.
+pub(super) fn resume(writer: &mut Writer<'_, '_>, rest: &mut Rest) -> Outcome<Vec<Response>> {
+    let left = TxnRequest { success: std::mem::take(&mut rest.operations), ..TxnRequest::default() };
+    let mut budget = Budget::UNLIMITED;
+    let mut branch = choose(&writer.view(), left, &mut budget)?;
+    for step in &mut branch.steps {
+        if let Step::Put(put, previous) = step {
+            *previous = history::current(&writer.view(), &put.key)?;
+        }
+    }
+    Ok(execute(writer, branch, &mut budget, rest)?.into_iter().filter_map(|it| it.response).collect())
+}
+
+/// The ranges of both branches that read a past revision.
+pub(super) fn past_ranges(transaction: &TxnRequest) -> Vec<&RangeRequest> {
+    let operations = transaction.success.iter().chain(&transaction.failure);
+    let ranges = operations.flat_map(|operation| match &operation.request {
+        Some(Request::RequestRange(range)) if range.revision > 0 => vec![range],
+        Some(Request::RequestTxn(nested)) => past_ranges(nested),
+        _ => Vec::new(),
+    });
+    ranges.collect()
 }
 
 fn range(writer: &Writer<'_, '_>, request: &RangeRequest, budget: &mut Budget) -> Outcome<RangeResponse> {
@@ -246,15 +305,30 @@ fn put(writer: &mut Writer<'_, '_>, request: PutRequest, previous: Option<KeyVal
     Ok(PutResponse { header: header(writer.revision()), prev_kv: previous.filter(|_| prev_kv) })
 }
 
-fn delete(writer: &mut Writer<'_, '_>, request: &DeleteRangeRequest) -> Outcome<DeleteRangeResponse> {
+/// Deletes keys and adds them to the response, until the writer must pause. Returns whether all are deleted.
+fn delete(
+    writer: &mut Writer<'_, '_>,
+    request: &DeleteRangeRequest,
+    response: &mut DeleteRangeResponse,
+) -> Outcome<bool> {
     let interval = Interval::new(&request.key, &request.range_end);
-    let deleted: Vec<KeyValue> = history::scan(&writer.view(), &interval).collect::<Outcome<_>>()?;
-    for previous in &deleted {
-        writer.delete(previous)?;
+    let at_once =
+        if writer.view().environment.has(Feature::LargeCommands) { KEYS_AT_ONCE } else { usize::MAX };
+    loop {
+        let found: Vec<KeyValue> =
+            history::scan(&writer.view(), &interval).take(at_once).collect::<Outcome<_>>()?;
+        let is_last = found.len() < at_once;
+        for previous in found {
+            if writer.must_pause() {
+                return Ok(false);
+            }
+            writer.delete(&previous)?;
+            response.deleted += 1;
+            response.prev_kvs.extend(Some(previous).filter(|_| request.prev_kv));
+        }
+        if is_last {
+            response.header = header(writer.revision());
+            return Ok(true);
+        }
     }
-    Ok(DeleteRangeResponse {
-        header: header(writer.revision()),
-        deleted: deleted.len() as i64,
-        prev_kvs: if request.prev_kv { deleted } else { Vec::new() },
-    })
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use synod_proto::etcd::mvccpb::KeyValue;
+use synod_types::Feature;
 
 use super::record::Header;
 use super::{age, change_log, history};
@@ -26,12 +27,13 @@ pub(super) fn move_to_lease(contents: &mut Context<'_>, key: &[u8], from: i64, t
     Ok(())
 }
 
-/// A command that can change keys. Always end it with [`Writer::finish`].
+/// A command that can change keys. Always end it with [`Writer::finish`] or [`Writer::suspend`].
 pub(super) struct Writer<'c, 'a> {
     context: &'c mut Context<'a>,
     pub(super) header: Header,
-    /// How many keys have changed.
+    /// How many keys this step has changed, and the earlier steps of the same revision.
     changes: u32,
+    earlier_changes: u32,
     /// Whether something was stored, so that the keyspace is in use.
     is_used: bool,
 }
@@ -42,17 +44,40 @@ impl<'c, 'a> Writer<'c, 'a> {
         if header.contents == 0 {
             header.contents = context.environment.index.get();
         }
-        Ok(Self { context, header, changes: 0, is_used: false })
+        Ok(Self { context, header, changes: 0, earlier_changes: 0, is_used: false })
+    }
+
+    /// Whether the rest of the keys must be left to a later step.
+    pub(super) fn must_pause(&self) -> bool {
+        let environment = &self.context.environment;
+        self.changes > 0
+            && environment.has(Feature::LargeCommands)
+            && environment.meter.defers()
+            && self.context.is_exhausted()
+    }
+
+    /// Stores the changes so far, but not their revision.
+    pub(super) fn suspend(mut self) -> Outcome<&'c mut Context<'a>> {
+        self.header.unfinished_changes = self.earlier_changes + self.changes;
+        self.header.write(self.context)?;
+        change_log::pack(&mut self.context.within(self.header.contents))?;
+        Ok(self.context)
+    }
+
+    /// Continues a long write, instead of working beside it.
+    pub(super) const fn resume(mut self) -> Self {
+        (self.earlier_changes, self.header.unfinished_changes) = (self.header.unfinished_changes, 0);
+        self
     }
 
     /// Stores the new revision, tells watchers about it, and returns it.
     pub(super) fn finish(mut self) -> Outcome<i64> {
         self.header.revision = self.revision();
-        if self.is_used {
+        if self.is_used || self.earlier_changes > 0 {
             age::start(self.context, &mut self.header)?;
             self.header.write(self.context)?;
         }
-        if self.changes > 0 {
+        if self.earlier_changes + self.changes > 0 {
             let mut contents = self.context.within(self.header.contents);
             change_log::complete(&mut contents, self.header.revision, self.changes)?;
             super::emit(self.context, self.header.revision);
@@ -62,7 +87,7 @@ impl<'c, 'a> Writer<'c, 'a> {
 
     /// The revision after the changes so far.
     pub(super) fn revision(&self) -> i64 {
-        self.header.revision + i64::from(self.changes > 0)
+        self.header.revision + i64::from(self.earlier_changes + self.changes > 0)
     }
 
     /// The index of the command.
@@ -115,7 +140,7 @@ impl<'c, 'a> Writer<'c, 'a> {
 
     /// Records a change, and keeps the previous version. Returns the revision of the change.
     fn begin(&mut self, key: &[u8], previous: Option<&KeyValue>) -> Outcome<i64> {
-        let (revision, number) = (self.header.revision + 1, self.changes);
+        let (revision, number) = (self.header.revision + 1, self.earlier_changes + self.changes);
         self.changes += 1;
         let mut contents = self.contents();
         change_log::add(&mut contents, revision, number, key)?;

@@ -18,6 +18,7 @@ mod append;
 mod commit;
 mod delete;
 mod digest;
+mod files;
 mod read;
 mod record;
 mod transition;
@@ -40,6 +41,7 @@ use self::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome, View};
+use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::options::SharedOptions;
@@ -103,6 +105,10 @@ impl StateMachine for Objects {
 
     fn key_of_query<'a>(&self, query: &'a Query) -> &'a str {
         if let Query::ObjectsInfo(request) = query { &request.name } else { "" }
+    }
+
+    fn files(&self) -> Option<&'static dyn WithFiles> {
+        Some(&Self)
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {

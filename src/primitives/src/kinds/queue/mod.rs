@@ -19,6 +19,7 @@ mod acknowledge;
 mod clear;
 mod dead_letters;
 mod extend;
+mod files;
 mod list;
 mod pop;
 mod push;
@@ -48,6 +49,7 @@ use self::record::{Header, Stored};
 use self::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Outcome, View};
+use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::moves::Move;
@@ -97,6 +99,10 @@ impl StateMachine for Queue {
     /// A full partition can still deliver its messages.
     fn adds_data(&self, command: &Command) -> bool {
         matches!(command, Command::QueuePush(_) | Command::QueueMove(_) | Command::QueueTransfer(_))
+    }
+
+    fn files(&self) -> Option<&'static dyn WithFiles> {
+        Some(&Self)
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {

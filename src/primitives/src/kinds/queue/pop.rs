@@ -7,6 +7,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::engine::references::{Holder, Payloads};
 use crate::records::page::Page;
 
 impl Apply for PopRequest {
@@ -16,18 +17,21 @@ impl Apply for PopRequest {
         let count = self.count.max(1);
         bounds::number("count", count, 1, context.limits().transaction_operations)?;
         let mut transition = Transition::start(context)?;
-        let mut page = Page::new(count);
+        let (mut page, mut payloads) = (Page::new(count), Payloads::default());
         while let Some(message) = transition.next_ready(self.back)? {
-            let value = message.value(&transition.contents().view())?;
-            if !page.push(value.clone(), value.len()) {
+            let value = message.to_deliver(&transition.contents().view())?;
+            let bytes = value.len();
+            if page.is_full(bytes) {
                 break;
             }
+            page.push(value.at(&transition.context.view(), page.items.len(), &mut payloads)?, bytes);
             transition.remove_ready(&message)?;
             message.forget(&mut transition.contents())?;
         }
         let count = page.items.len() as u64;
         transition.report(count, EventKind::Popped(Popped { count }));
         transition.finish()?;
+        context.refer(Holder::Pop, payloads);
         Ok(PopResponse { values: page.items })
     }
 }

@@ -7,6 +7,7 @@ use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::engine::references::Holder;
 use crate::features::waiting::{self, Waiter};
 
 /// How long a request that does not want to wait can wait for a message behind dead letters.
@@ -34,7 +35,9 @@ impl Apply for ReceiveRequest {
         if max_wait_ms > 0 && transition.header.ready == 0 {
             waiting::check(transition.context, transition.header.waiting)?;
         }
-        let messages = transition.deliver(count, self.visibility_ms, self.max_deliveries, self.back)?;
+        let (messages, payloads) =
+            transition.deliver(count, self.visibility_ms, self.max_deliveries, self.back)?;
+        transition.context.refer(Holder::Receive, payloads);
         let received = messages.len() as u64;
         transition.report(received, EventKind::Received(Received { count: received }));
         // Behind many dead letters, there can be a message that this command did not reach.

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use synod_proto::queue::v1::Message;
-use synod_storage::state::Table;
+use synod_storage::state::{Piece, Table};
 use synod_types::Feature;
 
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
+use crate::engine::references::Payloads;
 use crate::engine::timers::StoredTimer;
 use crate::records::keys::Record;
 
@@ -71,6 +72,31 @@ pub(super) struct Stored {
     pub(super) payload: Option<u64>,
 }
 
+/// The value of a message.
+pub(super) enum Value {
+    Read(Bytes),
+    Stored(Piece),
+}
+
+impl Value {
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Read(value) => value.len(),
+            Self::Stored(piece) => piece.id().bytes as usize,
+        }
+    }
+
+    /// The value for the message at a position of a result. It is empty if `payloads` has it.
+    pub(super) fn at(self, view: &View<'_>, position: usize, payloads: &mut Payloads) -> Outcome<Bytes> {
+        match self {
+            Self::Read(value) => Ok(value),
+            Self::Stored(piece) => {
+                Ok(payloads.refer(view, position, piece)?.map(Bytes::from_owner).unwrap_or_default())
+            }
+        }
+    }
+}
+
 impl Header {
     pub(super) fn read(view: &View<'_>) -> Outcome<Self> {
         Ok(view.read(Record::Header, b"", "queue")?.unwrap_or_default())
@@ -118,6 +144,17 @@ impl Stored {
         let Some(payload) = self.payload else { return Ok(self.value.clone()) };
         let stored = contents.in_table(Table::Payloads).get(Record::Item, &payload.to_be_bytes())?;
         stored.map(Bytes::from_owner).ok_or_else(|| Failure::unreadable("value of a message"))
+    }
+
+    /// The value of a message that is about to be delivered. Its payload is read only at earlier feature levels.
+    pub(super) fn to_deliver(&self, contents: &View<'_>) -> Outcome<Value> {
+        match self.payload.filter(|_| contents.environment.has(Feature::PayloadReferences)) {
+            Some(payload) => contents
+                .in_table(Table::Payloads)
+                .piece(Record::Item, &payload.to_be_bytes())
+                .map(Value::Stored),
+            None => self.value(contents).map(Value::Read),
+        }
     }
 
     /// Removes the value of a message that has left the queue for good.

@@ -8,6 +8,7 @@ use synod_types::{Feature, LogTime};
 
 use super::record::{Header, Stored};
 use crate::engine::context::{Context, Failure, Outcome};
+use crate::engine::references::{Holder, Payloads};
 use crate::features::waiting::Waiter;
 use crate::features::{fences, waiting};
 use crate::records::deadlines;
@@ -50,7 +51,7 @@ impl<'c, 'a> Transition<'c, 'a> {
                 self.give_up(place, waiter)?;
                 continue;
             }
-            let messages =
+            let (messages, payloads) =
                 self.deliver(waiter.count, waiter.visibility_ms, waiter.max_deliveries, waiter.back)?;
             if messages.is_empty() {
                 break;
@@ -59,6 +60,7 @@ impl<'c, 'a> Transition<'c, 'a> {
             let request_id = waiter.request_id;
             let event = Delivered { request_id: request_id.clone(), messages };
             super::emit(self.context, &request_id, EventKind::Delivered(event));
+            self.context.refer(Holder::Event, payloads);
         }
         if self.header.waiting > 0 && self.header.ready > 0 {
             // This command cannot deliver more.
@@ -177,13 +179,13 @@ impl<'c, 'a> Transition<'c, 'a> {
         visibility_ms: u64,
         max_deliveries: u32,
         back: bool,
-    ) -> Outcome<Vec<Message>> {
-        let (mut page, mut dead) = (Page::new(count), 0);
+    ) -> Outcome<(Vec<Message>, Payloads)> {
+        let (mut page, mut payloads, mut dead) = (Page::new(count), Payloads::default(), 0);
         let until = self.context.now().plus_ms(visibility_ms);
         while self.can_deliver()
             && let Some(mut message) = self.next_ready(back)?
         {
-            let value = message.value(&self.contents().view())?;
+            let value = message.to_deliver(&self.contents().view())?;
             if page.is_full(value.len()) {
                 break;
             }
@@ -200,12 +202,13 @@ impl<'c, 'a> Transition<'c, 'a> {
                 message.max_deliveries = max_deliveries;
             }
             let bytes = value.len();
+            let value = value.at(&self.context.view(), page.items.len(), &mut payloads)?;
             page.push(message.message(value, receipt), bytes);
             self.remove_ready(&message)?;
             self.hide(message, receipt, until, visibility_ms)?;
         }
         self.report(dead, EventKind::DeadLettered(DeadLettered { count: dead }));
-        Ok(page.items)
+        Ok((page.items, payloads))
     }
 
     /// Whether a message was delivered as often as the request or the options allow.

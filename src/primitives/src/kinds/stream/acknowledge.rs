@@ -1,5 +1,7 @@
 //! `stream acknowledge`, `reject` and `extend`: end a delivery, repeat it, or let it take longer.
 
+use std::cmp::Reverse;
+
 use bytes::Bytes;
 use synod_proto::stream::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
@@ -18,7 +20,14 @@ impl Apply for AcknowledgeRequest {
 
     /// Rejects with `NotFound` if the consumer does not exist.
     fn apply(self, context: &mut Context<'_>) -> Outcome<AcknowledgeResponse> {
-        change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
+        let mut receipts = self.receipts;
+        if !self.failed && context.environment.has(Feature::LargeCommands) {
+            // If the last one includes the others, the pending messages are searched only once.
+            receipts.sort_by_cached_key(|receipt| {
+                Reverse(Receipt::decode(receipt).map(|receipt| receipt.sequence))
+            });
+        }
+        change(context, &self.consumer, &receipts, |transition, consumer, receipt| {
             let Some(receipt) = receipt else { return Ok(0) };
             let with_earlier = !self.failed && consumer.options.acknowledgment() == Acknowledgment::All;
             let receipts = if with_earlier { transition.earlier(consumer, receipt)? } else { vec![receipt] };

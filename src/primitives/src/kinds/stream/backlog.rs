@@ -3,7 +3,7 @@
 use synod_proto::stream::v1::{BacklogRequest, BacklogResponse};
 
 use super::record::{self, Header};
-use super::{consumers, subject};
+use super::{consumers, envelope, subject};
 use crate::engine::context::{Outcome, View};
 use crate::engine::query::Execute;
 
@@ -18,17 +18,18 @@ impl Execute for BacklogRequest {
         let header = Header::read(view)?;
         let consumer = consumers::named(&view.within(header.contents), &self.consumer)?;
         let (log, filters) = (view.within(header.log()), &consumer.options.filters);
-        let Some(first) = record::next(&log, 0)? else { return Ok(BacklogResponse::default()) };
-        let from = self.sequence.max(consumer.next_sequence).max(first.sequence);
+        let Some(first) = record::sequences(&log, None, &(0..u64::MAX)).next() else {
+            return Ok(BacklogResponse::default());
+        };
+        let from = self.sequence.max(consumer.next_sequence).max(first);
         let count_from = |from: u64| (header.last_sequence + 1).saturating_sub(from);
-        let has_gaps = count_from(first.sequence) != header.messages;
+        let has_gaps = count_from(first) != header.messages;
         if filters.is_empty() && !has_gaps && from > consumer.only_last_until {
             return Ok(BacklogResponse { messages: count_from(from), next_sequence: 0 });
         }
         let mut messages = 0;
-        for (examined, pair) in record::scan(&log, from).enumerate() {
-            let (subkey, stored) = pair?;
-            let message = record::message(&subkey, stored)?;
+        for (examined, message) in envelope::scan(&log, from).enumerate() {
+            let message = message?;
             let next_sequence = message.sequence + 1;
             let is_replaced = message.sequence <= consumer.only_last_until
                 && record::next_of(&log, &message.subject, next_sequence)?

@@ -10,7 +10,7 @@ use synod_types::{ErrorCode, Feature, LogTime};
 use super::limits::{self, LONGEST_MS, or};
 use super::record::{self, Consumer};
 use super::transition::Transition;
-use super::{EXPIRY, delivery, subject, timer_of};
+use super::{EXPIRY, delivery, envelope, subject, timer_of};
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
@@ -179,7 +179,7 @@ impl Transition<'_, '_> {
         let (log, mut low, mut high) = (self.log_view(), 1, self.header.last_sequence + 1);
         while low < high {
             let middle = low + (high - low) / 2;
-            match record::next(&log, middle)? {
+            match envelope::next(&log, middle)? {
                 Some(message) if message.time_ms < time_ms => low = message.sequence + 1,
                 _ => high = middle,
             }
@@ -196,7 +196,7 @@ impl Transition<'_, '_> {
         }
         let mut left = EXAMINED_MAX;
         while filters.is_empty() || filters.iter().any(|filter| !subject::is_exact(filter)) {
-            let Some(message) = record::previous(&log, before)? else { break };
+            let Some(message) = envelope::previous(&log, before)? else { break };
             before = message.sequence;
             if before <= found || subject::is_selected(self.meter(), filters, &message.subject) {
                 found = before.max(found);

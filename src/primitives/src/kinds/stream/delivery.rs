@@ -4,15 +4,17 @@
 //! number. So a message needs no timer of its own. A timer delivers only while requests wait.
 
 use synod_proto::stream::v1::event::{Delivered, Event as EventKind, Failed, GaveUp};
-use synod_proto::stream::v1::{Acknowledgment, Delivery, Message};
+use synod_proto::stream::v1::{Acknowledgment, Delivery};
 use synod_types::{Feature, LogTime};
 
+use super::envelope::{self, Envelope};
 use super::limits::or;
 use super::record::{self, Consumer, Pending, Receipt};
 use super::transition::{REQUEST_COST, Transition};
 use super::{CHANGES, DELIVERY, FAILURE, SERVICE, subject, timer_of};
 use crate::engine::context::{Failure, Outcome, decode};
 use crate::engine::quota;
+use crate::engine::references::{Holder, Payloads};
 use crate::features::fences;
 use crate::features::waiting::{self, Waiter};
 use crate::records::keys::{self, Record};
@@ -30,6 +32,20 @@ const FULL_RETRY_MS: u64 = 1_000;
 
 /// How many messages one delivery examines. All replicas must use the same number.
 const EXAMINED_MAX: usize = 1_000;
+
+/// The messages for one request.
+pub(super) struct Deliveries {
+    pub(super) page: Page<Delivery>,
+    pub(super) payloads: Payloads,
+    /// Their size in the stream.
+    bytes: usize,
+}
+
+impl Deliveries {
+    pub(super) fn new(count: u64) -> Self {
+        Self { page: Page::new(count), payloads: Payloads::default(), bytes: 0 }
+    }
+}
 
 impl Consumer {
     /// The acknowledgment wait after a delivery.
@@ -117,16 +133,16 @@ impl Transition<'_, '_> {
     }
 
     /// Delivers up to `count` messages.
-    pub(super) fn deliver(&mut self, consumer: &mut Consumer, count: u64) -> Outcome<Vec<Delivery>> {
+    pub(super) fn deliver(&mut self, consumer: &mut Consumer, count: u64) -> Outcome<Deliveries> {
         if consumer.removals != self.header.removals && consumer.capacity() <= count {
             self.forget_removed(consumer)?;
         }
-        let mut page = Page::new(count);
-        self.deliver_again(consumer, &mut page)?;
-        if !page.more {
-            self.deliver_new(consumer, &mut page)?;
+        let mut found = Deliveries::new(count);
+        self.deliver_again(consumer, &mut found)?;
+        if !found.page.more {
+            self.deliver_new(consumer, &mut found)?;
         }
-        Ok(page.items)
+        Ok(found)
     }
 
     /// Forgets the pending messages that are no longer in the stream. It reads all pending messages, so the limits of the stream,
@@ -138,7 +154,7 @@ impl Transition<'_, '_> {
         let mut from = consumer.number.to_be_bytes().to_vec();
         let (mut removed, mut first_stored) = (Vec::new(), u64::MAX);
         while let Some((subkey, receipt, _)) = self.pending_from(consumer, &from)? {
-            if !record::contains(&self.log_view(), receipt.sequence) {
+            if !envelope::contains(&self.log_view(), receipt.sequence) {
                 removed.push(receipt);
             } else {
                 first_stored = first_stored.min(receipt.sequence);
@@ -159,11 +175,11 @@ impl Transition<'_, '_> {
         Ok(())
     }
 
-    fn deliver_again(&mut self, consumer: &mut Consumer, page: &mut Page<Delivery>) -> Outcome<()> {
+    fn deliver_again(&mut self, consumer: &mut Consumer, found: &mut Deliveries) -> Outcome<()> {
         let now = self.context.now();
         let mut from = consumer.number.to_be_bytes().to_vec();
         for _ in 0..EXAMINED_MAX {
-            if consumer.pending == 0 || page.is_full(0) || self.context.is_exhausted() {
+            if consumer.pending == 0 || found.page.is_full(0) || self.context.is_exhausted() {
                 break;
             }
             let Some((subkey, receipt, pending)) = self.pending_from(consumer, &from)? else { break };
@@ -174,42 +190,59 @@ impl Transition<'_, '_> {
             if self.due(&receipt, &pending) > now {
                 continue;
             }
-            let message = record::get(&self.log_view(), receipt.sequence)?;
+            let message = envelope::get(&self.log_view(), receipt.sequence)?;
             let Some(message) = message.filter(|_| !consumer.is_last(pending.deliveries)) else {
                 self.fail(consumer, &receipt)?;
                 continue;
             };
-            let (deliveries, bytes) = (pending.deliveries.saturating_add(1), record::size(&message));
-            let (receipt_now, delivery) = self.hand_out(consumer, message, deliveries);
-            if !page.push(delivery, bytes) {
-                break;
-            }
+            let deliveries = pending.deliveries.saturating_add(1);
+            let Some(receipt_now) = self.hand_out(consumer, message, deliveries, found)? else { break };
             self.delete_pending(consumer, &receipt)?;
             self.put_pending(consumer, &receipt_now, consumer.wait_ms(deliveries))?;
         }
         Ok(())
     }
 
-    /// A delivery that starts now.
-    fn hand_out(&self, consumer: &Consumer, message: Message, deliveries: u32) -> (Receipt, Delivery) {
-        let deadline = self.context.now().plus_ms(consumer.wait_ms(deliveries));
-        let receipt = Receipt { deadline, sequence: message.sequence, deliveries };
-        (receipt, Delivery { receipt: receipt.encode(), message: Some(message), deliveries })
+    /// Adds a delivery that starts now, unless the page is full.
+    fn hand_out(
+        &self,
+        consumer: &Consumer,
+        message: Envelope,
+        deliveries: u32,
+        found: &mut Deliveries,
+    ) -> Outcome<Option<Receipt>> {
+        let (sequence, bytes) = (message.sequence, message.size);
+        if found.page.is_full(bytes) {
+            found.page.more = true;
+            return Ok(None);
+        }
+        let receipt = Receipt {
+            deadline: self.context.now().plus_ms(consumer.wait_ms(deliveries)),
+            sequence,
+            deliveries,
+        };
+        let message = Some(message.deliver(&self.log_view(), found.page.items.len(), &mut found.payloads)?);
+        found.page.push(Delivery { receipt: receipt.encode(), message, deliveries }, bytes);
+        found.bytes += bytes;
+        Ok(Some(receipt))
     }
 
-    fn deliver_new(&mut self, consumer: &mut Consumer, page: &mut Page<Delivery>) -> Outcome<()> {
+    fn deliver_new(&mut self, consumer: &mut Consumer, found: &mut Deliveries) -> Outcome<()> {
         let needs_acknowledgment = consumer.options.acknowledgment() != Acknowledgment::None;
         let (mut delivered, mut skipped, mut examined) = (Vec::new(), Vec::new(), 0);
         let (mut next, mut capacity, mut is_full) = (consumer.next_sequence, consumer.capacity(), false);
         let view = self.log_view();
         if next <= self.header.last_sequence && capacity > 0 {
-            for pair in record::scan(&view, next).take(EXAMINED_MAX) {
-                let (subkey, stored) = pair?;
+            // Envelopes are cheap, so the share of work is the only limit.
+            let examined_max =
+                if view.environment.has(Feature::PayloadReferences) { usize::MAX } else { EXAMINED_MAX };
+            for message in envelope::scan(&view, next).take(examined_max) {
+                let message = message?;
                 is_full = view.is_exhausted();
                 if is_full {
                     break;
                 }
-                let message = record::message(&subkey, stored)?;
+
                 let sequence = message.sequence;
                 examined += 1;
                 if !subject::is_selected(self.meter(), &consumer.options.filters, &message.subject) {
@@ -222,22 +255,24 @@ impl Transition<'_, '_> {
                 {
                     skipped.push(sequence);
                     next = sequence + 1;
+                    // Each one is released below.
+                    is_full = examined_max > EXAMINED_MAX && skipped.len() == EXAMINED_MAX;
+                    if is_full {
+                        break;
+                    }
                     continue;
                 }
-                let bytes = record::size(&message);
-                let (receipt, mut delivery) = self.hand_out(consumer, message, 1);
-                if !needs_acknowledgment {
+                let receipt = if capacity == 0 { None } else { self.hand_out(consumer, message, 1, found)? };
+                is_full = receipt.is_none();
+                let Some(receipt) = receipt else { break };
+                if let Some(delivery) = found.page.items.last_mut().filter(|_| !needs_acknowledgment) {
                     delivery.receipt.clear();
-                }
-                is_full = capacity == 0 || !page.push(delivery, bytes);
-                if is_full {
-                    break;
                 }
                 capacity -= 1;
                 delivered.push(receipt);
                 next = sequence + 1;
             }
-            if !is_full && examined < EXAMINED_MAX {
+            if !is_full && examined < examined_max {
                 next = self.header.last_sequence + 1;
             }
         }
@@ -264,16 +299,16 @@ impl Transition<'_, '_> {
                 self.give_up(&place, &waiter)?;
                 continue;
             }
-            let deliveries = self.deliver(consumer, waiter.count)?;
+            let Deliveries { page: Page { items: deliveries, .. }, payloads, bytes } =
+                self.deliver(consumer, waiter.count)?;
             if deliveries.is_empty() {
                 break;
             }
-            let messages = deliveries.iter().filter_map(|delivery| delivery.message.as_ref());
-            let cost = REQUEST_COST + messages.map(record::size).sum::<usize>();
-            self.budget = self.budget.saturating_sub(cost);
+            self.budget = self.budget.saturating_sub(REQUEST_COST + bytes);
             self.dequeue(consumer, &place, &waiter)?;
             let event = Delivered { request_id: waiter.request_id.clone(), deliveries };
             super::emit(self.context, &waiter.request_id, EventKind::Delivered(event));
+            self.context.refer(Holder::Event, payloads);
         }
         Ok(())
     }

@@ -5,7 +5,8 @@
 
 use synod_types::LogTime;
 
-use super::record::{self, Consumer, Receipt};
+use super::envelope;
+use super::record::{Consumer, Receipt};
 use super::transition::Transition;
 use crate::engine::context::Outcome;
 use crate::engine::timers::StoredTimer;
@@ -25,7 +26,7 @@ impl Transition<'_, '_> {
     /// Ends a pending message that is not delivered again. An event names it, unless the stream has removed it.
     pub(super) fn fail(&mut self, consumer: &mut Consumer, receipt: &Receipt) -> Outcome<()> {
         self.delete_pending(consumer, receipt)?;
-        if record::contains(&self.log_view(), receipt.sequence) {
+        if envelope::contains(&self.log_view(), receipt.sequence) {
             self.report_failure(consumer, receipt.sequence);
             self.remember_failure(consumer, receipt)?;
         }

@@ -2,11 +2,14 @@
 
 use synod_proto::stream::v1::{FetchRequest, FetchResponse, WithdrawRequest, WithdrawResponse};
 
+use super::delivery::Deliveries;
 use super::transition::Transition;
 use crate::engine::apply::Apply;
 use crate::engine::bounds;
 use crate::engine::context::{Context, Outcome};
+use crate::engine::references::Holder;
 use crate::features::waiting::{self, Waiter};
+use crate::records::page::Page;
 
 /// How long a request that does not want to wait can wait for a message that this command did not reach.
 const REACH_MS: u64 = 1_000;
@@ -37,8 +40,12 @@ impl Apply for FetchRequest {
         }
         transition.used(&mut consumer);
         // Earlier requests that wait come first.
-        let deliveries =
-            if consumer.waiting == 0 { transition.deliver(&mut consumer, count)? } else { Vec::new() };
+        let Deliveries { page: Page { items: deliveries, .. }, payloads, .. } = if consumer.waiting == 0 {
+            transition.deliver(&mut consumer, count)?
+        } else {
+            Deliveries::new(count)
+        };
+        transition.context.refer(Holder::Fetch, payloads);
         let has_more = consumer.next_sequence <= transition.header.last_sequence && consumer.capacity() > 0;
         let max_wait_ms = if has_more { max_wait_ms.max(REACH_MS) } else { max_wait_ms };
         let waiting = deliveries.is_empty() && max_wait_ms > 0 && can_wait.is_ok();

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use synod_proto::stream::v1::Retention;
 
-use super::record::{self, Consumer};
+use super::record::Consumer;
 use super::transition::Transition;
-use super::{limits, subject};
+use super::{envelope, limits, subject};
 use crate::engine::context::{Outcome, decode};
 use crate::records::keys::{self, Record};
 
@@ -77,7 +77,7 @@ impl Transition<'_, '_> {
             Retention::WorkQueue => drop(self.remove(sequence)?),
             Retention::Interest => {
                 self.log().delete(Record::Interest, &interest(sequence, consumer.number))?;
-                if let Some(message) = record::get(&self.log_view(), sequence)?
+                if let Some(message) = envelope::get(&self.log_view(), sequence)?
                     && !self.might_be_needed(&message.subject, sequence, consumer.number)?
                 {
                     self.remove(sequence)?;

@@ -4,9 +4,8 @@
 use synod_proto::stream::v1::{Message, Options, Retention};
 use synod_types::{ErrorCode, LogTime};
 
-use super::record;
-use super::subject;
 use super::transition::Transition;
+use super::{envelope, record, subject};
 use crate::engine::bounds;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::timers::StoredTimer;
@@ -140,7 +139,7 @@ impl Transition<'_, '_> {
             if !self.is_too_large() || self.context.is_exhausted() {
                 break;
             }
-            let Some(first) = record::next(&self.log_view(), 0)? else { break };
+            let Some(first) = envelope::next(&self.log_view(), 0)? else { break };
             self.remove(first.sequence)?;
         }
         let expires =
@@ -157,8 +156,8 @@ impl Transition<'_, '_> {
         }
         let now = self.context.now();
         let mut next = Some(now).filter(|_| self.header.unchecked > 0);
-        while let Some((first, published)) = record::oldest(&self.log_view())? {
-            let end = self.end_of(published);
+        while let Some(first) = envelope::next(&self.log_view(), 0)? {
+            let end = self.end_of(first.published);
             if !self.is_too_large() && end.is_none_or(|end| end > now) {
                 next = next.or(end);
                 break;
@@ -168,7 +167,7 @@ impl Transition<'_, '_> {
                 break;
             }
             left -= 1;
-            self.remove(first)?;
+            self.remove(first.sequence)?;
         }
         let timer = self.header.removal.take();
         self.header.removal = self.reset_timer(timer, next, REMOVAL)?;
@@ -178,7 +177,7 @@ impl Transition<'_, '_> {
     /// Removes the next message that was not checked since the last change, if it is superfluous.
     fn check_next(&mut self) -> Outcome<()> {
         let view = self.log_view();
-        let Some(message) = record::next(&view, self.header.unchecked)? else {
+        let Some(message) = envelope::next(&view, self.header.unchecked)? else {
             self.header.unchecked = 0;
             return Ok(());
         };

@@ -21,8 +21,10 @@ mod cleanup;
 mod consumers;
 mod delivery;
 mod duplicates;
+mod envelope;
 mod failures;
 mod fetch;
+mod files;
 mod interest;
 mod limits;
 mod publish;
@@ -52,6 +54,7 @@ pub(crate) use self::recovery::skip_sequences;
 use self::transition::Transition;
 use crate::engine::apply::Apply as _;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
+use crate::engine::files::WithFiles;
 use crate::engine::query::Execute as _;
 use crate::engine::state_machine::{StateMachine, encode, not_supported};
 use crate::features::waiting;
@@ -156,6 +159,10 @@ impl StateMachine for Stream {
             Query::StreamBacklog(request) => &request.consumer,
             _ => "",
         }
+    }
+
+    fn files(&self) -> Option<&'static dyn WithFiles> {
+        Some(&Self)
     }
 
     fn is_in_use(&self, view: &View<'_>) -> Outcome<bool> {

@@ -8,7 +8,7 @@ use synod_types::ErrorCode;
 
 use super::limits::or;
 use super::transition::Transition;
-use super::{CHANGES, record, subject};
+use super::{CHANGES, envelope, record, subject};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome};
 use crate::engine::meter::Meter;
@@ -116,9 +116,8 @@ impl Transition<'_, '_> {
             let next = if selected.len() > max { selected.pop() } else { None };
             return Ok((selected, next));
         }
-        for (examined, pair) in record::scan(&log, range.start).enumerate() {
-            let (subkey, stored) = pair?;
-            let message = record::message(&subkey, stored)?;
+        for (examined, message) in envelope::scan(&log, range.start).enumerate() {
+            let message = message?;
             if message.sequence >= range.end {
                 break;
             }

@@ -6,6 +6,7 @@ use synod_proto::stream::v1::{
 };
 use synod_types::ErrorCode;
 
+use super::envelope::{self, Envelope};
 use super::record::{self, Consumer, Header};
 use super::subject;
 use crate::engine::context::{Failure, Outcome, View, decode};
@@ -27,9 +28,9 @@ impl Execute for GetRequest {
             (0, subject) => record::last_of(&log, subject)?.map(|(last, _)| last),
             (from, subject) => record::next_of(&log, subject, from)?,
         };
-        let message = sequence.map_or(Ok(None), |sequence| record::get(&log, sequence))?;
+        let message = sequence.map_or(Ok(None), |sequence| envelope::get(&log, sequence))?;
         let not_found = || Failure::rejected(ErrorCode::NotFound, "message not found");
-        Ok(GetResponse { message: Some(message.ok_or_else(not_found)?) })
+        Ok(GetResponse { message: Some(message.ok_or_else(not_found)?.read(&log)?) })
     }
 }
 
@@ -43,19 +44,18 @@ impl Execute for ListRequest {
         if let Some(exact) = filters.first().filter(|filter| subject::is_exact(filter)) {
             let mut next = record::next_of(&log, exact, self.sequence)?;
             while let Some(sequence) = next
-                && let Some(message) = record::get(&log, sequence)?
-                && push(&mut page, message)
+                && let Some(message) = envelope::get(&log, sequence)?
+                && push(&mut page, &log, message)?
             {
                 next = record::next_of(&log, exact, sequence + 1)?;
             }
             return Ok(ListResponse { messages: page.items, next_sequence: next.unwrap_or(0) });
         }
-        for (examined, pair) in record::scan(&log, self.sequence).enumerate() {
-            let (subkey, stored) = pair?;
-            let message = record::message(&subkey, stored)?;
+        for (examined, message) in envelope::scan(&log, self.sequence).enumerate() {
+            let message = message?;
             let sequence = message.sequence;
             let is_full = subject::is_selected(view.environment.meter, &filters, &message.subject)
-                && !push(&mut page, message);
+                && !push(&mut page, &log, message)?;
             if is_full || examined == EXAMINED_MAX || view.is_exhausted() {
                 return Ok(ListResponse {
                     messages: page.items,
@@ -67,9 +67,14 @@ impl Execute for ListRequest {
     }
 }
 
-fn push(page: &mut Page<wire::Message>, message: wire::Message) -> bool {
-    let bytes = record::size(&message);
-    page.push(message, bytes)
+/// Adds a message, unless the page is full. A page also ends before one that is damaged, so that only the next page fails.
+fn push(page: &mut Page<wire::Message>, log: &View<'_>, message: Envelope) -> Outcome<bool> {
+    let bytes = message.size;
+    match (!page.is_full(bytes)).then(|| message.read(log)) {
+        Some(Err(Failure::Fault(fault))) if fault.is_of_file() && !page.items.is_empty() => Ok(false),
+        Some(message) => Ok(page.push(message?, bytes)),
+        None => Ok(false),
+    }
 }
 
 impl Execute for InfoRequest {
@@ -78,8 +83,8 @@ impl Execute for InfoRequest {
     fn execute(&self, view: &View<'_>) -> Outcome<InfoResponse> {
         let header = Header::read(view)?;
         let Header { last_sequence, messages, bytes, subjects, consumers, .. } = header;
-        let first = record::next(&view.within(header.log()), 0)?;
-        let first_sequence = first.map_or(last_sequence + 1, |first| first.sequence);
+        let first = record::sequences(&view.within(header.log()), None, &(0..u64::MAX)).next();
+        let first_sequence = first.unwrap_or(last_sequence + 1);
         Ok(InfoResponse { messages, bytes, first_sequence, last_sequence, subjects, consumers })
     }
 }

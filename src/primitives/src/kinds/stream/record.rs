@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use synod_proto::stream::v1::{self as wire, ConsumerOptions, Message};
-use synod_storage::state::{Blob, Fault, KeyRange, Table};
+use synod_storage::state::{KeyRange, Table};
 use synod_types::{Feature, LogTime};
 
-use crate::engine::context::{Failure, Outcome, View, decode};
+use super::envelope;
+use crate::engine::context::{Outcome, View, decode};
 use crate::engine::timers::StoredTimer;
 use crate::records::keys::{self, Record};
 
@@ -176,6 +177,12 @@ impl Stored {
             log_time_ms: Some(now.get()).filter(|now| *now != time_ms),
         }
     }
+
+    /// The message, and the log time from which its age counts.
+    pub(super) fn into_message(self, sequence: u64) -> (Message, LogTime) {
+        let Self { subject, headers, payload, time_ms, log_time_ms } = self;
+        (Message { subject, headers, payload, sequence, time_ms }, LogTime(log_time_ms.unwrap_or(time_ms)))
+    }
 }
 
 impl Receipt {
@@ -213,14 +220,8 @@ pub(super) fn size(message: &Message) -> usize {
     message.subject.len() + headers + message.payload.len() + OVERHEAD_BYTES
 }
 
-/// Decodes a stored message.
-pub(super) fn message(subkey: &[u8], stored: Blob) -> Outcome<Message> {
-    let sequence = keys::subkey_number(subkey).ok_or_else(|| Failure::unreadable("message"))?;
-    Ok(Message { sequence, ..decode(stored, "message")? })
-}
-
 /// The tables with the messages, the older ones first. The first feature level has only `Data`, and its messages stay there.
-fn tables<'a>(contents: &View<'a>) -> impl DoubleEndedIterator<Item = View<'a>> + use<'a> {
+pub(super) fn tables<'a>(contents: &View<'a>) -> impl DoubleEndedIterator<Item = View<'a>> + use<'a> {
     let payloads =
         contents.environment.has(Feature::PayloadsOnDisk).then(|| contents.in_table(Table::Payloads));
     std::iter::once(contents.in_table(Table::Data)).chain(payloads)
@@ -242,42 +243,11 @@ pub(super) fn table_of(contents: &View<'_>, sequence: u64) -> Table {
 }
 
 /// The first result in some tables.
-fn first<'a, T, E>(
+pub(super) fn first<'a, T, E>(
     mut tables: impl Iterator<Item = View<'a>>,
     mut find: impl FnMut(&View<'a>) -> Result<Option<T>, E>,
 ) -> Result<Option<T>, E> {
     tables.find_map(|table| find(&table).transpose()).transpose()
-}
-
-/// Whether a message is stored. Does not read it.
-pub(super) fn contains(contents: &View<'_>, sequence: u64) -> bool {
-    tables(contents).any(|table| table.contains(Record::Item, &sequence.to_be_bytes()))
-}
-
-/// The message with a sequence number.
-pub(super) fn get(contents: &View<'_>, sequence: u64) -> Outcome<Option<Message>> {
-    let subkey = sequence.to_be_bytes();
-    let stored = first(tables(contents), |table| table.get(Record::Item, &subkey))?;
-    stored.map(|stored| message(&subkey, stored)).transpose()
-}
-
-/// The messages from a sequence number on, as (subkey, value).
-pub(super) fn scan<'a>(
-    contents: &View<'a>,
-    from: u64,
-) -> impl Iterator<Item = Result<(Vec<u8>, Blob), Fault>> + use<'a> {
-    tables(contents).flat_map(move |table| table.scan_from(Record::Item, &from.to_be_bytes()))
-}
-
-/// The first message from a sequence number on.
-pub(super) fn next(contents: &View<'_>, from: u64) -> Outcome<Option<Message>> {
-    scan(contents, from).next().transpose()?.map(|(subkey, stored)| message(&subkey, stored)).transpose()
-}
-
-/// The last message before a sequence number.
-pub(super) fn previous(contents: &View<'_>, before: u64) -> Outcome<Option<Message>> {
-    let last = first(tables(contents).rev(), |table| table.last_before(Record::Item, &before.to_be_bytes()))?;
-    last.map(|(subkey, stored)| message(&subkey, stored)).transpose()
 }
 
 /// The sequence numbers in a range of all messages, or of those of a subject. Reads no message.
@@ -290,22 +260,17 @@ pub(super) fn sequences<'a>(
         Some(subject) => keys::data(contents.primitive, Record::Subject, &of_subject(subject, sequence)),
         None => keys::data(contents.primitive, Record::Item, &sequence.to_be_bytes()),
     };
-    let range = KeyRange::between(key(range.start), key(range.end));
+    let (range, has_subject) = (KeyRange::between(key(range.start), key(range.end)), subject.is_some());
     let keys = tables(contents).flat_map(move |View { store, table, .. }| store.keys(table, range.clone()));
-    keys.filter_map(|key| key.last_chunk().copied().map(u64::from_be_bytes))
+    keys.filter_map(move |key| match has_subject {
+        true => key.last_chunk().copied().map(u64::from_be_bytes),
+        false => envelope::sequence_of(keys::subkey(&key)),
+    })
 }
 
 /// Whether a message before a sequence number is stored.
 pub(super) fn has_before(contents: &View<'_>, sequence: u64) -> bool {
     sequences(contents, None, &(0..sequence)).next().is_some()
-}
-
-/// The sequence number of the first message, and the log time from which its age counts.
-pub(super) fn oldest(contents: &View<'_>) -> Outcome<Option<(u64, LogTime)>> {
-    let oldest = first(tables(contents), |table| {
-        table.numbered::<Stored>(Record::Item, "message").next().transpose()
-    })?;
-    Ok(oldest.map(|(sequence, stored)| (sequence, LogTime(stored.log_time_ms.unwrap_or(stored.time_ms)))))
 }
 
 /// The sequence number of the last message of a subject, and the number of its messages.

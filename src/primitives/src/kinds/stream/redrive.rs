@@ -8,9 +8,9 @@ use synod_proto::stream::v1::{
 };
 use synod_types::{ErrorCode, Feature};
 
-use super::consumers;
-use super::record::{self, Consumer, Header, Receipt};
+use super::record::{Consumer, Header, Receipt};
 use super::transition::Transition;
+use super::{consumers, envelope};
 use crate::engine::apply::Apply;
 use crate::engine::context::{Context, Failure, Outcome, View, decode};
 use crate::engine::query::Execute;
@@ -59,7 +59,7 @@ impl Apply for RedriveRequest {
         let mut consumer = transition.consumer(&self.consumer)?;
         let (sequence, subkey) = (self.sequence, subkey(&consumer, self.sequence));
         let found = transition.view().contains(Record::Dead, &subkey)
-            && record::contains(&transition.log_view(), sequence);
+            && envelope::contains(&transition.log_view(), sequence);
         if !found {
             return Ok(RedriveResponse { found });
         }
@@ -97,8 +97,9 @@ impl Execute for ListFailedRequest {
             let (subkey, stored) = pair?;
             let of_consumer = subkey.strip_prefix(&consumer.number.to_be_bytes());
             let Some(sequence) = of_consumer.and_then(keys::subkey_number) else { break };
-            if let Some(message) = record::get(&log, sequence)? {
-                let (bytes, Failed { deliveries }) = (record::size(&message), decode(stored, "failure")?);
+            if let Some(message) = envelope::get(&log, sequence)? {
+                let (bytes, Failed { deliveries }) = (message.size, decode(stored, "failure")?);
+                let message = message.read(&log)?;
                 page.push(Delivery { message: Some(message), deliveries, ..Delivery::default() }, bytes);
             }
             if page.more || view.is_exhausted() {

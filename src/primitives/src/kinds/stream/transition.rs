@@ -2,6 +2,7 @@
 
 use synod_proto::stream::v1::{Message, Options, Retention};
 
+use super::envelope;
 use super::interest::Interests;
 use super::record::{self, Header, OfSubject, Stored, of_subject};
 use crate::engine::context::{Context, Outcome, View};
@@ -103,20 +104,21 @@ impl<'c, 'a> Transition<'c, 'a> {
         let mut log = self.log();
         let mut log = log.in_table(table);
         log.write(Record::Subject, &of_subject(&message.subject, sequence), &OfSubject { count })?;
+        let subkey = envelope::subkey(&log.view(), sequence, &message);
         let stored = Stored::new(message, log.now());
-        log.write(Record::Item, &sequence.to_be_bytes(), &stored)?;
+        log.write(Record::Item, &subkey, &stored)?;
         Ok(sequence)
     }
 
     /// Removes a message. Returns whether there was one. Consumers forget it at the end of the transition.
     pub(super) fn remove(&mut self, sequence: u64) -> Outcome<bool> {
         let view = self.log_view();
-        let Some(message) = record::get(&view, sequence)? else { return Ok(false) };
+        let Some(message) = envelope::get(&view, sequence)? else { return Ok(false) };
         let (last, table) = (record::last_of(&view, &message.subject)?, record::table_of(&view, sequence));
         self.header.messages = self.header.messages.saturating_sub(1);
-        self.header.bytes = self.header.bytes.saturating_sub(record::size(&message) as u64);
+        self.header.bytes = self.header.bytes.saturating_sub(message.size as u64);
         let mut log = self.log();
-        log.in_table(table).delete(Record::Item, &sequence.to_be_bytes())?;
+        log.in_table(table).delete(Record::Item, &message.subkey)?;
         log.in_table(table).delete(Record::Subject, &of_subject(&message.subject, sequence))?;
         // The last message of the subject knows how many there are.
         let count = last.map_or(0, |(_, count)| count.saturating_sub(1));
