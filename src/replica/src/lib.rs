@@ -33,6 +33,7 @@ mod leader;
 mod legacy;
 pub mod machine;
 mod reads;
+mod repair;
 mod replica;
 mod snapshots;
 pub mod wire;
@@ -47,5 +48,7 @@ pub use event::{Admin, ClientId, DamagedFile, Effect, Input, Options, SnapshotJo
 pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};
 pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
+#[doc(hidden)]
+pub use repair::{Copies, Damage, PIECES_BYTES_MAX, RepairHost, RepairReport, take_batch};
 pub use replica::{Replica, Status};
 pub use snapshots::recovery::{PersistedState, Recovered, recover};

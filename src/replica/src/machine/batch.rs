@@ -14,10 +14,11 @@ use synod_storage::state::Fault;
 use synod_types::{
     Error, ErrorCode, Feature, FeatureLevel, Index, LogTime, PrimitiveId, Reason, Sequence, SessionId,
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::chosen_sessions::{self, Name};
 use super::sessions::{self, Admission};
-use super::{Effects, Machine, Outcome};
+use super::{Effects, Machine, Outcome, Wait};
 use crate::access;
 use crate::machine::feature_level::DecodedBatch;
 
@@ -43,9 +44,17 @@ struct RequestId {
     is_chosen: bool,
 }
 
-/// Whether a command adds data that only the disk holds.
+/// The command of a proposal, its size and its restriction. `None` if the log has only its hash.
+type Logged<'a> = Option<(Command, usize, Option<&'a Restriction>)>;
+
+/// Whether a full volume rejects a command at feature level 2.
 const fn fills_volume(operation: &Operation) -> bool {
     matches!(operation, Operation::StreamPublish(_) | Operation::QueuePush(_) | Operation::ObjectsAppend(_))
+}
+
+/// Whether a command was not executed, and must be sent again after another one has ended.
+fn must_wait(error: &Error) -> bool {
+    error.reason() == Some(Reason::WriteInProgress)
 }
 
 impl Machine {
@@ -59,12 +68,14 @@ impl Machine {
         }
         self.entry_start = self.context.meter.total();
         self.is_volume_full = batch.volume_full;
+        self.context.meter.set_volume_full(batch.volume_full);
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         for (proposal, command) in batch.proposals.into_iter().zip(commands) {
             self.context.applied.index = self.context.applied.index.next();
             let outcome = self.apply_proposal(proposal, command, effects)?;
-            self.record_changes();
+            self.record_changes()?;
+            self.waits.extend(self.wait.take().map(|wait| (effects.outcomes.len(), wait)));
             effects.outcomes.push(outcome);
         }
         self.entry_work_max = self.entry_work_max.max(self.context.meter.since(self.entry_start));
@@ -89,7 +100,7 @@ impl Machine {
                 break;
             }
             self.context.applied.index = index;
-            self.record_changes();
+            self.record_changes()?;
             left = left.saturating_sub((self.store.len().abs_diff(records) / RECORDS_PER_TIMER).max(1));
         }
         Ok(())
@@ -114,8 +125,13 @@ impl Machine {
                     "the partition is busy with expensive requests: try again",
                 ))
             }
-            (Some(Body::Command(encoded)), Some(command)) => {
-                self.context.meter.charge(PROPOSAL_WORK + encoded.len() as u64);
+            (Some(body @ (Body::Command(_) | Body::RejectedCommand(_))), command) => {
+                let (bytes, hash) = match body {
+                    Body::Command(encoded) => (encoded.len(), xxh3_64(&encoded)),
+                    Body::RejectedCommand(hash) => (0, hash),
+                    _ => (0, 0),
+                };
+                self.context.meter.charge(PROPOSAL_WORK + bytes as u64);
                 let session = match &chosen_session {
                     Some(chosen) => self.join_session(chosen, user, effects)?,
                     None => Ok(session),
@@ -124,7 +140,11 @@ impl Machine {
                     Ok(session) => {
                         let is_chosen = chosen_session.is_some();
                         let request_id = RequestId { session, sequence, acknowledged, user, is_chosen };
-                        return self.apply_command(&request_id, &encoded, command, restriction.as_ref());
+                        return self.apply_command(
+                            &request_id,
+                            hash,
+                            command.map(|it| (it, bytes, restriction.as_ref())),
+                        );
                     }
                     Err(error) => Err(error),
                 }
@@ -139,7 +159,11 @@ impl Machine {
                 Ok(configuration.save(&mut *self.store)?)
             }
             (Some(Body::SetLimits(limits)), _) => Ok(self.set_limits(&limits)?),
-            (Some(Body::Command(_) | Body::RejectedCommand(_) | Body::DiscardLost(_)) | None, _) => {
+            (Some(Body::DiscardLost(lost)), _) => {
+                let pieces: Vec<_> = lost.pieces.iter().filter_map(primitives::piece_from_wire).collect();
+                Ok(self.discard_lost(&pieces)?)
+            }
+            (None, _) => {
                 return Err(Fault("a proposal was not decoded".to_owned()));
             }
         };
@@ -237,32 +261,53 @@ impl Machine {
     fn apply_command(
         &mut self,
         request_id: &RequestId,
-        encoded: &Bytes,
-        command: Command,
-        restriction: Option<&Restriction>,
+        hash: u64,
+        command: Logged<'_>,
     ) -> Result<Outcome, Fault> {
         let index = self.context.applied.index;
         if request_id.session == SessionId::default() {
-            let result = self.execute(request_id, encoded.len(), command, restriction)?;
-            return Ok(Outcome { index, result, is_final: true });
+            let result = self.execute(request_id, command)?;
+            let is_in_progress = matches!(self.wait, Some(Wait::End));
+            let is_final = !result.as_ref().is_err_and(must_wait);
+            return Ok(if is_in_progress {
+                Outcome::in_progress(index)
+            } else {
+                Outcome { index, result, is_final }
+            });
         }
         let limits = &self.context.configuration.limits;
         let RequestId { session, sequence, acknowledged, user, is_chosen } = *request_id;
         let (store, results) = (&mut *self.store, &mut self.results);
-        match sessions::admit(store, results, session, sequence, acknowledged, user, encoded, limits)? {
+        match sessions::admit(store, results, session, sequence, acknowledged, user, hash, limits)? {
             Admission::Execute(slot) => {
-                let result = self.execute(request_id, encoded.len(), command, restriction)?;
+                let result = self.execute(request_id, command)?;
                 // A node removes these causes, and sends the command again with the same number.
                 let passes =
                     |error: &Error| matches!(error.code(), ErrorCode::Locked | ErrorCode::UnknownPrimitive);
-                let is_final = !(is_chosen && result.as_ref().is_err_and(passes));
+
+                let is_final =
+                    !result.as_ref().is_err_and(|error| (is_chosen && passes(error)) || must_wait(error));
                 let outcome = Outcome { index, result, is_final };
                 if is_final {
-                    self.results.save(&mut *self.store, &slot, &outcome)?;
+                    self.results.save(&mut *self.store, &slot, &outcome, self.wait.as_ref())?;
+                }
+                match &self.wait {
+                    Some(Wait::End) => return Ok(Outcome::in_progress(index)),
+                    Some(Wait::Payloads(references)) => {
+                        self.history.set_result(session, sequence, Some(references.clone()))
+                    }
+                    None => {}
                 }
                 Ok(outcome)
             }
-            Admission::Replay(outcome) => Ok(outcome),
+            Admission::Replay(outcome) => {
+                self.wait = if outcome.is_final {
+                    self.history.of_result(session, sequence).map(Wait::Payloads)
+                } else {
+                    Some(Wait::End)
+                };
+                Ok(outcome)
+            }
             Admission::Reject(mut error) => {
                 if error.code() == ErrorCode::SessionNotFound
                     && self.query_environment().has(Feature::UniqueSessionIds)
@@ -278,10 +323,9 @@ impl Machine {
     fn execute(
         &mut self,
         request_id: &RequestId,
-        bytes: usize,
-        command: Command,
-        restriction: Option<&Restriction>,
+        command: Logged<'_>,
     ) -> Result<Result<Bytes, Error>, Fault> {
+        let Some((command, bytes, restriction)) = command else { return Ok(Err(primitives::volume_full())) };
         let limit = self.context.configuration.limits.request_bytes;
         if bytes as u64 > limit {
             let message = format!("{bytes} bytes, at most {limit} are allowed");
@@ -293,10 +337,9 @@ impl Machine {
                 return Ok(Err(error));
             }
         }
-        if self.is_volume_full && command.operation.as_ref().is_some_and(fills_volume) {
-            let message = "the volume of the partition's leader is full: consume or purge messages, delete objects, or raise \
-                           spec.storage.size";
-            return Ok(Err(Error::new(ErrorCode::ResourceExhausted, message)));
+        let is_by_type = self.is_volume_full && !self.query_environment().has(Feature::VolumeGuard);
+        if is_by_type && command.operation.as_ref().is_some_and(fills_volume) {
+            return Ok(Err(primitives::volume_full()));
         }
         let RequestId { session, sequence, acknowledged, user, .. } = *request_id;
         let environment = primitives::Environment {
@@ -310,6 +353,7 @@ impl Machine {
         let (can_create, records) = (is_configured || command.first_use.is_some(), self.store.len());
         let observer = StepObserver::before(&*self.store, &environment, &command)?;
         let result = primitives::apply(&mut *self.store, environment, command, &mut self.changes)?;
+        self.wait = self.settle()?;
         if let Some(observer) = observer {
             self.steps.extend(observer.after(&*self.store)?);
         }

@@ -16,14 +16,19 @@
 //!
 //! Snapshots contain only the newest 16 MiB: to write all of it would double the load on the disk. So the history of a
 //! restarted replica begins later.
+//!
+//! # Payloads
+//!
+//! Events and results [refer](References) to the payloads of messages. The history keeps these for as long as the event or the
+//! result exists, also if the message is removed. Its limits count them, and snapshots have their content.
 
 use bytes::{Bytes, BytesMut};
-use imbl::Vector;
+use imbl::{OrdMap, Vector};
 use prost::Message as _;
-use synod_primitives::Change;
+use synod_primitives::{Change, References};
 use synod_proto::primitive::v1 as wire;
-use synod_storage::state::Fault;
-use synod_types::{Limits, LogTime, Position, PrimitiveId};
+use synod_storage::state::{Fault, Piece};
+use synod_types::{Limits, LogTime, Position, PrimitiveId, Sequence, SessionId};
 
 const FORMAT: u8 = 1;
 
@@ -49,6 +54,9 @@ const BLOCK_BYTES: usize = 32 << 10;
 /// Maximum size of a change in a block.
 const SMALL_BYTES: usize = BLOCK_BYTES / 16;
 
+/// What refers to payloads: the result of a request in a session, or with session 0 the event at a position.
+type Referrer = (SessionId, u64);
+
 /// A change and its position in the history.
 #[derive(Clone, Debug)]
 pub struct Recorded {
@@ -60,10 +68,17 @@ pub struct Recorded {
     key_bytes: usize,
     /// The key and the encoded event.
     content: Bytes,
+    references: Option<References>,
 }
 
 impl Recorded {
-    fn new(position: Position, time: LogTime, change: Change, block: &mut BytesMut) -> Self {
+    fn new(
+        position: Position,
+        time: LogTime,
+        change: Change,
+        references: Option<References>,
+        block: &mut BytesMut,
+    ) -> Self {
         let Change { index, primitive, key, event } = change;
         let event = wire::Event {
             position: position.get(),
@@ -83,7 +98,7 @@ impl Recorded {
         } else {
             content.into()
         };
-        Self { position, primitive, time, key_bytes: key.len(), content }
+        Self { position, primitive, time, key_bytes: key.len(), content, references }
     }
 
     /// The key by which watches filter.
@@ -92,14 +107,28 @@ impl Recorded {
     }
 
     /// The encoded event. A small one is a copy, so that a slow client does not keep a whole block in memory.
+    ///
+    /// This can read the payloads of messages from files. If one is damaged, the event has none of them.
     pub fn encoded(&self) -> Bytes {
+        self.read(|_| false).unwrap_or_else(|_| self.without_payloads())
+    }
+
+    /// The encoded event with its payloads. See [`References::fill`].
+    pub(crate) fn read(&self, is_lost: impl Fn(&Fault) -> bool) -> Result<Bytes, Fault> {
+        match &self.references {
+            Some(references) => references.fill(self.without_payloads(), is_lost),
+            None => Ok(self.without_payloads()),
+        }
+    }
+
+    fn without_payloads(&self) -> Bytes {
         let event = self.content.slice(self.key_bytes..);
         if self.content.len() <= SMALL_BYTES { Bytes::copy_from_slice(&event) } else { event }
     }
 
     /// The size that counts toward the limit.
     fn bytes(&self) -> u64 {
-        self.content.len() as u64 + OVERHEAD_BYTES
+        self.content.len() as u64 + self.references.as_ref().map_or(0, References::bytes) + OVERHEAD_BYTES
     }
 }
 
@@ -112,6 +141,7 @@ pub struct History {
     bytes: u64,
     /// The position of the latest change ever recorded.
     last: Position,
+    references: OrdMap<Referrer, References>,
 }
 
 impl History {
@@ -148,8 +178,52 @@ impl History {
         self.changes.is_empty()
     }
 
-    pub(super) fn push(&mut self, position: Position, time: LogTime, change: Change) {
-        let recorded = Recorded::new(position, time, change, &mut self.block);
+    /// The size of the changes that a snapshot contains.
+    pub(super) fn recent_bytes(&self) -> u64 {
+        self.bytes.min(RECENT_BYTES)
+    }
+
+    /// The payloads of all events and results.
+    pub(crate) fn pieces(&self) -> impl Iterator<Item = &Piece> {
+        self.references.values().flat_map(References::pieces)
+    }
+
+    /// The payloads of a stored result.
+    pub(super) fn of_result(&self, session: SessionId, sequence: Sequence) -> Option<References> {
+        self.references.get(&(session, sequence.get())).cloned()
+    }
+
+    /// Keeps or forgets the payloads of a stored result.
+    pub(super) fn set_result(
+        &mut self,
+        session: SessionId,
+        sequence: Sequence,
+        references: Option<References>,
+    ) {
+        match references {
+            Some(references) => self.references.insert((session, sequence.get()), references),
+            None => self.references.remove(&(session, sequence.get())),
+        };
+    }
+
+    /// Forgets all changes, and continues after `last`.
+    pub(super) fn restart(&mut self, last: Position) {
+        let of_results = self.references.iter().filter(|((session, _), _)| *session != SessionId::default());
+        *self = Self {
+            references: of_results.map(|(key, it)| (*key, it.clone())).collect(),
+            ..Self::after(last)
+        };
+    }
+
+    pub(super) fn push(
+        &mut self,
+        position: Position,
+        time: LogTime,
+        change: Change,
+        references: Option<References>,
+    ) {
+        self.references.extend(references.clone().map(|it| ((SessionId::default(), position.get()), it)));
+        let recorded = Recorded::new(position, time, change, references, &mut self.block);
         self.append(recorded);
     }
 
@@ -182,24 +256,62 @@ impl History {
         if self.changes.len() <= 1 {
             return false;
         }
-        self.bytes -= self.changes.pop_front().map_or(0, |oldest| oldest.bytes());
+        if let Some(oldest) = self.changes.pop_front() {
+            self.bytes -= oldest.bytes();
+            if oldest.references.is_some() {
+                self.references.remove(&(SessionId::default(), oldest.position.get()));
+            }
+        }
         true
     }
 
     /// The newest changes as snapshot records (key, value), oldest first.
     pub fn records(&self) -> impl Iterator<Item = ([u8; 8], Vec<u8>)> + '_ {
-        let mut excess = self.bytes.saturating_sub(RECENT_BYTES);
-        let is_skipped = move |recorded: &&Recorded| {
-            let is_skipped = excess > 0;
-            excess = excess.saturating_sub(recorded.bytes());
-            is_skipped
-        };
-        self.changes.iter().skip_while(is_skipped).map(|recorded| {
+        self.recent().map(|recorded| {
             let mut value = vec![FORMAT];
             value.extend_from_slice(&(recorded.key_bytes as u32).to_le_bytes());
             value.extend_from_slice(&recorded.content);
             (recorded.position.get().to_be_bytes(), value)
         })
+    }
+
+    fn recent(&self) -> impl Iterator<Item = &Recorded> {
+        let mut excess = self.bytes.saturating_sub(RECENT_BYTES);
+        self.changes.iter().skip_while(move |recorded| {
+            let is_skipped = excess > 0;
+            excess = excess.saturating_sub(recorded.bytes());
+            is_skipped
+        })
+    }
+
+    /// Internal: the payloads of these changes and of the stored results, as snapshot records. Reads files.
+    #[doc(hidden)]
+    pub fn payload_records(&self) -> impl Iterator<Item = Result<([u8; 16], Vec<u8>), Fault>> + '_ {
+        let first = self.recent().next().map_or(u64::MAX, |first| first.position.get());
+        self.references.range((SessionId::default(), first)..).map(|((session, number), references)| {
+            Ok(((u128::from(session.get()) << 64 | u128::from(*number)).to_be_bytes(), references.encode()?))
+        })
+    }
+
+    /// Internal: adds such a record from a snapshot, after all changes.
+    ///
+    /// # Errors
+    /// [`Fault`] if the record cannot be read, or its change is missing.
+    #[doc(hidden)]
+    pub fn restore_payloads(&mut self, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+        let unreadable = || Fault("cannot read stored payloads: unknown format or corrupt data".to_owned());
+        let ([session, number], []) = key.as_chunks::<8>() else { return Err(unreadable()) };
+        let (session, number) = (SessionId(u64::from_be_bytes(*session)), u64::from_be_bytes(*number));
+        let references = References::decode(value).ok_or_else(unreadable)?;
+        if session == SessionId::default() {
+            let first = self.changes.front().map_or(u64::MAX, |first| first.position.get());
+            let at = number.checked_sub(first).and_then(|at| usize::try_from(at).ok());
+            let recorded = at.and_then(|at| self.changes.get_mut(at)).filter(|it| it.references.is_none());
+            recorded.ok_or_else(unreadable)?.references = Some(references.clone());
+            self.bytes += references.bytes();
+        }
+        self.references.insert((session, number), references);
+        Ok(())
     }
 
     /// Adds a record from a snapshot.
@@ -219,7 +331,7 @@ impl History {
         }
         // Restored changes are the newest of their time, and the first to go when there are enough new ones.
         let (time, content) = (LogTime::default(), Bytes::copy_from_slice(content));
-        self.append(Recorded { position, primitive, time, key_bytes, content });
+        self.append(Recorded { position, primitive, time, key_bytes, content, references: None });
         Ok(())
     }
 }
@@ -246,7 +358,7 @@ mod tests {
             event: Event::Value(event),
         };
         let (position, time) = (history.last().next(), LogTime(seconds * 1_000));
-        history.push(position, time, change);
+        history.push(position, time, change, None);
         history.trim(&Limits::default(), time);
     }
 

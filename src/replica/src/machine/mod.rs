@@ -18,6 +18,7 @@
 //! | `Sessions` | session(8) | 1, `SessionRecord` message |
 //! | `Results` | session(8) sequence(8) | 1, `ResultRecord` message |
 //! | snapshot section 128 | position(8) | 1, `Event` message with the filter key: see [`History`] |
+//! | snapshot section 129 | session(8) sequence(8), or 0(8) position(8) | the payloads of a result or an event: {holder, payloads {position, `Piece` message, value?}} |
 
 mod batch;
 pub(crate) mod chosen_sessions;
@@ -29,6 +30,7 @@ mod restore;
 mod results;
 mod sessions;
 pub(crate) mod state_check;
+mod step;
 
 pub use history::{History, Recorded};
 pub use meta::{
@@ -38,12 +40,15 @@ pub use meta::{
 pub use restore::AppliedEntry;
 pub use sessions::check_client_name;
 pub(crate) use sessions::check_open;
+pub(crate) use step::{Step, Wait};
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::{Change, Environment, Meter, TransactionStep, UnfinishedTransaction};
+use synod_primitives::{
+    Change, Completed, Environment, Meter, References, TransactionStep, UnfinishedTransaction,
+};
 use synod_proto::types::v1::Member;
 use synod_protocol::{Entry, EntryKind, Membership};
 use synod_storage::state::{Fault, StateHash, StateStore};
@@ -130,6 +135,12 @@ pub struct Machine {
     caches: BTreeSet<PrimitiveId>,
     legacy_ids: LegacyIds,
     changes: Vec<Change>,
+    /// The payloads of these changes, by their position in the list.
+    event_references: BTreeMap<usize, References>,
+    /// What the answer to the current proposal waits for, and those to the earlier ones of the entry.
+    wait: Option<Wait>,
+    waits: BTreeMap<usize, Wait>,
+    completed: Vec<Completed>,
     steps: Vec<TransactionStep>,
     features: Features,
     needs_migration: bool,
@@ -154,7 +165,7 @@ impl Machine {
             configuration.feature_level = FeatureLevel(0);
         }
         features.check_level(configuration.feature_level)?;
-        let context = Context { configuration, applied: Applied::load(&*store)?, meter: Meter::default() };
+        let context = Context { configuration, applied: Applied::load(&*store)?, meter: Meter::deferring() };
         let members = Members::load(&*store)?;
         let position = context.applied.position;
         let history = if history.is_empty() { History::after(position) } else { history };
@@ -183,6 +194,10 @@ impl Machine {
             caches,
             legacy_ids,
             changes: Vec::new(),
+            event_references: BTreeMap::new(),
+            wait: None,
+            waits: BTreeMap::new(),
+            completed: Vec::new(),
             steps: Vec::new(),
             features,
             needs_migration,
@@ -308,24 +323,6 @@ impl Machine {
         self.context.environment(self.context.applied.index, SessionId::default())
     }
 
-    /// Applies a normal entry: fires due timers, advances log time, then executes the proposals in order.
-    ///
-    /// # Errors
-    /// If the store fails or this version does not know everything in the entry. The replica must then stop.
-    pub fn apply(&mut self, entry: &Entry) -> Result<Effects, Error> {
-        let mut effects = Effects::default();
-        self.legacy_ids.begin_entry();
-        if self.needs_migration {
-            self.migrate(&entry.data)?;
-        } else if !entry.data.is_empty() && entry.data != migration::ENTRY {
-            let batch = self.features.decode_entry(entry.index, &entry.data)?;
-            self.apply_batch(batch, &mut effects)?;
-            effects.steps = std::mem::take(&mut self.steps);
-        }
-        self.finish(entry.index, entry.term)?;
-        Ok(effects)
-    }
-
     /// Applies a membership entry. `membership` is the result according to the protocol; `about` describes a new
     /// member.
     ///
@@ -347,7 +344,7 @@ impl Machine {
     /// As [`Machine::apply`].
     pub fn apply_ignoring_membership(&mut self, entry: &Entry) -> Result<(), Error> {
         match entry.kind {
-            EntryKind::Normal => self.apply(entry).map(drop),
+            EntryKind::Normal => Ok(self.step(entry)?.map(drop)?),
             EntryKind::Membership => Ok(self.finish(entry.index, entry.term)?),
         }
     }
@@ -364,11 +361,12 @@ impl Machine {
         applied.index = Index(applied.index.get().saturating_add(GAP));
         applied.position = Position(applied.position.get().saturating_add(GAP));
         let log_index = LogIndex(applied.log_index.get().saturating_add(GAP));
-        self.history = History::after(applied.position);
+        self.history.restart(applied.position);
         // Release `cd5f0c6` has no primitive with a counter of its own.
         if !self.needs_migration {
             let environment = self.context.environment(self.context.applied.index, SessionId::default());
             synod_primitives::skip_numbers(&mut *self.store, environment, GAP)?;
+            self.drop_changes()?;
         }
         let accept_quorum = self.members.membership().accept_quorum;
         let voters = Membership { accept_quorum, ..Membership::of_voters([MemberId(member.id)]) };
@@ -390,15 +388,5 @@ impl Machine {
         applied.save(&mut *self.store)?;
         self.next_deadline = synod_primitives::next_deadline(&*self.store)?;
         self.store.commit()
-    }
-
-    /// Adds the changes since the last call to the history.
-    fn record_changes(&mut self) {
-        for change in self.changes.drain(..) {
-            let position = self.context.applied.position.next();
-            self.context.applied.position = position;
-            self.history.push(position, self.context.applied.time, change);
-        }
-        self.history.trim(&self.context.configuration.limits, self.context.applied.time);
     }
 }

@@ -77,6 +77,7 @@ impl Machine {
             self.close_session(session, 0, &mut Effects::default())??;
             self.changes.clear();
         }
+        self.drop_changes()?;
         // A session that began after this state must not continue as if it still had its locks.
         chosen_sessions::reject_before(&mut *self.store, now.get())?;
         let metadata = bootstrap.metadata();

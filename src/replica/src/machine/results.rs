@@ -6,18 +6,24 @@
 
 use std::collections::BTreeMap;
 
+use synod_primitives::Completed;
 use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{ResultRecord, SessionRecord};
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table, pair_bytes};
 use synod_types::{Error, ErrorCode, Limits, Sequence, SessionId};
 
-use super::Outcome;
 use super::meta::{decode, encode};
+use super::{Outcome, Wait};
 
-/// The size of the stored results of each session that has any.
+/// The size of the stored results of each session that has any. It includes the payloads that they refer to.
 #[derive(Debug, Default)]
 pub(super) struct Results {
     bytes: BTreeMap<SessionId, u64>,
+    /// The size of the payloads of each result that has any, and the sum.
+    referenced: BTreeMap<(SessionId, Sequence), u64>,
+    pub(super) referenced_bytes: u64,
+    /// The results with payloads that were deleted.
+    pub(super) released: Vec<(SessionId, Sequence)>,
 }
 
 /// Where to store the result of an admitted request.
@@ -33,11 +39,20 @@ impl Results {
         let mut results = Self::default();
         for pair in store.scan(Table::Results, KeyRange::all()) {
             let (key, value) = pair?;
-            let session = key.first_chunk().copied().map(u64::from_be_bytes);
-            let session = session.ok_or_else(|| Fault("a stored result has a corrupt key".to_owned()))?;
-            *results.bytes.entry(SessionId(session)).or_default() += pair_bytes(Table::Results, &key, &value);
+            let request =
+                request_of(&key).ok_or_else(|| Fault("a stored result has a corrupt key".to_owned()))?;
+            let record: ResultRecord = decode(&value, "result")?;
+            results.count(request, pair_bytes(Table::Results, &key, &value), record.referenced_bytes);
         }
         Ok(results)
+    }
+
+    fn count(&mut self, request: (SessionId, Sequence), bytes: u64, referenced_bytes: u64) {
+        *self.bytes.entry(request.0).or_default() += bytes + referenced_bytes;
+        if referenced_bytes > 0 {
+            self.referenced.insert(request, referenced_bytes);
+            self.referenced_bytes += referenced_bytes;
+        }
     }
 
     /// Rejects a request if its session has no space for another result. Returns the reason.
@@ -53,7 +68,11 @@ impl Results {
         // Results can use the reserve: a full partition still executes deletions, whose results contain the deleted data.
         // Beyond it, each session can have only one result.
         let state_bytes_max = synod_primitives::state_bytes_with_reserve(limits);
-        let max = if store.bytes() < state_bytes_max { limits.session_result_bytes } else { 0 };
+        let max = if store.bytes() + self.referenced_bytes < state_bytes_max {
+            limits.session_result_bytes
+        } else {
+            0
+        };
         // A write of a chosen session can have two commands.
         let next = record.floor + if record.uuid.is_empty() { 1 } else { 2 };
         if bytes < max || sequence.get() <= next {
@@ -73,8 +92,12 @@ impl Results {
         store: &mut dyn StateStore,
         slot: &ResultSlot,
         outcome: &Outcome,
+        wait: Option<&Wait>,
     ) -> Result<(), Fault> {
+        let referenced_bytes =
+            if let Some(Wait::Payloads(references)) = wait { references.bytes() } else { 0 };
         let stored = match &outcome.result {
+            _ if matches!(wait, Some(Wait::End)) => StoredOutcome::InProgress(true),
             Ok(result) => StoredOutcome::Result(result.clone()),
             // Only its code: the rest can differ between versions of Synod, but all replicas must have the same state.
             Err(error) => StoredOutcome::Error(Error::new(error.code(), "").into()),
@@ -83,11 +106,26 @@ impl Results {
             command_hash: slot.command_hash,
             index: outcome.index.get(),
             outcome: Some(stored),
-            referenced_bytes: 0,
+            referenced_bytes,
         };
         let (key, value) = (key(slot.session, slot.sequence), encode(&record));
-        *self.bytes.entry(slot.session).or_default() += pair_bytes(Table::Results, &key, &value);
+        self.count((slot.session, slot.sequence), pair_bytes(Table::Results, &key, &value), referenced_bytes);
         store.put(Table::Results, &key, &value).map(|_| ())
+    }
+
+    /// Stores the result of a command that has continued over several entries, unless its session no longer waits for it.
+    pub(super) fn complete(
+        &mut self,
+        store: &mut dyn StateStore,
+        completed: &Completed,
+    ) -> Result<(), Fault> {
+        let Completed { index, session, sequence, result } = completed.clone();
+        let Some(kept) = Self::get(store, session, sequence)?.filter(|kept| kept.index == index.get()) else {
+            return Ok(());
+        };
+        self.delete(store, session, Sequence(sequence.get().saturating_sub(1)), sequence)?;
+        let slot = ResultSlot { session, sequence, command_hash: kept.command_hash };
+        self.save(store, &slot, &Outcome { index, result: Ok(result), is_final: true }, None)
     }
 
     /// The stored result of a request.
@@ -127,13 +165,22 @@ impl Results {
         let deleted: Vec<_> = store.scan(Table::Results, range).collect::<Result<_, _>>()?;
         for (key, value) in deleted {
             store.delete(Table::Results, &key)?;
-            *bytes = bytes.saturating_sub(pair_bytes(Table::Results, &key, &value));
+            let referenced = request_of(&key).and_then(|request| self.referenced.remove_entry(&request));
+            let referenced_bytes = referenced.map_or(0, |(_, bytes)| bytes);
+            self.released.extend(referenced.map(|(request, _)| request));
+            self.referenced_bytes -= referenced_bytes;
+            *bytes = bytes.saturating_sub(pair_bytes(Table::Results, &key, &value) + referenced_bytes);
         }
         if *bytes == 0 {
             self.bytes.remove(&session);
         }
         Ok(())
     }
+}
+
+fn request_of(key: &[u8]) -> Option<(SessionId, Sequence)> {
+    let ([session, sequence], []) = key.as_chunks::<8>() else { return None };
+    Some((SessionId(u64::from_be_bytes(*session)), Sequence(u64::from_be_bytes(*sequence))))
 }
 
 fn key(session: SessionId, sequence: Sequence) -> [u8; 16] {
@@ -154,7 +201,7 @@ mod tests {
         let slot = ResultSlot { session: SessionId(1), sequence: Sequence(1), command_hash: 0 };
         let result = Err(Reason::EmptyKey.error("why").with_field("key", None));
         Results::default()
-            .save(&mut store, &slot, &Outcome { index: Index(0), result, is_final: true })
+            .save(&mut store, &slot, &Outcome { index: Index(0), result, is_final: true }, None)
             .unwrap();
         let record = Results::get(&store, slot.session, slot.sequence).unwrap().unwrap();
         // Field 4 with 2 bytes: field 1 with the number of `Invalid`.

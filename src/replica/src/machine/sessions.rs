@@ -17,7 +17,6 @@ use synod_proto::log::v1::result_record::Outcome as StoredOutcome;
 use synod_proto::log::v1::{OpenSession, ResultRecord, SessionRecord};
 use synod_storage::state::{Blob, Fault, KeyRange, StateRead, StateStore, Table};
 use synod_types::{Error, ErrorCode, Index, Limits, Reason, Sequence, SessionId};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::Outcome;
 use super::meta::{decode, encode};
@@ -31,7 +30,7 @@ const CLIENT_BYTES_MAX: usize = 255;
 pub(super) enum Admission {
     /// Execute the request, and store the result in the slot.
     Execute(ResultSlot),
-    /// The request was executed before, with this outcome.
+    /// The request was executed before, with this outcome. It is not final while the command continues.
     Replay(Outcome),
     /// Reject the request without executing it.
     Reject(Error),
@@ -180,7 +179,7 @@ pub(super) fn admit(
     sequence: Sequence,
     acknowledged: Sequence,
     user: u64,
-    command: &Bytes,
+    command_hash: u64,
     limits: &Limits,
 ) -> Result<Admission, Fault> {
     let Some(mut record) = load(store, session)?.filter(|record| is_usable(record, user)) else {
@@ -198,7 +197,7 @@ pub(super) fn admit(
         );
         return Ok(Admission::Reject(Error::new(ErrorCode::StaleSequence, message)));
     }
-    let command_hash = xxh3_64(command);
+
     if let Some(kept) = Results::get(store, session, sequence)? {
         return replay(&kept, sequence, command_hash);
     }
@@ -225,7 +224,8 @@ pub(super) fn outcome_of(kept: &ResultRecord) -> Result<Outcome, Fault> {
                 "an earlier attempt of this request was rejected, and its response with the reason was lost";
             Err(Error::new(ErrorCode::from_number(error.code), message))
         }
-        Some(StoredOutcome::InProgress(_)) | None => {
+        Some(StoredOutcome::InProgress(_)) => return Ok(Outcome::in_progress(Index(kept.index))),
+        None => {
             return Err(Fault("cannot read a stored result: unknown format or corrupt data".to_owned()));
         }
     };

@@ -5,16 +5,21 @@
 //!
 //! Each client has a limit on the bytes of events that were handed out and not yet reported as sent. At the limit, a
 //! watch stops just before the next change that it selects, and later continues from the history. It ends with an error
-//! only if the history no longer contains that change.
+//! only if the history no longer contains that change. It also stops before an event whose payload must be repaired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use synod_types::{Position, PrimitiveId};
+use synod_storage::state::Fault;
+use synod_types::{Error, Position, PrimitiveId};
 
 use crate::event::{ClientId, Tag};
 use crate::machine::{History, Recorded};
 use crate::reads::usage::{Usage, User};
+use crate::replica::compacted;
+
+/// The error for a payload of which no member has a copy, if a fault is of one.
+type Loss<'a> = &'a dyn Fn(&Fault) -> Option<Error>;
 
 /// Maximum number of changes that watches read from the history in one turn, so that many watches that resume at the
 /// same time do not delay other requests.
@@ -113,6 +118,8 @@ pub(crate) struct Watches {
     clients: BTreeMap<ClientId, Client>,
     /// Watches that are behind and whose client might have capacity.
     ready: BTreeSet<WatchId>,
+    /// Watches that are behind because a payload of their next event cannot be read.
+    unread: BTreeSet<WatchId>,
     /// Every watch that is not behind has received all events up to this position.
     seen: Position,
     bytes_in_flight_max: usize,
@@ -126,6 +133,7 @@ impl Watches {
             index: BTreeMap::new(),
             clients: BTreeMap::new(),
             ready: BTreeSet::new(),
+            unread: BTreeSet::new(),
             seen,
             bytes_in_flight_max,
         }
@@ -176,6 +184,7 @@ impl Watches {
             client.behind.remove(&watch.1);
         }
         self.ready.remove(&watch);
+        self.unread.remove(&watch);
         true
     }
 
@@ -233,8 +242,12 @@ impl Watches {
     }
 
     /// Delivers new changes, and older ones to watches that are behind, as far as their clients have capacity. Returns
-    /// the deliveries, and the watches that ended because they fell behind the history.
-    pub(crate) fn advance(&mut self, history: &History) -> (Vec<Delivery>, Vec<WatchId>) {
+    /// the deliveries, and the watches that have ended, with the reason.
+    pub(crate) fn advance(
+        &mut self,
+        history: &History,
+        loss: Loss<'_>,
+    ) -> (Vec<Delivery>, Vec<(WatchId, Error)>) {
         let mut deliveries: BTreeMap<WatchId, Vec<Bytes>> = BTreeMap::new();
         if !self.watches.is_empty() {
             if history.reaches_back_to(self.seen) {
@@ -254,7 +267,7 @@ impl Watches {
                 Delivery { watch, events, position }
             })
             .collect();
-        let lost = self.catch_up(history, &mut deliveries);
+        let lost = self.catch_up(history, &mut deliveries, loss);
         (deliveries, lost)
     }
 
@@ -269,13 +282,16 @@ impl Watches {
             if watch.behind || recorded.position <= watch.position {
                 continue;
             }
-            if client.bytes_in_flight >= self.bytes_in_flight_max {
+            let has_capacity = client.bytes_in_flight < self.bytes_in_flight_max;
+            let event =
+                has_capacity.then(|| shared.get_or_insert_with(|| recorded.read(|_| false).ok()).clone());
+            let Some(event) = event.flatten() else {
                 watch.behind = true;
                 watch.position = recorded.position.previous();
                 client.behind.insert(id.1);
+                self.ready.extend(has_capacity.then_some(id));
                 continue;
-            }
-            let event = shared.get_or_insert_with(|| recorded.encoded()).clone();
+            };
             client.bytes_in_flight += event.len();
             watch.position = recorded.position;
             deliveries.entry(id).or_default().push(event);
@@ -287,16 +303,31 @@ impl Watches {
         !self.ready.is_empty()
     }
 
+    /// Whether watches wait for a payload that could not be read.
+    pub(crate) fn wait_for_files(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Lets these watches try again.
+    pub(crate) fn retry(&mut self) {
+        self.ready.append(&mut self.unread);
+    }
+
     /// Delivers older changes to watches that are behind, while their clients have capacity. Returns the watches that
     /// have missed changes.
-    fn catch_up(&mut self, history: &History, deliveries: &mut Vec<Delivery>) -> Vec<WatchId> {
+    fn catch_up(
+        &mut self,
+        history: &History,
+        deliveries: &mut Vec<Delivery>,
+        loss: Loss<'_>,
+    ) -> Vec<(WatchId, Error)> {
         let (mut lost, mut reads_left) = (Vec::new(), HISTORY_READS_MAX);
         for id in std::mem::take(&mut self.ready) {
             let (Some(watch), Some(client)) = (self.watches.get_mut(&id), self.clients.get_mut(&id.0)) else {
                 continue;
             };
             if !history.reaches_back_to(watch.position) {
-                lost.push(id);
+                lost.push((id, compacted()));
                 continue;
             }
             let (begin, mut events) = (watch.position, Vec::new());
@@ -311,12 +342,20 @@ impl Watches {
                     break;
                 }
                 reads_left -= 1;
-                watch.position = recorded.position;
-                if is_selected {
-                    let event = recorded.encoded();
-                    client.bytes_in_flight += event.len();
-                    events.push(event);
+                match is_selected.then(|| recorded.read(|fault| loss(fault).is_some())) {
+                    None => {}
+                    Some(Ok(event)) => {
+                        client.bytes_in_flight += event.len();
+                        events.push(event);
+                    }
+                    Some(Err(fault)) => {
+                        watch.behind = true;
+                        self.unread.insert(id);
+                        lost.extend(loss(&fault).map(|error| (id, error)));
+                        break;
+                    }
                 }
+                watch.position = recorded.position;
             }
             if !watch.behind {
                 client.behind.remove(&id.1);
@@ -325,7 +364,7 @@ impl Watches {
                 deliveries.push(Delivery { watch: id, events, position: watch.position });
             }
         }
-        for watch in &lost {
+        for (watch, _) in &lost {
             self.remove(*watch);
         }
         lost

@@ -1,16 +1,17 @@
 //! Applies committed entries to the state machine in order, and installs snapshots received from other members.
 
 use bytes::Bytes;
-use synod_primitives::TransactionStep;
+use synod_primitives::{Completed, TransactionStep};
 use synod_proto::session::v1::{Opened, reply};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::{EntryKind, Role, SnapshotMetadata};
-use synod_storage::state::{Fault, StateStore};
+use synod_storage::state::{Fault, Piece, StateStore};
 use synod_types::{Error, ErrorCode, Monotonic};
 
 use crate::event::Effect;
-use crate::machine::{AppliedEntry, History, Machine, Outcome};
+use crate::machine::{AppliedEntry, History, Machine, Outcome, Step, Wait};
 use crate::replica::Replica;
+use crate::writes::answers::Unread;
 use crate::writes::proposals::Waiter;
 
 /// A snapshot that was received from another member, before the protocol has processed the message that offers it.
@@ -50,6 +51,10 @@ impl Replica {
     }
 
     fn record(&mut self, entry: &synod_protocol::Entry, data: &Bytes, steps: Vec<TransactionStep>) {
+        // No replay would give this state. After the gap, the backup takes a new base.
+        if std::mem::take(&mut self.has_diverged_from_log) {
+            return;
+        }
         // No later release has to replay the entries of a migration.
         if let Some(recorded) = self.recorded.as_mut().filter(|_| !self.machine.needs_migration())
             && entry.data != crate::machine::migration::ENTRY
@@ -59,14 +64,22 @@ impl Replica {
     }
 
     /// Applies committed entries until this flush has done its work. A change of the members never waits, because the
-    /// protocol depends on it.
+    /// protocol depends on it. Only an entry that needs a damaged file holds up all others.
     pub(super) fn apply_deferred(&mut self) -> Result<(), Error> {
+        self.skip_to_replacement()?;
+        if self.repairs.blocked.is_some() && self.repairs.retry_at.is_some() {
+            return Ok(());
+        }
         let changes_members = |entry: &synod_protocol::Entry| entry.kind == EntryKind::Membership;
         while (self.step_work < self.options.step_work_max || self.deferred.iter().any(changes_members))
             && let Some(entry) = self.deferred.pop_front()
         {
             let start = self.machine.meter().total();
-            self.apply(&entry)?;
+            if let Err(fault) = self.apply(&entry)? {
+                self.deferred.push_front(entry);
+                return self.block(fault);
+            }
+            self.repairs.blocked = None;
             self.step_work += self.machine.meter().since(start);
         }
         Ok(())
@@ -89,6 +102,7 @@ impl Replica {
             return Err(Fault(message).into());
         }
         self.machine = machine;
+        self.repairs.blocked = None;
         self.checks.applied(metadata.index, self.machine.state_hash());
         self.last_timestamp = (self.machine.applied().time, self.clock.now());
         let (ended, error) = self.legacy.end_watches(&mut self.watches);
@@ -101,8 +115,8 @@ impl Replica {
         Ok(())
     }
 
-    fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<(), Error> {
-        self.snapshots.applied(entry.index, entry.data.len());
+    /// The inner error is that of a file which the entry needs. The state has not changed then.
+    fn apply(&mut self, entry: &synod_protocol::Entry) -> Result<Result<(), Fault>, Error> {
         match entry.kind {
             EntryKind::Membership => {
                 let (membership, about) =
@@ -112,7 +126,10 @@ impl Replica {
                 self.effects.push(Effect::Members(self.machine.members().iter().cloned().collect()));
             }
             EntryKind::Normal => {
-                let mut effects = self.machine.apply(entry)?;
+                let Step { mut effects, mut waits, completed } = match self.machine.step(entry)? {
+                    Ok(step) => step,
+                    Err(fault) => return Ok(Err(fault)),
+                };
                 self.record(entry, &entry.data, std::mem::take(&mut effects.steps));
                 self.legacy.redirect_watches(&self.machine, &mut self.watches);
                 if entry.data == crate::machine::migration::ENTRY {
@@ -129,17 +146,83 @@ impl Replica {
                     self.effects.extend(effects.unfinished.into_iter().map(Effect::Unfinished));
                 }
                 let waiters = self.proposals.applied(entry.index, entry.term);
-                for (waiter, outcome) in waiters.into_iter().zip(effects.outcomes) {
+                for (position, (waiter, outcome)) in waiters.into_iter().zip(effects.outcomes).enumerate() {
                     let outcome = match waiter {
                         Waiter::Legacy(.., write) => write.translate_outcome(&self.machine, outcome)?,
                         _ => outcome,
                     };
-                    self.answer(waiter, outcome);
+                    self.answer_or_wait(waiter, outcome, waits.remove(&position))?;
+                }
+                for Completed { index, result, .. } in completed {
+                    for waiter in self.answers.ended(index) {
+                        self.answer(waiter, Outcome { index, result: Ok(result.clone()), is_final: true });
+                    }
                 }
             }
         }
+        self.snapshots.applied(entry.index, entry.data.len());
         self.checks.applied(entry.index, self.machine.state_hash());
         self.protocol.applied(entry.index);
+        Ok(Ok(()))
+    }
+
+    fn answer_or_wait(&mut self, waiter: Waiter, outcome: Outcome, wait: Option<Wait>) -> Result<(), Fault> {
+        match wait {
+            None => self.answer(waiter, outcome),
+            Some(Wait::End) => {
+                if let Some(earlier) = self.answers.await_end(outcome.index, waiter) {
+                    self.answer(earlier, outcome);
+                }
+            }
+            Some(Wait::Payloads(references)) => {
+                let is_in_files = references.pieces().any(|piece| piece.value().is_none());
+                let unread = Unread { waiter, outcome, references, since: self.now };
+                if !(is_in_files && self.answers.is_read_elsewhere) {
+                    return self.answer_with_payloads(unread);
+                }
+                self.answers.queued.push_back(unread);
+            }
+        }
+        Ok(())
+    }
+
+    /// Internal: the payloads that replies wait for. The driver [loads](Piece::load_all) them on another thread, and then calls
+    /// [`Replica::payloads_loaded`]. Call it after each flush. Until the first call, the replica reads them itself.
+    #[doc(hidden)]
+    pub fn take_payloads(&mut self) -> Vec<Piece> {
+        self.answers.is_read_elsewhere = true;
+        self.answers.begin_reading()
+    }
+
+    /// Internal: the pieces of the last [`Replica::take_payloads`] were loaded, as far as possible.
+    #[doc(hidden)]
+    pub fn payloads_loaded(&mut self) {
+        if let Err(fault) = std::mem::take(&mut self.answers.reading)
+            .into_iter()
+            .try_for_each(|it| self.answer_with_payloads(it))
+        {
+            self.fail(fault.into());
+        }
+    }
+
+    /// Answers a write, or lets it wait for a repair.
+    pub(super) fn answer_with_payloads(&mut self, unread: Unread) -> Result<(), Fault> {
+        let is_lost = |fault: &Fault| self.repairs.loss(fault).is_some();
+        match unread.references.fill(unread.outcome.result.clone().unwrap_or_default(), is_lost) {
+            Ok(result) => self.answer(unread.waiter, Outcome { result: Ok(result), ..unread.outcome }),
+            Err(fault)
+                if fault.is_of_file()
+                    && !is_lost(&fault)
+                    && self.now.since(unread.since) < self.options.read_timeout =>
+            {
+                self.answers.failed.push(unread);
+                self.repairs.retry_soon(self.now);
+            }
+            Err(fault) => {
+                let error = self.repairs.error_for(fault)?;
+                self.reply_to_waiter(unread.waiter, &error.with_ambiguity(true));
+            }
+        }
         Ok(())
     }
 

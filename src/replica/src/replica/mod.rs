@@ -1,7 +1,9 @@
 //! The replica: processes inputs, drives the protocol and the state machine, and returns effects.
 
 mod committed;
+mod damage;
 mod requests;
+mod space;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,7 +31,10 @@ use crate::reads::Reads;
 use crate::reads::reply_budget::Replies;
 use crate::reads::watches::{Delivery, Watches};
 use crate::replica::committed::ReceivedSnapshot;
+use crate::replica::damage::Repairs;
 use crate::snapshots::Snapshots;
+use crate::snapshots::volume::Space;
+use crate::writes::answers::Answers;
 use crate::writes::proposals::{Proposals, Waiter};
 use crate::writes::slow_disk::DiskWork;
 
@@ -46,6 +51,12 @@ pub struct Replica {
     protocol: Box<dyn Protocol>,
     machine: Machine,
     proposals: Proposals,
+    answers: Answers,
+    repairs: Repairs,
+    /// When to look for unused space in the files.
+    next_reclaim: Monotonic,
+    /// Whether the state was changed outside of the log since the last entry.
+    has_diverged_from_log: bool,
     reads: Reads,
     callers: Callers,
     legacy: LegacyClients,
@@ -140,6 +151,10 @@ impl Replica {
             member,
             protocol,
             proposals: Proposals::default(),
+            answers: Answers::default(),
+            repairs: Repairs::default(),
+            next_reclaim: now,
+            has_diverged_from_log: false,
             reads: Reads::default(),
             callers: Callers::default(),
             legacy: LegacyClients::default(),
@@ -207,13 +222,13 @@ impl Replica {
             }
             Input::SnapshotSent(member, success) => self.protocol.snapshot_sent(member, success),
             Input::SnapshotReceived { message, store, history, bytes } => {
-                self.received.push(ReceivedSnapshot {
-                    offered: message.snapshot.clone(),
-                    store,
-                    history,
-                    bytes,
-                });
-                self.step(message);
+                let received = ReceivedSnapshot { offered: message.snapshot.clone(), store, history, bytes };
+                if message.request_snapshot == LogIndex(0) {
+                    self.received.push(received);
+                    self.step(message);
+                } else {
+                    self.repairs.replacement = Some(received);
+                }
             }
             Input::DiskFailed(error) => self.fail(error),
             Input::Damaged(file) => self.snapshots.replace(file),
@@ -231,12 +246,6 @@ impl Replica {
     /// log time stops while no replica runs.
     pub fn set_wall_clock(&mut self, now: Monotonic, wall_ms: u64) {
         self.wall_clocks.set_own(Reading { wall_ms, at: now });
-    }
-
-    /// Reports the free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it,
-    /// the entries of this leader reject new messages and objects. So the partition can still be emptied.
-    pub const fn set_free_bytes(&mut self, bytes: u64) {
-        self.snapshots.set_free_bytes(bytes);
     }
 
     /// Lets a client name primitives by the IDs of release `cd5f0c6`. Must precede its requests. These IDs can collide, so
@@ -265,7 +274,8 @@ impl Replica {
         self.advance_time(now);
         self.step_work = 0;
         if !self.failed
-            && let Err(error) = self.apply_deferred().and_then(|()| self.run())
+            && let Err(error) =
+                self.retry_files().and_then(|()| self.apply_deferred()).and_then(|()| self.run())
         {
             self.fail(error);
         }
@@ -277,13 +287,16 @@ impl Replica {
         if self.failed {
             return self.now + NO_DEADLINE;
         }
-        if self.watches.has_work() || !self.deferred.is_empty() || self.has_reads_left {
+        let can_apply = !self.deferred.is_empty() && self.repairs.blocked.is_none();
+        if self.watches.has_work() || can_apply || self.has_reads_left {
             return self.now;
         }
         let timer = self.machine.next_deadline().filter(|_| self.can_propose());
         let leader =
             self.leading.as_ref().and_then(|leading| leading.deadline(self.now, self.clock.now(), timer));
-        let own = [leader, self.requests.deadline()].into_iter().flatten();
+        let own = [leader, self.requests.deadline(), self.repairs.retry_at, Some(self.next_reclaim)]
+            .into_iter()
+            .flatten();
         own.chain([self.next_progress, self.next_overdue_reads, self.now + CALL_INTERVAL_MAX])
             .fold(self.protocol.deadline(), Monotonic::min)
     }
@@ -341,9 +354,29 @@ impl Replica {
 
     /// Whether this replica has applied nearly everything that it knows to be committed, and could replace a primary. Cheap.
     pub fn has_caught_up(&self) -> bool {
-        let applied = self.machine.applied().log_index;
-        self.protocol.known_commit().get().saturating_sub(applied.get()) <= CAUGHT_UP_ENTRIES
+        self.lag() <= CAUGHT_UP_ENTRIES
+            && self.repairs.blocked.is_none()
             && self.protocol.is_in_configuration()
+    }
+
+    /// The number of entries that are known to be committed, but not applied here.
+    fn lag(&self) -> u64 {
+        self.protocol.known_commit().get().saturating_sub(self.machine.applied().log_index.get())
+    }
+
+    /// Continues what has waited for a file, if that is due.
+    fn retry_files(&mut self) -> Result<(), Error> {
+        if self.repairs.retry_at.take_if(|at| *at <= self.now).is_some() {
+            self.watches.retry();
+            std::mem::take(&mut self.answers.failed)
+                .into_iter()
+                .try_for_each(|it| self.answer_with_payloads(it))?;
+            // Replies that still wait must not postpone the entry.
+            let next = self.repairs.retry_at.take();
+            self.apply_deferred()?;
+            self.repairs.retry_at = self.repairs.retry_at.or(next);
+        }
+        Ok(())
     }
 
     /// The state machine, for inspection.
@@ -459,6 +492,7 @@ impl Replica {
             self.end_overdue_reads();
         }
         self.deliver_events();
+        self.reclaim()?;
         self.snapshots.start_if_due(self.now, &self.options, &self.machine, &mut self.effects);
         self.snapshots.trim_log(&self.options, &self.machine, &mut *self.protocol);
         self.administration().complete();
@@ -524,8 +558,15 @@ impl Replica {
             if !entry.is_due() && !self.proposals.has_queued() {
                 return;
             }
-            let is_full = self.snapshots.is_volume_full(&self.options, &self.machine);
-            let (batch, waiters) = self.proposals.next_batch(entry, is_full, &self.options);
+            let space = self.snapshots.space_for_writes(
+                &self.options,
+                &self.machine,
+                self.proposals.proposed_bytes(),
+            );
+            let (batch, waiters) =
+                self.proposals.next_batch(entry, space >= Space::Full, &self.options, |proposal| {
+                    space::shorten(proposal, space, &self.machine);
+                });
             let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {
@@ -562,7 +603,7 @@ impl Replica {
         }
         let message = "leadership was lost before the outcome was known: the write might have been applied";
         let unknown = Error::ambiguous(ErrorCode::Unavailable, message);
-        for waiter in proposed {
+        for waiter in proposed.into_iter().chain(self.answers.take_in_progress()) {
             self.reply_to_waiter(waiter, &unknown);
         }
         for waiting in self.reads.take_linearizable() {
@@ -608,7 +649,11 @@ impl Replica {
     }
 
     fn deliver_events(&mut self) {
-        let (mut deliveries, lost) = self.watches.advance(self.machine.history());
+        let (mut deliveries, ended) =
+            self.watches.advance(self.machine.history(), &|fault| self.repairs.loss(fault));
+        if self.watches.wait_for_files() {
+            self.repairs.retry_soon(self.now);
+        }
         if self.now >= self.next_progress {
             self.next_progress = self.now + self.options.progress_interval;
             deliveries.extend(self.watches.progress());
@@ -616,8 +661,8 @@ impl Replica {
         for Delivery { watch: (client, tag), events, position } in deliveries {
             self.effects.push(Effect::Deliver { client, tag, events, position });
         }
-        for (client, tag) in lost {
-            self.reply_error(client, tag, &compacted());
+        for ((client, tag), error) in ended {
+            self.reply_error(client, tag, &error);
         }
     }
 
@@ -628,6 +673,10 @@ impl Replica {
         self.failed = true;
         self.leading = None;
         self.fail_pending();
+        let unread = std::mem::take(&mut self.answers);
+        for waiter in unread.queued.iter().chain(&unread.reading).chain(&unread.failed).map(|it| it.waiter) {
+            self.reply_to_waiter(waiter, &stopped().with_ambiguity(true));
+        }
         self.effects.push(Effect::Failed(error));
     }
 }

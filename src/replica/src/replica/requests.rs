@@ -162,7 +162,7 @@ impl Replica {
         if self.protocol.leadership().role != Role::Leader {
             return Err(self.not_leader());
         }
-        if self.proposals.in_flight() >= self.options.writes_in_flight_max {
+        if self.proposals.in_flight() + self.answers.len() >= self.options.writes_in_flight_max {
             return Err(exhausted("writes", self.options.writes_in_flight_max));
         }
         let bytes_max = self.buffer_bytes(self.options.writes_queued_bytes_max);
@@ -174,7 +174,14 @@ impl Replica {
             return Err(Reason::TooManyRequests.error(message));
         }
         self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
-        self.proposals.push(self.callers.authorize(client, proposal, &self.machine)?, waiter);
+        let proposal = self.callers.authorize(client, proposal, &self.machine)?;
+        self.check_space(&proposal)?;
+        if let Err(fault) = self.machine.read_ahead(&proposal) {
+            // An earlier attempt of the request might still be in the log.
+            let has_session = proposal.session_id != 0 || proposal.chosen_session.is_some();
+            return Err(self.repairs.error_for(fault)?.with_ambiguity(has_session));
+        }
+        self.proposals.push(proposal, waiter);
         Ok(())
     }
 
@@ -324,7 +331,8 @@ impl Replica {
         let environment = self.machine.query_environment();
         match read {
             Read::Query(query) => {
-                let result = primitives::query(self.machine.store(), environment, &query)?;
+                let result = primitives::query(self.machine.store(), environment, &query);
+                let result = result.or_else(|fault| self.repairs.error_for(fault).map(Err))?;
                 match self.uses.count_read(&self.machine, &query, result) {
                     Ok(result) => self.reply(client, tag, reply::Body::Result(result)),
                     // The query is too large. Clients must not take this for overload, and send it again.

@@ -1,13 +1,16 @@
 //! When to take a snapshot, and which part of the log to drop after it.
 
 pub(crate) mod recovery;
+pub(crate) mod volume;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_protocol::{Protocol, SnapshotMetadata};
+use synod_storage::state::FileTables;
 use synod_types::{Error, ErrorCode, Feature, LogIndex, Monotonic};
 
+use self::volume::{Space, Volume};
 use crate::Effect;
 use crate::event::{DamagedFile, Options, SnapshotJob};
 use crate::machine::Machine;
@@ -18,6 +21,15 @@ const RETRY: Duration = Duration::from_secs(5);
 /// The size of the objects and messages.
 fn bytes_on_disk(machine: &Machine) -> u64 {
     machine.store().disk_bytes() + machine.store().payload_bytes()
+}
+
+/// The size of the files, with the records that were removed.
+fn bytes_in_files(machine: &Machine) -> u64 {
+    machine
+        .store()
+        .files()
+        .map(FileTables::usage)
+        .map_or_else(|| bytes_on_disk(machine), |usage| usage.stored_bytes)
 }
 
 /// The log since the newest snapshot, and the snapshot in progress.
@@ -33,11 +45,12 @@ pub(crate) struct Snapshots {
     /// The size of the newest snapshot in bytes.
     newest_bytes: u64,
     newest: SnapshotMetadata,
-    /// The largest size of the objects and messages since each of the last two snapshots, which can keep that space on the disk.
+    /// The largest size of the files since each of the last two snapshots, which can keep that space on the disk.
     kept_bytes: [u64; 2],
-    /// The free space of the volume, if it is known.
-    free_bytes: Option<u64>,
+    pub(crate) volume: Volume,
     in_progress: bool,
+    /// Whether the snapshot in progress, or else the newest one, replaces all earlier ones.
+    is_saving_space: bool,
     requested: bool,
     /// The log is damaged, so the previous snapshot is useless.
     is_log_damaged: bool,
@@ -54,15 +67,62 @@ impl Snapshots {
         Self { newest, newest_bytes, ..Self::default() }
     }
 
-    pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
-        self.free_bytes = Some(bytes);
+    /// The space for the rest of the next snapshot, and for the log.
+    pub(crate) fn reserve_bytes(&self, options: &Options, machine: &Machine) -> u64 {
+        let written = self.volume.written_bytes(self.bytes_since.saturating_sub(self.bytes_included));
+        volume::snapshot_bytes(machine).saturating_sub(written).saturating_add(volume::log_bytes(options))
     }
 
-    /// Whether the free space is needed for the log of two snapshots, and for one more snapshot. Never at the first feature level.
-    pub(crate) fn is_volume_full(&self, options: &Options, machine: &Machine) -> bool {
-        let reserve = || options.snapshot_log_bytes.saturating_mul(2).saturating_add(machine.store().bytes());
-        machine.configuration().feature_level.has(Feature::VolumeReserve)
-            && self.free_bytes.is_some_and(|free| free < reserve())
+    /// The free space and the reserve. `None` if the former is unknown, and at the first feature level.
+    fn free_and_reserve(&self, options: &Options, machine: &Machine) -> Option<(u64, u64)> {
+        let free = self
+            .volume
+            .free_bytes()
+            .filter(|_| machine.configuration().feature_level.has(Feature::VolumeReserve))?;
+        Some((free, self.reserve_bytes(options, machine)))
+    }
+
+    /// The space of the volume of this replica.
+    pub(crate) fn space(&self, options: &Options, machine: &Machine) -> Space {
+        self.space_after(options, machine, 0)
+    }
+
+    /// The space for the next entry of a leader. Entries of `proposed_bytes` might not be on the volume yet.
+    pub(crate) fn space_for_writes(
+        &self,
+        options: &Options,
+        machine: &Machine,
+        proposed_bytes: usize,
+    ) -> Space {
+        let has_guard = machine.configuration().feature_level.has(Feature::VolumeReserve);
+        let others =
+            if has_guard && self.volume.are_others_full(machine) { Space::Full } else { Space::Ample };
+        self.space_after(options, machine, 2 * proposed_bytes as u64).max(others)
+    }
+
+    fn space_after(&self, options: &Options, machine: &Machine, added_bytes: u64) -> Space {
+        let Some((free, reserve)) = self.free_and_reserve(options, machine) else { return Space::Ample };
+        match free.saturating_sub(added_bytes) {
+            free if free < reserve - volume::log_bytes(options) / 2 => Space::Exhausted,
+            free if free < reserve => Space::Full,
+            free if free < reserve.saturating_mul(2) => Space::Short,
+            _ => Space::Ample,
+        }
+    }
+
+    /// Whether the next snapshot still fits after values were moved out of sparse files. It follows soon, and removes these.
+    pub(crate) fn can_reclaim(&self, options: &Options, machine: &Machine) -> bool {
+        self.free_and_reserve(options, machine)
+            .is_none_or(|(free, reserve)| free > reserve - volume::log_bytes(options) / 8 * 7)
+    }
+
+    pub(crate) const fn is_saving_space(&self) -> bool {
+        self.is_saving_space
+    }
+
+    /// Requests a snapshot that refers to repaired values, without a delay after one that has failed because of the damage.
+    pub(crate) fn make_repair_durable(&mut self) {
+        (self.requested, self.not_before) = (true, Monotonic::default());
     }
 
     /// Requests a snapshot for another member, regardless of the log size.
@@ -157,23 +217,32 @@ impl Snapshots {
         machine: &Machine,
         effects: &mut Vec<Effect>,
     ) {
-        let threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
-        let (on_disk, [older, newer]) = (bytes_on_disk(machine), self.kept_bytes);
+        let (space, early) = (self.space(options, machine), options.snapshot_log_bytes / 8);
+        let mut threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
+        if let Some((free, reserve)) = self.free_and_reserve(options, machine) {
+            // The log must not be what fills the volume.
+            threshold = threshold.min(free.saturating_sub(reserve).max(early));
+        }
+        let (on_disk, [older, newer]) = (bytes_in_files(machine), self.kept_bytes);
         let newer = newer.max(on_disk);
         self.kept_bytes = [older, newer];
-        let removed_bytes_max = if self.is_volume_full(options, machine) {
-            options.snapshot_log_bytes / 8
-        } else {
-            on_disk + options.snapshot_log_bytes
+        let removed_bytes_max = match space {
+            Space::Ample => on_disk + options.snapshot_log_bytes,
+            Space::Short => options.snapshot_log_bytes,
+            Space::Full | Space::Exhausted => early,
         };
-        let frees_space = self.bytes_since > 0 && older.max(newer) - on_disk > removed_bytes_max;
-        let due = self.requested || self.bytes_since >= threshold || frees_space;
+        let frees_space = older.max(newer) - on_disk > removed_bytes_max;
+        let keeps_too_much = space >= Space::Full && !self.is_saving_space;
+        let due = self.requested || self.bytes_since >= threshold || frees_space || keeps_too_much;
         if !due || self.in_progress || now < self.not_before {
             return;
         }
         self.requested = false;
         self.in_progress = true;
-        self.kept_bytes = [newer, on_disk];
+        // Without a new entry, the snapshot would not displace the older one.
+        self.is_saving_space = space >= Space::Short || (frees_space && self.bytes_since == 0);
+        self.kept_bytes = [if self.is_saving_space { on_disk } else { newer }, on_disk];
+        self.volume.begin_snapshot(machine);
         self.bytes_included = self.bytes_since;
         let applied = machine.applied();
         let metadata = SnapshotMetadata {
@@ -189,8 +258,8 @@ impl Snapshots {
     }
 
     /// Records the result of a snapshot. After a success, the log up to the previous snapshot can be removed: if the
-    /// newest snapshot turns out to be corrupt, the replica starts from the previous one and the log after it. A tail
-    /// of the log stays in memory for members that lag slightly.
+    /// newest snapshot turns out to be corrupt, the replica starts from the previous one and the log after it. That takes
+    /// space, so it ends when space is short. A tail of the log stays in memory for members that lag slightly.
     pub(crate) fn saved(
         &mut self,
         now: Monotonic,
@@ -201,6 +270,7 @@ impl Snapshots {
         effects: &mut Vec<Effect>,
     ) {
         self.in_progress = false;
+        self.volume.end_snapshot();
         self.problem = None;
         let index = metadata.index;
         let outcome = match outcome {
@@ -209,7 +279,7 @@ impl Snapshots {
                 let tail = options.log_tail_bytes;
                 let previous = self.newest.clone();
                 let keep_from = self.keep_tail(metadata.clone(), bytes, tail);
-                if std::mem::take(&mut self.is_log_damaged) {
+                if std::mem::take(&mut self.is_log_damaged) || self.is_saving_space {
                     effects.push(Effect::TruncateLog(index, metadata.term));
                 } else if previous.index < index {
                     // A snapshot at the same index replaces the file of the previous one: the one before that still needs its log.
@@ -232,6 +302,7 @@ impl Snapshots {
 
     /// Resets the snapshot state after a snapshot from another member has replaced the state.
     pub(crate) fn restored(&mut self, metadata: SnapshotMetadata, bytes: u64, effects: &mut Vec<Effect>) {
+        self.is_saving_space &= self.in_progress;
         self.sizes.clear();
         self.bytes_in_memory = 0;
         self.bytes_since = 0;

@@ -73,7 +73,7 @@ fn put_new_key(partition: &mut Partition, map: PrimitiveId) -> Result<(), ErrorC
 }
 
 /// Starts an upload with a chunk that is stored on disk.
-pub(super) fn append_chunk(partition: &mut Partition, _: PrimitiveId) -> Result<(), ErrorCode> {
+fn append_chunk(partition: &mut Partition, _: PrimitiveId) -> Result<(), ErrorCode> {
     let name = format!("objects of request {}", partition.last_tag);
     let objects = partition.create(PrimitiveKind::Objects, &name);
     let data = vec![1; 4_097].into();

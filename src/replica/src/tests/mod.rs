@@ -9,6 +9,7 @@ mod feature_level;
 mod leadership;
 mod legacy;
 mod limits;
+mod payloads;
 mod reads;
 mod sessions;
 mod snapshots;

@@ -1,5 +1,6 @@
 //! A volume that is nearly full.
 
+use synod_proto::objects::v1 as objects;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
 
@@ -25,20 +26,63 @@ fn purge() -> Operation {
 }
 
 #[test]
-fn full_volume_rejects_only_messages_and_objects() {
+fn full_volume_rejects_what_adds_data() {
     let (mut partition, orders) = partition();
     let (jobs, map) =
         (partition.create(PrimitiveKind::Queue, "jobs"), partition.create(PrimitiveKind::Map, "m"));
     let push = Operation::QueuePush(queue::PushRequest { values: vec!["job".into()], ..Default::default() });
+    let files = partition.create(PrimitiveKind::Objects, "files");
+    let append =
+        objects::AppendRequest { upload_id: "u".into(), data: vec![1; 4_097].into(), ..Default::default() };
     let reserve = 2 * SNAPSHOT_LOG_BYTES;
     for (free_bytes, expected) in [(reserve, Err(ErrorCode::ResourceExhausted)), (2 * reserve, Ok(()))] {
+        partition.replica.set_free_bytes(u64::MAX);
+        partition.put(map, "k", "v");
         partition.replica.set_free_bytes(free_bytes);
         assert_eq!(partition.propose(0, 0, 0, orders, publish(100)).map(drop), expected);
         assert_eq!(partition.propose(0, 0, 0, jobs, push.clone()).map(drop), expected);
-        assert_eq!(limits::append_chunk(&mut partition, map), expected);
-        partition.put(map, "k", "v");
+        assert_eq!(
+            partition.propose(0, 0, 0, files, Operation::ObjectsAppend(append.clone())).map(drop),
+            expected
+        );
+        assert_eq!(partition.propose(0, 0, 0, map, put("new", "v")).map(drop), expected);
+        partition.put(map, "k", "w");
+        partition.propose(0, 0, 0, map, Operation::MapClear(Default::default())).unwrap();
         partition.propose(0, 0, 0, orders, purge()).unwrap();
     }
+}
+
+#[test]
+fn bug_rejected_message_is_not_logged() {
+    let (mut partition, orders) = partition();
+    let session_id = partition.open(10_000);
+    partition.replica.set_free_bytes(2 * SNAPSHOT_LOG_BYTES);
+    partition.disk_works = false;
+    let propose =
+        Propose { session_id, sequence: 1, acknowledged: 0, command: command(orders, publish(500_000)) };
+    partition.send(request::Body::Propose(propose));
+    let logged: usize =
+        partition.writes.iter().flat_map(|write| &write.entries).map(|entry| entry.data.len()).sum();
+    assert!((1..200).contains(&logged), "{logged}");
+    partition.disk_works = true;
+    partition.replica.set_free_bytes(u64::MAX);
+    partition.flush();
+    assert_eq!(
+        partition.propose(session_id, 1, 0, orders, publish(500_000)),
+        Err(ErrorCode::ResourceExhausted),
+        "it is final"
+    );
+}
+
+#[test]
+fn locks_continue_without_any_free_space() {
+    let (mut partition, _) = partition();
+    let (session, lock) = (partition.open(10_000), partition.create(PrimitiveKind::Lock, "l"));
+    partition.replica.set_free_bytes(0);
+    let acquire =
+        lock::AcquireRequest { request_id: "r".into(), mode: lock::Mode::Write.into(), ..Default::default() };
+    partition.propose(session, 1, 0, lock, Operation::LockAcquire(acquire)).unwrap();
+    partition.keep_alive(session).unwrap();
 }
 
 #[test]

@@ -1,4 +1,5 @@
 //! Writes, from the queue of the leader to the disk.
 
+pub(crate) mod answers;
 pub(crate) mod proposals;
 pub(crate) mod slow_disk;

@@ -81,12 +81,13 @@ impl Proposals {
         self.queued.insert(position, (proposal, waiter, bytes));
     }
 
-    /// Takes a batch from the queue: as many writes as fit, but at least one.
+    /// Takes a batch from the queue: as many writes as fit, but at least one. `shorten` can make each one smaller.
     pub(crate) fn next_batch(
         &mut self,
         entry: NextEntry,
         volume_full: bool,
         options: &Options,
+        shorten: impl Fn(&mut Proposal),
     ) -> (Bytes, Vec<Waiter>) {
         let mut batch = Batch {
             time_ms: entry.time.get(),
@@ -97,12 +98,13 @@ impl Proposals {
             volume_full,
         };
         let (bytes_max, mut bytes, mut waiters) = (options.batch_bytes_max, batch.encoded_len(), Vec::new());
-        while let Some((proposal, waiter, proposal_bytes)) = self
+        while let Some((mut proposal, waiter, proposal_bytes)) = self
             .queued
             .pop_front_if(|(_, _, proposal_bytes)| waiters.is_empty() || bytes + *proposal_bytes <= bytes_max)
         {
             bytes += proposal_bytes;
             self.queued_bytes -= proposal_bytes;
+            shorten(&mut proposal);
             batch.proposals.push(proposal);
             waiters.push(waiter);
         }

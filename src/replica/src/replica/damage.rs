@@ -1,0 +1,272 @@
+//! The replica's part in the [repair](crate::repair) of damaged values, for itself and for other members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use prost::Message as _;
+use synod_primitives as primitives;
+use synod_proto::log::v1::DiscardLost;
+use synod_proto::log::v1::proposal::Body;
+use synod_protocol::{EntryKind, Message, MessageKind, Role};
+use synod_storage::state::{Fault, FileTables, Piece, PieceId};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic, Reason};
+
+use crate::admin::CAUGHT_UP_ENTRIES;
+use crate::event::Effect;
+use crate::repair::{Damage, RepairReport};
+use crate::replica::Replica;
+use crate::replica::committed::ReceivedSnapshot;
+
+/// Interval at which reads of files are tried again. Some faults pass without a repair.
+pub(super) const RETRY: Duration = Duration::from_millis(200);
+
+/// A replica that cannot apply an entry stops if the others have gone on without it for this long, or this far.
+const BLOCKED_MAX: Duration = Duration::from_secs(60);
+const BLOCKED_BYTES_MAX: usize = 256 << 20;
+
+/// The size from which a command that discards pieces is full. It fits into the smallest segment of a log.
+const DISCARDED_BYTES_MAX: usize = 32 << 10;
+
+/// What a replica knows about its damage.
+#[derive(Default)]
+pub(super) struct Repairs {
+    /// Why the first deferred entry cannot be applied, and since when.
+    pub(super) blocked: Option<(Fault, Monotonic)>,
+    /// When to read again what could not be read.
+    pub(super) retry_at: Option<Monotonic>,
+    /// The snapshot that the leader has sent because of that.
+    pub(super) replacement: Option<ReceivedSnapshot>,
+    /// The pieces of which no member has a copy, and their names, by the fault of their reads.
+    lost: BTreeMap<String, (PieceId, String)>,
+    unrepaired: usize,
+}
+
+impl Repairs {
+    /// The error for a request that needs a lost piece, if a fault is of one.
+    pub(super) fn loss(&self, fault: &Fault) -> Option<Error> {
+        let (_, name) = self.lost.get(&fault.0)?;
+        Some(Reason::DataLost.error(format!(
+            "{name} is lost: no replica has an intact copy; restore a backup, or give it up with `synod member discard-lost`"
+        )))
+    }
+
+    /// The error for a request that needs a file which cannot be read. Other faults stop the replica.
+    pub(super) fn error_for(&self, fault: Fault) -> Result<Error, Fault> {
+        if !fault.is_of_file() {
+            return Err(fault);
+        }
+        let message = "this replica cannot read a stored value at present, and is repairing it: try again";
+        Ok(self.loss(&fault).unwrap_or_else(|| Error::new(ErrorCode::Unavailable, message)))
+    }
+
+    pub(super) fn retry_soon(&mut self, now: Monotonic) {
+        self.retry_at.get_or_insert(now + RETRY);
+    }
+}
+
+impl Replica {
+    /// Internal: whether a round of repair has work. Cheap.
+    #[doc(hidden)]
+    pub fn needs_repair(&self) -> bool {
+        let has_damage = self.machine.store().files().is_some_and(FileTables::has_damage);
+        !self.failed && (has_damage || self.repairs.retry_at.is_some() || self.repairs.unrepaired > 0)
+    }
+
+    /// Internal: the work for a round of repair. Pass its result to [`Replica::repaired`].
+    #[doc(hidden)]
+    pub fn damage(&self) -> Damage {
+        let referenced = self.machine.history().pieces().chain(self.answers.pieces());
+        let referenced: Vec<_> = referenced.filter(|piece| piece.is_suspect()).cloned().collect();
+        let stored = self.machine.store().files().map(FileTables::suspects);
+        Damage {
+            suspects: Box::new(referenced.into_iter().chain(stored.into_iter().flatten())),
+            others: self.machine.members().iter().filter(|it| it.id != self.member.get()).cloned().collect(),
+            blocked: self.blocked_entry().unwrap_or_default(),
+            snapshot: self.snapshots.newest().index,
+        }
+    }
+
+    fn blocked_entry(&self) -> Option<LogIndex> {
+        self.repairs.blocked.as_ref().and(self.deferred.front()).map(|entry| entry.index)
+    }
+
+    /// Internal: writes pieces of damaged files again, and continues what has waited for them.
+    #[doc(hidden)]
+    pub fn rewrite(&mut self, pieces: &[Piece]) {
+        let Some(files) = self.machine.files_mut() else { return };
+        match pieces.iter().try_fold(false, |any, piece| files.rewrite(piece).map(|is_new| any || is_new)) {
+            Ok(true) => self.snapshots.make_repair_durable(),
+            Ok(false) => {}
+            Err(fault) => self.fail(fault.into()),
+        }
+        self.repairs.retry_at = self.repairs.retry_at.map(|_| self.now);
+    }
+
+    /// Internal: ends a round of repair. Do not call it if a restart can still rebuild the pieces.
+    #[doc(hidden)]
+    pub fn repaired(&mut self, report: &RepairReport) {
+        self.repairs.unrepaired = report.unrepaired.len();
+        report.unrepaired.iter().for_each(Piece::accept_loss);
+        if let Some(ahead) = report.ahead.filter(|_| self.repairs.blocked.is_some()) {
+            // Only a leader does this, and another round follows if it fails.
+            let _ = self.protocol.transfer(ahead);
+        }
+        // The others might have removed the pieces since.
+        let is_final =
+            report.undecided.is_empty() && report.ahead.is_none() && self.lag() <= CAUGHT_UP_ENTRIES;
+        let mut known = std::mem::take(&mut self.repairs.lost);
+        let (mut faults, mut new) = (Vec::new(), Vec::new());
+        for piece in &report.unrepaired {
+            let Fault(fault) = piece.damage();
+            if let Some(lost) = known.remove(&fault) {
+                self.repairs.lost.insert(fault, lost);
+            } else if is_final {
+                faults.push(fault);
+                new.push(piece.id().clone());
+            }
+        }
+        let names = if new.is_empty() {
+            Vec::new()
+        } else {
+            primitives::name_pieces(self.machine.store(), self.machine.query_environment(), &new)
+        };
+        self.repairs.lost.extend(faults.into_iter().zip(new.into_iter().zip(names)));
+    }
+
+    /// Internal: the number of damaged pieces that the last round could not repair.
+    #[doc(hidden)]
+    pub const fn damaged_pieces(&self) -> usize {
+        self.repairs.unrepaired
+    }
+
+    /// Internal: the pieces of the state of which no member has a copy, with their names.
+    #[doc(hidden)]
+    pub fn lost_pieces(&self) -> impl Iterator<Item = &(PieceId, String)> {
+        let store = self.machine.store();
+        let is_stored = |id: &PieceId| {
+            store.piece(id.table, &id.key).is_ok_and(|own| own.is_some_and(|own| own.id() == id))
+        };
+        self.repairs.lost.values().filter(move |(id, _)| is_stored(id))
+    }
+
+    /// Internal: why this replica applies no entries at present.
+    #[doc(hidden)]
+    pub fn blocked(&self) -> Option<Error> {
+        let (fault, _) = self.repairs.blocked.as_ref()?;
+        let cause = self.repairs.loss(fault).unwrap_or_else(|| fault.clone().into());
+        Some(cause.context("cannot apply the next log entry"))
+    }
+
+    /// Internal: discards the next lost pieces. The answer is an [`Effect::AdminReply`].
+    ///
+    /// If an entry needs one of them, no later one could do that. The leader then changes its own state. The other members cannot
+    /// apply that entry either, so they get this state as a snapshot.
+    #[doc(hidden)]
+    pub fn discard_lost(&mut self, request: u64) {
+        let lost = self.lost_pieces().map(|(id, _)| id.clone());
+        let is_stuck =
+            self.repairs.blocked.as_ref().is_some_and(|(fault, _)| self.repairs.loss(fault).is_some());
+        if !is_stuck || self.protocol.leadership().role != Role::Leader {
+            let (mut pieces, mut bytes) = (Vec::new(), 0);
+            for piece in lost.map(|id| primitives::piece_to_wire(&id)) {
+                bytes += piece.encoded_len();
+                pieces.push(piece);
+                if bytes >= DISCARDED_BYTES_MAX {
+                    break;
+                }
+            }
+            return self.propose_for_admin(request, Body::DiscardLost(DiscardLost { pieces }));
+        }
+        let lost: Vec<_> = lost.collect();
+        let discarded = self.machine.discard_lost(&lost).map_err(Error::from);
+        (self.repairs.retry_at, self.has_diverged_from_log) = (Some(self.now), true);
+        self.snapshots.make_repair_durable();
+        self.effects.push(Effect::AdminReply(request, discarded.clone().map(|()| 0)));
+        discarded.unwrap_or_else(|error| self.fail(error));
+    }
+
+    /// Internal: the copies that this replica has of each piece, for another member. They can be damaged.
+    ///
+    /// If the member cannot apply the entry `blocked` and a piece is gone here, a leader that has applied it sends a snapshot.
+    #[doc(hidden)]
+    pub fn copies(&mut self, ids: &[PieceId], member: MemberId, blocked: LogIndex) -> Vec<Vec<Piece>> {
+        let store = self.machine.store();
+        let stored =
+            |id: &PieceId| store.piece(id.table, &id.key).ok().flatten().filter(|own| own.id() == id);
+        let mut copies: Vec<_> = ids.iter().map(|id| Vec::from_iter(stored(id))).collect();
+        let wanted: BTreeSet<_> = ids.iter().collect();
+        let referenced = self.machine.history().pieces().filter(|piece| wanted.contains(piece.id()));
+        let referenced: BTreeMap<_, _> = referenced.map(|piece| (piece.id(), piece)).collect();
+        copies
+            .iter_mut()
+            .zip(ids)
+            .for_each(|(copies, id)| copies.extend(referenced.get(id).copied().cloned()));
+        let is_ahead = blocked != LogIndex(0) && self.machine.applied().log_index >= blocked;
+        if is_ahead
+            && self.leading.is_some()
+            && copies.iter().any(|copies| copies.iter().all(Piece::is_suspect))
+        {
+            self.replace_state_of(member, blocked);
+        }
+        copies
+    }
+
+    /// Sends a snapshot that includes an entry, or takes one for the next request. The protocol has no part in this.
+    fn replace_state_of(&mut self, to: MemberId, blocked: LogIndex) {
+        let snapshot = self.snapshots.newest().clone();
+        if snapshot.index < blocked {
+            return self.snapshots.request();
+        }
+        let (kind, term) = (MessageKind::Snapshot as u32, self.protocol.leadership().term);
+        let offer = Message {
+            kind,
+            from: self.member,
+            to,
+            term,
+            snapshot: Some(snapshot),
+            request_snapshot: blocked,
+            ..Message::default()
+        };
+        self.effects.push(Effect::SendSnapshot(to, offer));
+    }
+
+    /// Records that the first deferred entry needs a file that cannot be read.
+    pub(super) fn block(&mut self, fault: Fault) -> Result<(), Error> {
+        let since = self.repairs.blocked.take().map_or(self.now, |(_, since)| since);
+        let bytes: usize = self.deferred.iter().map(|entry| entry.data.len()).sum();
+        if bytes > BLOCKED_BYTES_MAX
+            || (self.lag() > CAUGHT_UP_ENTRIES && self.now.since(since) > BLOCKED_MAX)
+        {
+            return Err(fault.into());
+        }
+        self.repairs.blocked = Some((fault, since));
+        self.repairs.retry_soon(self.now);
+        Ok(())
+    }
+
+    /// Skips the deferred entries that the snapshot of the leader includes, once they are committed here.
+    pub(super) fn skip_to_replacement(&mut self) -> Result<(), Error> {
+        let is_blocked = self.repairs.blocked.is_some();
+        self.repairs.replacement.take_if(|_| !is_blocked);
+        let Some(metadata) = self.repairs.replacement.as_ref().and_then(|it| it.offered.clone()) else {
+            return Ok(());
+        };
+        let Some(last) = self
+            .deferred
+            .iter()
+            .position(|entry| (entry.index, entry.term) == (metadata.index, metadata.term))
+        else {
+            return Ok(());
+        };
+        for entry in self.deferred.drain(..=last) {
+            if entry.kind == EntryKind::Membership {
+                self.protocol.apply_membership(&entry).map_err(|rejected| Fault(rejected.to_string()))?;
+            }
+            self.protocol.applied(entry.index);
+        }
+        self.received.extend(self.repairs.replacement.take());
+        self.restore(metadata.clone())?;
+        self.protocol.snapshot_saved(metadata.clone(), metadata.index.next());
+        Ok(())
+    }
+}

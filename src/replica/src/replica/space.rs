@@ -1,0 +1,98 @@
+//! What a replica does about the space of its volume: it keeps commands out of the log, and returns unused space.
+
+use std::time::Duration;
+
+use synod_primitives as primitives;
+use synod_proto::log::v1::Proposal;
+use synod_proto::log::v1::proposal::Body;
+use synod_proto::primitive::v1::Command;
+use synod_storage::state::{Fault, FileTables};
+use synod_types::{Error, Feature, MemberId};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::machine::Machine;
+use crate::replica::Replica;
+use crate::snapshots::volume::Space;
+
+/// On a full volume, commands up to this size are still logged, so that their effect decides.
+const SMALL_COMMAND_BYTES: usize = 256;
+
+/// The time between two segments whose space is reclaimed, and until the next search if there was none.
+const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Whether a full volume can reject a proposal.
+fn fills_volume(proposal: &Proposal, machine: &Machine) -> bool {
+    let Some(Body::Command(encoded)) = &proposal.body else { return false };
+    machine.configuration().feature_level.has(Feature::VolumeGuard)
+        && Command::decode(encoded.clone())
+            .is_ok_and(|it| it.operation.as_ref().is_some_and(primitives::fills_volume))
+}
+
+/// Replaces a large command by its hash if the volume is full. It is still logged, because it might repeat a request that was
+/// executed, and because only a stored rejection is final.
+pub(super) fn shorten(proposal: &mut Proposal, space: Space, machine: &Machine) {
+    if let Some(Body::Command(encoded)) = &proposal.body
+        && space >= Space::Full
+        && encoded.len() > SMALL_COMMAND_BYTES
+        && fills_volume(proposal, machine)
+    {
+        proposal.body = Some(Body::RejectedCommand(xxh3_64(encoded)));
+    }
+}
+
+impl Replica {
+    /// Reports the free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it,
+    /// this leader rejects writes that add data. So the partition can still be emptied.
+    pub const fn set_free_bytes(&mut self, bytes: u64) {
+        self.snapshots.volume.set_free_bytes(bytes);
+    }
+
+    /// Internal: reports whether the volume of another member is full.
+    #[doc(hidden)]
+    pub fn set_volume_full(&mut self, member: MemberId, is_full: bool) {
+        self.snapshots.volume.set_full(member, is_full && self.machine.members().get(member).is_some());
+    }
+
+    /// Internal: whether the volume of this replica is full.
+    #[doc(hidden)]
+    pub fn is_volume_full(&self) -> bool {
+        self.snapshots.space(&self.options, &self.machine) >= Space::Full
+    }
+
+    /// Internal: the part of the [free space](Replica::set_free_bytes) that the next snapshot and the log need. It is smaller while
+    /// that snapshot is written.
+    #[doc(hidden)]
+    pub fn reserve_bytes(&self) -> u64 {
+        self.snapshots.reserve_bytes(&self.options, &self.machine)
+    }
+
+    /// Internal: whether the snapshot in progress must save space: it refers to all files, and replaces all earlier snapshots.
+    #[doc(hidden)]
+    pub const fn is_saving_space(&self) -> bool {
+        self.snapshots.is_saving_space()
+    }
+
+    /// Rejects a command without logging it, if even rejections have used up their part of the reserve.
+    pub(super) fn check_space(&self, proposal: &Proposal) -> Result<(), Error> {
+        let is_exhausted = self.snapshots.space(&self.options, &self.machine) == Space::Exhausted;
+        if is_exhausted && fills_volume(proposal, &self.machine) && !self.machine.has_result_of(proposal)? {
+            Err(primitives::volume_full())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Moves the values out of one sparse file, if that is due. Later snapshots then remove the file.
+    pub(super) fn reclaim(&mut self) -> Result<(), Fault> {
+        if self.now < self.next_reclaim {
+            return Ok(());
+        }
+        let is_short = self.snapshots.space(&self.options, &self.machine) >= Space::Short;
+        let can_write = self.snapshots.can_reclaim(&self.options, &self.machine);
+        let files = self.machine.files_mut().filter(|_| can_write);
+        let has_moved = files.map_or(Ok(false), |files: &mut FileTables| files.reclaim(is_short))?;
+        self.next_reclaim = self.now + if has_moved { RECLAIM_PAUSE } else { RECLAIM_INTERVAL };
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! The free space of the volume, compared with what the replica needs to go on.
+//!
+//! The log shrinks only after a snapshot, and files are removed only after one. So there must always be space for the next
+//! snapshot, and for the log until it is complete. That is the *reserve*.
+
+use std::collections::BTreeSet;
+
+use synod_storage::state::FileTables;
+use synod_types::MemberId;
+
+use crate::event::Options;
+use crate::machine::Machine;
+
+/// How much space a volume has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Space {
+    Ample,
+    /// A second snapshot and its log would not fit beside the reserve. The replica keeps only one.
+    Short,
+    /// Less than the reserve is free. Writes that add data are rejected.
+    Full,
+    /// Half of the reserve for the log is used.
+    Exhausted,
+}
+
+/// The size of a snapshot that saves space, at most.
+pub(super) fn snapshot_bytes(machine: &Machine) -> u64 {
+    let usage = machine.store().files().map(FileTables::usage).unwrap_or_default();
+    machine.store().bytes().saturating_sub(usage.archived_bytes)
+        + usage.recent_bytes
+        + machine.bytes_beside_state()
+}
+
+/// The reserve for the log.
+pub(super) const fn log_bytes(options: &Options) -> u64 {
+    options.snapshot_log_bytes.saturating_mul(2)
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Volume {
+    /// The free space, if it is known.
+    free_bytes: Option<u64>,
+    /// While a snapshot is written: the free space at its start, and its size.
+    writing: Option<(u64, u64)>,
+    /// The other members whose volumes are full.
+    full: BTreeSet<MemberId>,
+}
+
+impl Volume {
+    pub(crate) const fn set_free_bytes(&mut self, bytes: u64) {
+        self.free_bytes = Some(bytes);
+    }
+
+    pub(crate) fn set_full(&mut self, member: MemberId, is_full: bool) {
+        if is_full {
+            self.full.insert(member)
+        } else {
+            self.full.remove(&member)
+        };
+    }
+
+    /// Whether the volumes of so many other voters are full that the rest is no majority.
+    pub(super) fn are_others_full(&self, machine: &Machine) -> bool {
+        let voters = &machine.members().membership().voters;
+        !self.full.is_empty()
+            && 2 * voters.iter().filter(|voter| self.full.contains(voter)).count() >= voters.len()
+    }
+
+    pub(super) fn begin_snapshot(&mut self, machine: &Machine) {
+        self.writing = self.free_bytes.map(|free| (free, snapshot_bytes(machine)));
+    }
+
+    pub(super) const fn end_snapshot(&mut self) {
+        self.writing = None;
+    }
+
+    /// The space that the snapshot in progress has taken so far, at least. `logged_bytes` have been applied since its start, and
+    /// each can also be in a file.
+    pub(super) fn written_bytes(&self, logged_bytes: u64) -> u64 {
+        let Some(((before, size), free)) = self.writing.zip(self.free_bytes) else { return 0 };
+        before.saturating_sub(free).saturating_sub(2 * logged_bytes).min(size)
+    }
+
+    pub(super) const fn free_bytes(&self) -> Option<u64> {
+        self.free_bytes
+    }
+}

@@ -1,0 +1,122 @@
+//! Messages in files: log entries refer to their payloads, and only replies and events read them.
+
+use std::sync::Arc;
+
+use synod_proto::queue::v1 as queue;
+use synod_proto::stream::v1 as stream;
+use synod_storage::disk::{DiskErrorKind, Operation as DiskOperation, SimDisk};
+use synod_storage::state::{ChunkDir, FileThresholds, Piece};
+
+use super::*;
+
+const MESSAGES: u8 = 8;
+const PAYLOAD_BYTES: usize = 50_000;
+
+fn payload(number: u8) -> Bytes {
+    vec![number; PAYLOAD_BYTES].into()
+}
+
+/// A partition with a stream that has the consumer `c`, and a queue. Both have messages in files.
+fn partition() -> (Partition, SimDisk, [PrimitiveId; 2]) {
+    let (disk, configuration) = (SimDisk::new(1), bootstrap_configuration(Limits::default()));
+    let dir = ChunkDir::new(Arc::new(disk.clone()), "/chunks".into(), FileThresholds::SMALLEST);
+    let mut store = MemoryStore::with_chunks_in(dir);
+    configuration.write(&mut store).unwrap();
+    let mut partition =
+        Partition::start(Box::new(store), History::default(), configuration.metadata(), Options::default());
+    let ids = [partition.create(PrimitiveKind::Stream, "s"), partition.create(PrimitiveKind::Queue, "q")];
+    partition.propose(0, 0, 0, ids[0], create_consumer("c", Vec::new())).unwrap();
+    for payload in (0..MESSAGES).map(payload) {
+        let push = queue::PushRequest { values: vec![payload.clone()], ..Default::default() };
+        let messages = vec![stream::NewMessage { subject: "a".into(), payload, ..Default::default() }];
+        let publish = stream::PublishRequest { messages, ..Default::default() };
+        partition.propose(0, 0, 0, ids[0], Operation::StreamPublish(publish)).unwrap();
+        partition.propose(0, 0, 0, ids[1], Operation::QueuePush(push)).unwrap();
+    }
+    (partition, disk, ids)
+}
+
+fn create_consumer(name: &str, filters: Vec<String>) -> Operation {
+    let options = Some(stream::ConsumerOptions { filters, ..Default::default() });
+    Operation::StreamCreateConsumer(stream::CreateConsumerRequest {
+        name: name.into(),
+        options,
+        ..Default::default()
+    })
+}
+
+fn fetch(consumer: &str) -> Operation {
+    let (request_id, consumer) = (consumer.to_owned(), consumer.to_owned());
+    Operation::StreamFetch(stream::FetchRequest { request_id, consumer, count: 2, ..Default::default() })
+}
+
+fn payloads(result: Bytes) -> Vec<Bytes> {
+    let deliveries = stream::FetchResponse::decode(result).unwrap().deliveries;
+    deliveries.into_iter().map(|delivery| delivery.message.unwrap().payload).collect()
+}
+
+#[test]
+fn no_entry_reads_or_stores_a_payload_that_it_hands_out() {
+    let (mut partition, disk, [stream, queue]) = partition();
+    let (session_id, before) = (partition.open(10_000), partition.replica.machine().store().bytes());
+    assert!(partition.replica.take_payloads().is_empty());
+    disk.fail_nth(DiskOperation::Open, 1, DiskErrorKind::Io);
+    let purge = stream::PurgeRequest { filter: "*".into(), keep: 1, ..Default::default() };
+    let commands = [
+        (stream, fetch("c")),
+        (stream, create_consumer("other", vec!["b".into()])),
+        (stream, fetch("other")),
+        (stream, Operation::StreamPurge(purge)),
+        (
+            queue,
+            Operation::QueueReceive(queue::ReceiveRequest {
+                request_id: "r".into(),
+                visibility_ms: 1_000,
+                ..Default::default()
+            }),
+        ),
+        (queue, Operation::QueuePop(queue::PopRequest::default())),
+    ];
+    let mut tags = Vec::new();
+    for (sequence, (primitive, operation)) in (1..).zip(commands) {
+        let propose =
+            Propose { session_id, sequence, acknowledged: 0, command: command(primitive, operation) };
+        tags.push(partition.send(request::Body::Propose(propose)));
+        assert!(partition.replica.machine().store().bytes() < before + PAYLOAD_BYTES as u64 / 4);
+    }
+    assert_eq!((disk.failures(DiskOperation::Open), partition.reply(tags[0])), (0, None));
+
+    disk.clear_faults();
+    Piece::load_all(&partition.replica.take_payloads());
+    partition.replica.payloads_loaded();
+    partition.flush();
+    let mut results = tags.into_iter().map(|tag| match partition.reply(tag) {
+        Some(Ok(reply::Body::Result(result))) => result,
+        other => panic!("{tag}: {other:?}"),
+    });
+    assert_eq!(payloads(results.next().unwrap()), [payload(0), payload(1)]);
+    assert_eq!(results.filter(|result| result.len() > PAYLOAD_BYTES).count(), 2, "the queue hands out two");
+}
+
+#[test]
+fn retry_of_a_fetch_has_its_payloads_after_a_purge() {
+    let (mut partition, _, [stream, _]) = partition();
+    let session = partition.open(10_000);
+    let first = partition.propose(session, 1, 0, stream, fetch("c")).unwrap();
+    partition.propose(0, 0, 0, stream, Operation::StreamPurge(Default::default())).unwrap();
+    assert_eq!(partition.propose(session, 1, 0, stream, fetch("c")), Ok(first.clone()));
+    assert_eq!(payloads(first), [payload(0), payload(1)]);
+}
+
+#[test]
+fn bug_too_many_open_files_only_delay_a_reply() {
+    let (mut partition, disk, [stream, _]) = partition();
+    disk.fail_nth(DiskOperation::Open, 1, DiskErrorKind::Io);
+    let propose = Propose { command: command(stream, fetch("c")), ..Default::default() };
+    let tag = partition.send(request::Body::Propose(propose));
+    assert_eq!((disk.failures(DiskOperation::Open), partition.reply(tag)), (1, None));
+    partition.run(ms(500));
+    let Some(Ok(reply::Body::Result(result))) = partition.reply(tag) else { panic!("no result") };
+    assert_eq!(payloads(result), [payload(0), payload(1)]);
+    assert!(!partition.replica.needs_repair() && partition.failed.is_none());
+}
