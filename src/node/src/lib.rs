@@ -42,6 +42,8 @@ mod telemetry;
 pub use clock::SystemClock;
 pub use config::{Config, ListenError};
 pub use disk::log::{LogWriter, Write};
+#[doc(hidden)]
+pub use disk::replica_dir::CatchUp;
 pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
 pub use memory::buffers::Buffers;
 pub use memory::responses::Unread;

@@ -105,30 +105,30 @@ struct Damage {
     damaged: Vec<u8>,
 }
 
-fn configure(config: &mut Config) {
+pub(super) fn configure(config: &mut Config) {
     config.file_thresholds = FileThresholds::SMALLEST;
     config.replica.log_tail_bytes = 0;
     config.replica.batch_bytes_max = 32 << 10;
     config.wal_segment_bytes = 128 << 10;
 }
 
-fn configure_with_check(config: &mut Config) {
+pub(super) fn configure_with_check(config: &mut Config) {
     configure(config);
     config.check_interval = Duration::ZERO;
 }
 
-fn named(name: &str) -> Option<PrimitiveReference> {
+pub(super) fn named(name: &str) -> Option<PrimitiveReference> {
     Some(PrimitiveReference { name: name.into(), ..PrimitiveReference::default() })
 }
 
 /// The files in a directory with their content, ordered by name.
-fn files_in(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(super) fn files_in(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let finished = paths.filter(|path| path.extension().is_some_and(|extension| extension != "tmp"));
     finished.filter_map(|path| Some((path.clone(), std::fs::read(path).ok()?))).collect()
 }
 
-fn position(bytes: &[u8], part: &[u8]) -> Option<usize> {
+pub(super) fn position(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part)
 }
 
@@ -174,24 +174,24 @@ fn is_healed(dir: &Path, case: Case, Damage { path, intact, damaged }: &Damage) 
 }
 
 impl Cluster {
-    fn admin(&self, node: &str) -> AdminClient<Channel> {
+    pub(super) fn admin(&self, node: &str) -> AdminClient<Channel> {
         AdminClient::new(endpoint(self.servers.ports[&number(node)].admin).connect_lazy())
     }
 
-    fn channel(&self, node: &str) -> Channel {
+    pub(super) fn channel(&self, node: &str) -> Channel {
         endpoint(self.servers.ports[&number(node)].client).connect_lazy()
     }
 
-    async fn status(&self, node: &str) -> Status {
+    pub(super) async fn status(&self, node: &str) -> Status {
         let status = self.admin(node).status(StatusRequest {}).await.unwrap();
         status.into_inner().replicas.pop().unwrap_or_default()
     }
 
-    async fn stop(&mut self, node: &str) {
+    pub(super) async fn stop(&mut self, node: &str) {
         self.servers.stop(number(node)).await;
     }
 
-    async fn snapshot(&self, node: &str) -> Result<(), tonic::Status> {
+    pub(super) async fn snapshot(&self, node: &str) -> Result<(), tonic::Status> {
         self.admin(node).snapshot(SnapshotRequest { group: GROUP.into(), partition: 0 }).await.map(drop)
     }
 
@@ -264,7 +264,7 @@ impl Cluster {
     }
 
     /// Waits until the replicas on all running nodes have the same state.
-    async fn await_equal_states(&self) {
+    pub(super) async fn await_equal_states(&self) {
         eventually("the states are equal", async || {
             let mut hashes = Vec::new();
             for node in self.servers.contacts() {
@@ -276,7 +276,7 @@ impl Cluster {
     }
 
     /// Makes the member on a node the leader.
-    async fn lead(&self, node: &str) {
+    pub(super) async fn lead(&self, node: &str) {
         eventually("the node leads", async || {
             let status = self.status(node).await;
             if status.leader == status.member_id && status.leader != 0 {

@@ -14,14 +14,15 @@ use bytes::Bytes;
 use synod_proto::peer::v1::{Message, OfferFilesRequest, SnapshotChunk};
 use synod_protocol::{Message as ReplicaMessage, SnapshotMetadata};
 use synod_replica::{Input, wire};
-use synod_storage::snapshot::{SnapshotError, SnapshotFile, SnapshotId};
-use synod_storage::state::ChunkId;
-use synod_types::{Error, ErrorCode, MemberId};
+use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReceiver};
+use synod_storage::state::{ChunkId, Piece};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 use tokio::time::timeout;
 use tonic::Streaming;
 
 use crate::clock::SystemRandom;
-use crate::disk::replica_dir::ReplicaDirError;
+use crate::disk::pieces::PieceReader;
+use crate::disk::replica_dir::{CatchUp, ReplicaDirError};
 use crate::disk::snapshots::{blocking, file_ids, offered, snapshot_of};
 use crate::host::Host;
 use crate::host::driver::Mail;
@@ -51,12 +52,10 @@ pub(crate) async fn receive(
     let begin = Instant::now();
     let metrics = host.metrics.replica(handle.group(), handle.partition());
     let result = async {
-        let file = download(&handle, id, first.total_bytes, first.data, &mut chunks).await?;
-        let (log_index, bytes) = (metadata.index, file.bytes);
-        tracing::info!(replica = %handle.name(), %log_index, bytes, "snapshot received");
+        let receiver = download(&handle, id, first.total_bytes, first.data, &mut chunks).await?;
         let message = wire::message_from_wire(message)?;
         let (host, handle) = (host.clone(), handle.clone());
-        blocking(move || install(&host, &handle, &file, &metadata, message)).await?
+        blocking(move || install(&host, &handle, receiver, &metadata, message, first.serves_pieces)).await?
     };
     let result: Result<(), Error> = result.await;
     handle.note_received(offered_up_to, &result);
@@ -64,7 +63,8 @@ pub(crate) async fn receive(
     result
 }
 
-/// Returns the files of an offered snapshot that the replica does not have.
+/// Returns the files of an offered snapshot that the sender must send: those that the replica does not have, unless it can read
+/// single values.
 pub(crate) async fn missing_files(
     host: &Arc<Host>,
     peer: &PeerIdentity,
@@ -74,6 +74,9 @@ pub(crate) async fn missing_files(
     let handle = host.recipient(peer, &message)?;
     check_offer(&handle, &message)?;
     let _guard = handle.receiving.try_lock().map_err(|_| busy())?;
+    if offer.serves_pieces {
+        return Ok(Bytes::new());
+    }
     let store = handle.dir().snapshots()?;
     let missing = blocking(move || store.missing_files(&files)).await?.map_err(ReplicaDirError::from)?;
     Ok(ChunkId::encode_all(missing).into())
@@ -106,7 +109,7 @@ async fn download(
     total_bytes: u64,
     first: Bytes,
     chunks: &mut Streaming<SnapshotChunk>,
-) -> Result<SnapshotFile, Error> {
+) -> Result<SnapshotReceiver, Error> {
     let failed = |error: SnapshotError| Error::from(ReplicaDirError::from(error));
     let store = handle.dir().snapshots().map_err(Error::from)?;
     let mut receiver = store.receiver(id, total_bytes).map_err(failed)?;
@@ -125,33 +128,45 @@ async fn download(
             || Error::new(ErrorCode::Timeout, "timeout while waiting for the next chunk of the snapshot");
         match timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| late())? {
             Ok(Some(chunk)) => (data, file) = (chunk.data, file_ids(&chunk.file)?.pop()),
-            Ok(None) => break,
+            Ok(None) => return Ok(receiver),
             Err(status) => return Err(Error::new(ErrorCode::Unavailable, status.message().to_owned())),
         }
     }
-    blocking(move || receiver.finish()).await?.map_err(failed)
 }
 
-/// Passes a durable snapshot to the replica. Deletes the file if its content does not match the offer.
+/// Makes a snapshot durable with the values that it refers to, and passes it to the replica.
 fn install(
     host: &Arc<Host>,
     handle: &Arc<ReplicaHandle>,
-    file: &SnapshotFile,
+    receiver: SnapshotReceiver,
     metadata: &SnapshotMetadata,
     message: ReplicaMessage,
+    serves_pieces: bool,
 ) -> Result<(), Error> {
-    let _lifecycle = host.lock_lifecycle(handle)?;
-    let loaded = handle.dir().load(file, metadata, (handle.group(), handle.partition()));
-    let (store, history) = match loaded {
-        Ok(loaded) => loaded,
-        Err(error) => {
-            handle.dir().snapshots().and_then(|store| Ok(store.remove(file.id)?)).map_err(Error::from)?;
-            return Err(error.into());
+    let own = match handle.status() {
+        ReplicaStatus::Running(running) => {
+            host.wait_for(async move { running.with(|it| it.machine().store().files().cloned()).await })
         }
+        _ => None,
     };
+    let (mut reader, mut read_bytes) = (None, 0);
+    let read = &mut |sender: &str, pieces: &[Piece]| {
+        let reader =
+            reader.get_or_insert_with(|| PieceReader::new(host, handle, (message.to, message.from), sender));
+        let values = reader.read(pieces, true, LogIndex(0))?.values;
+        read_bytes += values.iter().map(Bytes::len).sum::<usize>();
+        Ok(values)
+    };
+    let own = own.and_then(Result::ok).flatten();
+    let catch_up =
+        serves_pieces.then(|| CatchUp { sender: message.from, own, free_bytes: host.free_bytes(), read });
+    let (store, history, bytes) =
+        handle.dir().accept(receiver, metadata, (handle.group(), handle.partition()), catch_up)?;
+    tracing::info!(replica = %handle.name(), log_index = %metadata.index, bytes, read_bytes, "snapshot received");
+    let _lifecycle = host.lock_lifecycle(handle)?;
     if let ReplicaStatus::Running(running) = handle.status() {
         let store = Box::new(store);
-        running.send(Mail::Input(Input::SnapshotReceived { message, store, history, bytes: file.bytes }));
+        running.send(Mail::Input(Input::SnapshotReceived { message, store, history, bytes }));
         return Ok(());
     }
     // The replica loads the state again.

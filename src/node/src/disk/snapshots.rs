@@ -77,6 +77,9 @@ pub(crate) fn send(
     runtime.spawn(async move {
         let begin = Instant::now();
         let id = snapshot_of(&message).ok();
+        // The protocol knows only of the snapshots that it offers.
+        let is_of_protocol =
+            wire::message_from_wire(message.clone()).is_ok_and(|it| it.request_snapshot.get() == 0);
         let sent = stream(&context.dir, &context.peers, &address, message).await;
         context.metrics.snapshot(SnapshotOperation::Send, begin.elapsed(), sent.is_ok());
         match &sent {
@@ -86,7 +89,9 @@ pub(crate) fn send(
                 handle_failure(&context, &inbox, id, error.code()).await;
             }
         }
-        inbox.push(Mail::Input(Input::SnapshotSent(to, sent.is_ok())));
+        if is_of_protocol {
+            inbox.push(Mail::Input(Input::SnapshotSent(to, sent.is_ok())));
+        }
     });
 }
 
@@ -112,8 +117,8 @@ async fn handle_failure(
     }
 }
 
-/// Sends the files that the receiver does not have, and then the snapshot. If the log has moved on meanwhile, the protocol
-/// offers a newer snapshot, which needs only the newer files.
+/// Sends a snapshot, and keeps its files until the receiver has read the values that it lacks. Release `feb2c603` requests whole
+/// files first instead. If the log has moved on meanwhile, the protocol offers a newer snapshot, which needs only the newer values.
 async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message) -> Result<(), Error> {
     let reader = Arc::new(dir.snapshot_to_send(snapshot_of(&message)?)?);
     let total_bytes = reader.file().bytes;
@@ -126,7 +131,7 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
         let offer = client.offer_files(OfferFilesRequest {
             message: Some(message.clone()),
             files,
-            serves_pieces: false,
+            serves_pieces: true,
         });
         let silent =
             |_| Error::new(ErrorCode::Unavailable, "the receiver has not answered the offer of files");
@@ -134,7 +139,13 @@ async fn stream(dir: &ReplicaDir, peers: &Peers, address: &str, message: Message
         missing = file_ids(&answer.map_err(failed)?.get_ref().missing)?;
     }
     let (chunks, outbound) = mpsc::channel(2);
-    let first = SnapshotChunk { message: Some(message), total_bytes, ..SnapshotChunk::default() };
+    let first = SnapshotChunk {
+        message: Some(message),
+        total_bytes,
+        serves_pieces: true,
+        ..SnapshotChunk::default()
+    };
+    let _files = reader.clone();
     let reading = async move {
         let (mut chunk, mut missing, mut offset) = (first, missing.into_iter(), 0);
         // The channel closes if the receiver rejects the snapshot. Its response contains the reason.

@@ -9,6 +9,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use synod_proto::admin::v1::VolumeStatus;
 use synod_replica::Input;
 use synod_storage::wal::{Wal, WalError};
 
@@ -39,13 +40,31 @@ pub(crate) struct Volume {
 }
 
 impl Volume {
-    /// The free space beyond the reserved one, or the largest number if it is unknown.
-    fn free_bytes(&self) -> u64 {
+    /// The size and the free space, if they are known.
+    fn measure(&self) -> Option<(u64, u64)> {
         // Some file systems report no size.
-        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0);
-        disk.map_or(u64::MAX, |disk| {
-            disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(self.reserved_bytes)
-        })
+        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
+        Some((disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
+    }
+
+    /// The free space beyond the reserved one, or the largest number if it is unknown.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.measure().map_or(u64::MAX, |(_, free)| free.saturating_sub(self.reserved_bytes))
+    }
+}
+
+/// The size and the free space of a volume, as last measured. The size is 0 if they are unknown.
+#[derive(Default)]
+struct Measured {
+    total_bytes: AtomicU64,
+    free_bytes: AtomicU64,
+}
+
+impl Measured {
+    fn update(&self, volume: &Volume) {
+        let (total, free) = volume.measure().unwrap_or((0, u64::MAX));
+        self.total_bytes.store(total, Ordering::Relaxed);
+        self.free_bytes.store(free, Ordering::Relaxed);
     }
 }
 
@@ -53,7 +72,8 @@ impl Volume {
 pub(crate) struct Writer {
     queue: Option<Sender<Write>>,
     thread: Option<JoinHandle<()>>,
-    free_bytes: Arc<AtomicU64>,
+    measured: Arc<Measured>,
+    reserved_bytes: u64,
 }
 
 impl Writer {
@@ -66,22 +86,28 @@ impl Writer {
         metrics: Arc<ReplicaMetrics>,
     ) -> std::io::Result<Self> {
         let (sender, queue) = mpsc::channel();
-        let free_bytes = Arc::new(AtomicU64::new(volume.free_bytes()));
-        let worker = Worker {
-            log: LogWriter::new(wal),
-            queue,
-            driver,
-            metrics,
-            volume,
-            free_bytes: free_bytes.clone(),
-        };
+        let (measured, reserved_bytes) = (Arc::<Measured>::default(), volume.reserved_bytes);
+        measured.update(&volume);
+        let worker =
+            Worker { log: LogWriter::new(wal), queue, driver, metrics, volume, measured: measured.clone() };
         let thread = thread::Builder::new().name(format!("wal {name}")).spawn(move || worker.run())?;
-        Ok(Self { queue: Some(sender), thread: Some(thread), free_bytes })
+        Ok(Self { queue: Some(sender), thread: Some(thread), measured, reserved_bytes })
     }
 
     /// The free space of the volume beyond its reserve, as last measured.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.free_bytes.load(Ordering::Relaxed)
+        self.measured.free_bytes.load(Ordering::Relaxed).saturating_sub(self.reserved_bytes)
+    }
+
+    /// The volume of a replica that needs a reserve in addition to that of the log, if its size is known.
+    pub(crate) fn volume(&self, reserve_bytes: u64) -> Option<VolumeStatus> {
+        let [total_bytes, free_bytes] =
+            [&self.measured.total_bytes, &self.measured.free_bytes].map(|it| it.load(Ordering::Relaxed));
+        (total_bytes > 0).then(|| VolumeStatus {
+            total_bytes,
+            free_bytes,
+            reserve_bytes: reserve_bytes.saturating_add(self.reserved_bytes),
+        })
     }
 
     /// Queues a write. Drops the write if the writer is closed.
@@ -114,7 +140,7 @@ struct Worker {
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
     volume: Volume,
-    free_bytes: Arc<AtomicU64>,
+    measured: Arc<Measured>,
 }
 
 impl Worker {
@@ -129,7 +155,7 @@ impl Worker {
         let mut writes = Vec::new();
         let mut idle_work = true;
         loop {
-            self.free_bytes.store(self.volume.free_bytes(), Ordering::Relaxed);
+            self.measured.update(&self.volume);
             match self.queue.recv_timeout(if idle_work { IDLE } else { MEASURE_INTERVAL }) {
                 Ok(first) => {
                     writes.push(first);

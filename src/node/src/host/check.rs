@@ -10,16 +10,20 @@ use std::time::{Duration, Instant};
 
 use synod_replica::{DamagedFile, Input};
 use synod_storage::identity::{Identity, Stage};
-use synod_types::{Error, ErrorCode};
+use synod_types::{Error, ErrorCode, Random as _};
 use tokio::sync::oneshot;
 
 use super::Host;
+use crate::clock::SystemRandom;
 use crate::disk::snapshots::lower_priority;
 use crate::host::driver::Mail;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
 
 /// Interval for looking for replicas whose check is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The first check comes this many times sooner, so that a node that restarts often still gets one.
+const FIRST_SOONER: u32 = 6;
 
 /// Interval of the checks while a damaged file is not replaced yet.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -36,12 +40,13 @@ impl Host {
             tokio::time::sleep(POLL_INTERVAL).await;
             for handle in self.handles() {
                 let ReplicaStatus::Running(running) = handle.status() else { continue };
-                let last = checked.entry(handle.name()).or_insert_with(Instant::now);
-                let is_due = last.elapsed() >= self.config.check_interval
+                let first = || (Instant::now(), self.config.check_interval / FIRST_SOONER);
+                let (last, interval) = checked.entry(handle.name()).or_insert_with(first);
+                let is_due = last.elapsed() >= *interval
                     || (handle.dir().has_findings() && last.elapsed() >= RECHECK_INTERVAL);
                 if is_due {
                     self.check_on_thread(handle, running).await;
-                    *last = Instant::now();
+                    (*last, *interval) = (Instant::now(), self.config.check_interval);
                 }
             }
         }
@@ -85,8 +90,8 @@ impl Host {
         running.send(Mail::Status(answer));
         let Ok(status) = answered.blocking_recv() else { return };
         replace(DamagedFile::Snapshot, handle.dir().check_snapshots(status.snapshot, pause));
-        // Last, because this damage restarts the replica, which needs the other files.
-        handle.dir().check_chunks(pause);
+        // Last, because this damage can restart the replica, which needs the other files. It can take longer than the node runs.
+        handle.dir().check_chunks_from(SystemRandom.next_u64(), pause);
     }
 
     /// Writes the files `identity` and `protocol` again if they have changed. Stops a replica whose whole directory is gone.

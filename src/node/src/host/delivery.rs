@@ -9,6 +9,7 @@ use synod_replica::wire;
 use synod_types::{Error, ErrorCode};
 
 use super::{Host, group_hash};
+use crate::host::driver::Sender;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 use crate::net::peers::Address;
 use crate::net::tls::PeerIdentity;
@@ -17,7 +18,7 @@ impl Host {
     /// Delivers a message from another node. Drops snapshot offers: they must come with the snapshot.
     pub(crate) fn deliver(&self, peer: &PeerIdentity, message: Message, reply_to: Option<&Address>) {
         let Ok(handle) = self.recipient(peer, &message) else { return };
-        let (to, bytes) = (message.to, message.encoded_len());
+        let (to, bytes, is_volume_full) = (message.to, message.encoded_len(), message.volume_full);
         let message = match wire::message_from_wire(message) {
             Ok(message) => message,
             Err(error) => {
@@ -31,7 +32,11 @@ impl Host {
         }
         match handle.status() {
             ReplicaStatus::Running(running) if running.member.get() == to => {
-                if !running.send_message(message, reply_to.cloned(), bytes) {
+                if !running.send_message(
+                    message,
+                    Sender { address: reply_to.cloned(), is_volume_full },
+                    bytes,
+                ) {
                     self.metrics.peer_message_dropped();
                 }
             }

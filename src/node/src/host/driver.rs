@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_primitives::UnfinishedTransaction;
+use synod_proto::admin::v1::VolumeStatus;
 use synod_proto::log::v1::proposal;
 use synod_proto::session::v1::{Delivery, Reply, Request, reply};
 use synod_proto::types::v1::{Member, MemberRole};
 use synod_protocol::{Leadership, Message, Persist};
 use synod_replica::{ClientId, DamagedFile, Effect, Input, Replica, Status, Tag, wire};
-use synod_storage::state::Fault;
+use synod_storage::state::{Fault, Piece};
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
 };
@@ -45,8 +46,8 @@ const UNKNOWN_SENDERS_MAX: usize = 16;
 pub(crate) enum Mail {
     /// Input for the core.
     Input(Input),
-    /// A message from another member, and the address for replies.
-    Message(Message, Option<Address>),
+    /// A message from another member.
+    Message(Message, Sender),
     /// A new client, the outbox for its replies, and where it is, for the audit log.
     Connect(ClientId, Outbox, Option<Source>),
     /// A new client can use the primitive IDs of release `cd5f0c6`.
@@ -67,8 +68,17 @@ pub(crate) enum Mail {
     Admin(synod_replica::Admin, oneshot::Sender<Result<u64, Error>>),
     /// A request from an operator that is a proposal for the log.
     Propose(proposal::Body, oneshot::Sender<Result<u64, Error>>),
+    /// A request from an operator to discard the next lost pieces.
+    DiscardLost(oneshot::Sender<Result<u64, Error>>),
     /// Work that needs the core.
     With(Box<dyn FnOnce(&mut Replica) + Send>),
+}
+
+/// What a node adds to the messages of its replicas.
+pub(crate) struct Sender {
+    /// The address for replies.
+    pub(crate) address: Option<Address>,
+    pub(crate) is_volume_full: bool,
 }
 
 /// Everything that a driver works with.
@@ -256,9 +266,14 @@ impl Worker {
         self.is_executing.store(false, Ordering::Relaxed);
         self.backups.queue_applied(&mut self.replica, &self.unapplied);
         self.carry_out(effects);
-        let has_caught_up = self.replica.has_caught_up();
-        if self.summary.borrow().has_caught_up != has_caught_up {
-            self.summary.send_modify(|summary| summary.has_caught_up = has_caught_up);
+        self.load_payloads();
+        let now = (self.replica.has_caught_up(), self.replica.needs_repair());
+        let before = {
+            let summary = self.summary.borrow();
+            (summary.has_caught_up, summary.needs_repair)
+        };
+        if now != before {
+            self.summary.send_modify(|summary| (summary.has_caught_up, summary.needs_repair) = now);
         }
         self.measure(begin);
     }
@@ -280,8 +295,9 @@ impl Worker {
                 self.audit.connected(client, source);
             }
             Mail::AdmitLegacy(client) => self.replica.admit_legacy_client(client),
-            Mail::Message(message, address) => {
+            Mail::Message(message, Sender { address, is_volume_full }) => {
                 self.note_unknown_sender(message.from, address);
+                self.replica.set_volume_full(message.from, is_volume_full);
                 self.replica.handle(now, Input::Message(message));
             }
             // The core would keep reads and watches of a client that is gone.
@@ -316,16 +332,36 @@ impl Worker {
             Mail::SessionTimeout(id, to) => drop(to.send(self.replica.machine().session_timeout_ms(id))),
             Mail::Backup(mail) => self.backups.process(mail, &mut self.replica),
             Mail::Admin(admin, answer) => {
-                self.last_admin += 1;
-                self.admin.insert(self.last_admin, answer);
-                self.replica.handle(now, Input::Admin(self.last_admin, admin));
+                self.administer(answer, |replica, request| replica.handle(now, Input::Admin(request, admin)))
             }
             Mail::Propose(body, answer) => {
-                self.last_admin += 1;
-                self.admin.insert(self.last_admin, answer);
-                self.replica.propose_for_admin(self.last_admin, body);
+                self.administer(answer, |replica, request| replica.propose_for_admin(request, body))
             }
+            Mail::DiscardLost(answer) => self.administer(answer, Replica::discard_lost),
             Mail::With(work) => work(&mut self.replica),
+        }
+    }
+
+    /// Starts a request of an operator under a new number.
+    fn administer(
+        &mut self,
+        answer: oneshot::Sender<Result<u64, Error>>,
+        start: impl FnOnce(&mut Replica, u64),
+    ) {
+        self.last_admin += 1;
+        self.admin.insert(self.last_admin, answer);
+        start(&mut self.replica, self.last_admin);
+    }
+
+    /// Reads the payloads that replies wait for, on another thread.
+    fn load_payloads(&mut self) {
+        let (pieces, inbox) = (self.replica.take_payloads(), &self.inbox);
+        if !pieces.is_empty() {
+            let inbox = inbox.clone();
+            self.context.runtime.spawn_blocking(move || {
+                Piece::load_all(&pieces);
+                inbox.push(Mail::With(Box::new(Replica::payloads_loaded)));
+            });
         }
     }
 
@@ -409,6 +445,7 @@ impl Worker {
             Effect::Send(to, message) => self.send(to, message),
             Effect::SendSnapshot(to, message) => self.send_snapshot(to, message),
             Effect::SaveSnapshot(job) => {
+                self.context.dir.set_space_short(self.replica.is_saving_space());
                 snapshots::save(self.context.clone(), self.inbox.clone(), job);
             }
             Effect::Scan { client, tag, index, chunks } => {
@@ -466,6 +503,7 @@ impl Worker {
             let mut message = wire::message_to_wire(message);
             message.group = self.context.group;
             message.partition = self.context.partition;
+            message.volume_full = self.replica.is_volume_full();
             self.context.peers.send(address, message);
         }
     }
@@ -498,8 +536,13 @@ impl Worker {
             let status = self.replica.status();
             metrics.observe_counts(&status);
             self.backups.measure(&mut self.replica);
+            let volume = self.writer.volume(self.replica.reserve_bytes());
+            self.summary.send_if_modified(|summary| {
+                summary.volume = volume;
+                false
+            });
             if !self.has_failed {
-                self.health.observe(&status, self.replica.machine(), self.context.dir.path());
+                self.health.observe(&status, &self.replica, volume, self.context.dir.path());
             }
             self.context.buffers.set_state_bytes(&self.context.name, status.limits.state_bytes);
             self.warn_of_pressure(&status);
@@ -540,6 +583,9 @@ pub(crate) struct Summary {
     pub(crate) leader_changes: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) has_caught_up: bool,
+    pub(crate) needs_repair: bool,
+    /// Updated each second, without a notification.
+    pub(crate) volume: Option<VolumeStatus>,
     /// The reason why the replica has stopped, if it has.
     pub(crate) failed: Option<Error>,
 }

@@ -13,10 +13,10 @@ use tokio::sync::{oneshot, watch};
 use crate::clock::SystemClock;
 use crate::disk::replica_dir::ReplicaDir;
 use crate::host::driver::Summary;
-use crate::host::driver::{Driver, Mail};
-use crate::host::repair::Rebuilds;
+use crate::host::driver::{Driver, Mail, Sender};
+use crate::host::rebuild::Rebuilds;
+use crate::host::repair::Rounds;
 use crate::host::restore::Restoring;
-use crate::net::peers::Address;
 
 /// Maximum length and size of a replica's queue. Client requests beyond it are rejected immediately.
 const MAIL_MAX: usize = 65_536;
@@ -41,6 +41,7 @@ pub(crate) struct ReplicaHandle {
     /// Held while the replica is prepared, bootstrapped, joined or discarded: a leader can offer the first snapshot at
     /// the same moment as an operator bootstraps.
     pub(crate) lifecycle: Mutex<()>,
+    pub(super) rounds: Rounds,
     pub(super) rebuilds: Rebuilds,
     pub(super) restoring: Restoring,
 }
@@ -80,6 +81,7 @@ impl ReplicaHandle {
             receiving,
             receive_error,
             lifecycle,
+            rounds: Rounds::default(),
             rebuilds,
             restoring,
         }
@@ -281,8 +283,8 @@ impl Running {
     }
 
     /// Adds a message from another member to the replica's queue. Returns false if the message is lost.
-    pub(crate) fn send_message(&self, message: Message, reply_to: Option<Address>, bytes: usize) -> bool {
-        let mail = Mail::Message(message, reply_to);
+    pub(crate) fn send_message(&self, message: Message, sender: Sender, bytes: usize) -> bool {
+        let mail = Mail::Message(message, sender);
         !self.is_overloaded(PEER_FACTOR) && self.driver.inbox.push_sized(mail, bytes)
     }
 

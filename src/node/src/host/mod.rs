@@ -14,6 +14,7 @@ pub(crate) mod driver;
 pub(crate) mod handle;
 mod identity;
 pub(crate) mod inbox;
+mod rebuild;
 mod recovery;
 mod repair;
 mod restore;
@@ -39,7 +40,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::clock::{SystemClock, SystemRandom};
 use crate::config::Config;
 use crate::disk::replica_dir::ReplicaDir;
-use crate::disk::writer::{Volume, Writer};
+use crate::disk::writer::Writer;
 use crate::drain::Drain;
 use crate::host::backup::Backups;
 use crate::host::driver::{Driver, DriverContext, Mail};
@@ -103,6 +104,14 @@ impl Host {
     /// The configuration of the node.
     pub(crate) const fn config(&self) -> &Config {
         &self.config
+    }
+
+    pub(crate) const fn runtime(&self) -> &tokio::runtime::Handle {
+        &self.runtime
+    }
+
+    pub(crate) fn dialer(&self) -> crate::net::dialer::Dialer {
+        self.peers.dialer.clone()
     }
 
     /// A client ID that was never used before.
@@ -218,9 +227,8 @@ impl Host {
         let no_thread = |error: std::io::Error| {
             Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
         };
-        let volume = Volume { dir: self.config.data_dir.clone(), reserved_bytes: self.next_segments_bytes() };
-        let writer =
-            Writer::start(&handle.name(), opened.wal, volume, inbox.clone(), metrics).map_err(no_thread)?;
+        let writer = Writer::start(&handle.name(), opened.wal, self.volume(), inbox.clone(), metrics)
+            .map_err(no_thread)?;
         let backup_metrics = || self.metrics.backups.of(handle.group(), handle.partition());
         let backup = self.config.backup.clone().map(|settings| (settings, backup_metrics()));
         let backups = Backups::start(backup, &mut replica, inbox.clone())?;

@@ -1,146 +1,181 @@
-//! Repairs that need a restart of the replica.
-//!
-//! - After damage to a file of the state, the replica restarts, and so rebuilds it from a snapshot and the log. If both snapshots
-//!   refer to the file, its data is beyond repair.
-//! - A replica whose data is beyond repair stays stopped. When the controller has removed its member, the directory is set aside.
+//! Runs the rounds in which a replica [repairs](synod_replica::Damage) damaged values from the other members, and discards those
+//! that are lost.
 
-use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod_replica::Input;
-use synod_types::{Error, ErrorCode};
+use synod_proto::admin::v1::DiscardLostResponse;
+use synod_proto::types::v1::Member;
+use synod_protocol::Role;
+use synod_replica::{Copies, RepairHost, RepairReport, Replica};
+use synod_storage::state::Piece;
+use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
 use super::Host;
-use crate::disk::replica_dir::ReplicaDirError;
+use crate::disk::pieces::PieceReader;
+use crate::disk::snapshots::blocking;
 use crate::host::driver::Mail;
-use crate::host::handle::{ReplicaHandle, ReplicaStatus, State};
+use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
+use crate::service::ask;
 
-/// Interval for looking for replicas to rebuild.
-const INTERVAL: Duration = Duration::from_millis(500);
+/// Interval for looking for replicas that need a round.
+const INTERVAL: Duration = Duration::from_millis(250);
 
-/// A disk that damages files more often than this counts as beyond repair, until the period has passed.
-const REBUILDS_MAX: usize = 3;
-const REBUILD_PERIOD: Duration = Duration::from_secs(600);
+/// After a round that has left damage, the pause is this much, plus this many times the length of the round.
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The suffix of a directory that was set aside.
-pub(super) const SET_ASIDE: &str = ".damaged";
+/// Maximum number of names in the response of a discard.
+const NAMES_MAX: usize = 1_000;
 
-/// The rebuilds of one replica.
-#[derive(Default)]
-pub(super) struct Rebuilds {
-    started: Mutex<VecDeque<Instant>>,
-    is_running: AtomicBool,
-    /// The size of the data that was set aside, once it was measured.
-    aside_bytes: Mutex<Option<u64>>,
+/// Held during a round. It has the earliest time of the next one.
+pub(super) type Rounds = tokio::sync::Mutex<Option<Instant>>;
+
+/// The connections of one round.
+struct Round<'a> {
+    host: &'a Arc<Host>,
+    handle: &'a ReplicaHandle,
+    running: &'a Arc<Running>,
+    readers: BTreeMap<u64, PieceReader>,
 }
 
-impl Rebuilds {
-    /// The start of each one in the last period.
-    fn recent(&self) -> MutexGuard<'_, VecDeque<Instant>> {
-        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
-        started.retain(|at| at.elapsed() < REBUILD_PERIOD);
-        started
-    }
-
-    fn is_allowed(&self) -> bool {
-        self.recent().len() < REBUILDS_MAX
+impl Round<'_> {
+    fn with<T: Send + 'static>(&self, work: impl FnOnce(&mut Replica) -> T + Send + 'static) -> Option<T> {
+        let running = self.running.clone();
+        self.host.wait_for(async move { running.with(work).await })?.ok()
     }
 }
 
-impl ReplicaHandle {
-    /// Whether a replica that has stopped with damage rebuilds its files, or will do that soon.
-    pub(crate) fn is_rebuilding(&self) -> bool {
-        (self.dir().chunk_damage().is_some() && self.rebuilds.is_allowed())
-            || self.rebuilds.is_running.load(Ordering::SeqCst)
+impl RepairHost for Round<'_> {
+    fn ask(&mut self, member: &Member, pieces: &[Piece], blocked: LogIndex) -> Option<Copies> {
+        let new = || {
+            PieceReader::new(
+                self.host,
+                self.handle,
+                (self.running.member, MemberId(member.id)),
+                &member.peer_address,
+            )
+        };
+        // A second snapshot would only be rejected.
+        let blocked = if self.handle.receiving.try_lock().is_ok() { blocked } else { LogIndex(0) };
+        let copies = self.readers.entry(member.id).or_insert_with(new).read(pieces, false, blocked);
+        copies
+            .inspect_err(
+                |error| tracing::debug!(node = member.node, %error, "cannot read values for a repair"),
+            )
+            .ok()
+    }
+
+    fn rewrite(&mut self, pieces: Vec<Piece>) -> bool {
+        self.with(move |replica| replica.rewrite(&pieces)).is_some()
     }
 }
 
 impl Host {
-    /// Rebuilds damaged files, and deletes data that was set aside when the disk needs the space. Never returns.
+    /// Repairs the damage that the replicas find. Never returns.
     pub(crate) async fn repair(self: Arc<Self>) {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let host = self.clone();
-            let repair_all = move || {
-                for handle in host.handles() {
-                    host.rebuild(&handle);
-                    host.free_space(&handle);
+            for handle in self.handles() {
+                if let ReplicaStatus::Running(running) = handle.status()
+                    && running.summary().borrow().needs_repair
+                    && handle
+                        .rounds
+                        .try_lock()
+                        .is_ok_and(|next| next.is_none_or(|next| next <= Instant::now()))
+                {
+                    let host = self.clone();
+                    tokio::spawn(async move { host.run_round(handle, running).await.map(drop) });
                 }
-            };
-            if tokio::task::spawn_blocking(repair_all).await.is_err() {
+            }
+            let host = self.clone();
+            if blocking(move || host.handles().iter().for_each(|handle| host.tidy(handle))).await.is_err() {
                 tracing::error!("failed to repair a replica");
             }
         }
     }
 
-    fn rebuild(self: &Arc<Self>, handle: &Arc<ReplicaHandle>) {
-        let Some(error) = handle.dir().chunk_damage().map(Error::from) else { return };
-        let Ok(_lifecycle) = self.lock_lifecycle(handle) else { return };
-        let member = match handle.status() {
-            ReplicaStatus::Running(running) if !handle.rebuilds.is_allowed() => {
-                running.send(Mail::Input(Input::DiskFailed(error)));
-                return;
-            }
-            ReplicaStatus::Running(running) => Some(running.member),
-            ReplicaStatus::Failed(member, error)
-                if error.code() == ErrorCode::Corrupt && handle.rebuilds.is_allowed() =>
-            {
-                member
-            }
-            _ => return,
+    /// Runs a round. Returns the nodes that might have the pieces that are still damaged.
+    async fn run_round(
+        self: Arc<Self>,
+        handle: Arc<ReplicaHandle>,
+        running: Arc<Running>,
+    ) -> Result<Vec<String>, Error> {
+        let mut next = handle.rounds.lock().await;
+        let (begin, repaired) = (Instant::now(), handle.clone());
+        let report = blocking(move || self.round(&repaired, &running)).await?;
+        let is_complete =
+            report.as_ref().is_some_and(|report| report.unrepaired.is_empty() || report.ahead.is_some());
+        *next =
+            (!is_complete).then(|| Instant::now() + (PAUSE + begin.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
+        report.map(|report| report.undecided.clone()).ok_or_else(|| {
+            Error::new(ErrorCode::Unavailable, "the replica is rebuilding its files: try again")
+        })
+    }
+
+    fn round(
+        self: &Arc<Self>,
+        handle: &Arc<ReplicaHandle>,
+        running: &Arc<Running>,
+    ) -> Option<Arc<RepairReport>> {
+        let mut round = Round { host: self, handle, running, readers: BTreeMap::new() };
+        let (damage, known) = round.with(|replica| (replica.damage(), replica.damaged_pieces()))?;
+        let report = Arc::new(damage.repair(&mut round));
+        if report.repaired > 0 {
+            tracing::warn!(
+                replica = handle.name(),
+                values = report.repaired,
+                "damaged values repaired from other replicas"
+            );
+        }
+        if report.ahead.is_none() && self.rebuild(handle, &report.unrepaired) {
+            return None;
+        }
+        if let Some(first) = report.unrepaired.first().filter(|_| report.unrepaired.len() > known) {
+            let (values, error) = (report.unrepaired.len(), first.damage());
+            tracing::error!(replica = handle.name(), values, %error, "no other replica has sent a copy of damaged values");
+        }
+        let finished = report.clone();
+        round.with(move |replica| replica.repaired(&finished)).map(|()| report)
+    }
+
+    /// Discards the data that the leader on this node has found damaged, and of which no member has a copy.
+    pub(crate) async fn discard_lost(
+        self: &Arc<Self>,
+        group: &str,
+        partition: u32,
+        is_dry_run: bool,
+    ) -> Result<DiscardLostResponse, Error> {
+        let running = self.running(group, partition)?;
+        let handle = self.handle(&self.resolve(group)?, partition)?;
+        if running.summary().borrow().leadership.role != Role::Leader {
+            return Err(Error::new(
+                ErrorCode::NotLeader,
+                "only the leader of the partition discards lost data",
+            ));
+        }
+        let undecided = self.clone().run_round(handle, running.clone()).await?;
+        if !undecided.is_empty() {
+            let nodes = undecided.join(", ");
+            let message = format!(
+                "{nodes} might have a copy of the damaged data: let it run and catch up, or remove its member"
+            );
+            return Err(Error::new(ErrorCode::Unavailable, message));
+        }
+        let lost = |replica: &mut Replica| DiscardLostResponse {
+            lost: replica.lost_pieces().take(NAMES_MAX).map(|(_, name)| name.clone()).collect(),
+            count: replica.lost_pieces().count() as u64,
         };
-        tracing::warn!(replica = handle.name(), %error, "damaged file, restarting replica to rebuild it");
-        handle.rebuilds.is_running.store(true, Ordering::SeqCst);
-        handle.rebuilds.recent().push_back(Instant::now());
-        handle.stop();
-        handle.set(State::Failed(member, error));
-        self.open(handle);
-        handle.rebuilds.is_running.store(false, Ordering::SeqCst);
-    }
-
-    /// Renames the directory of a stopped replica, durably. It replaces one that was set aside earlier.
-    pub(super) fn set_aside(&self, handle: &ReplicaHandle) -> Result<(), ReplicaDirError> {
-        let (dir, aside) = (handle.dir().path(), aside_of(handle));
-        handle.dir().forget_replica();
-        handle.rebuilds.recent().clear();
-        let mut aside_bytes = handle.rebuilds.aside_bytes.lock().unwrap_or_else(PoisonError::into_inner);
-        *aside_bytes = None;
-        if self.disk.exists(dir)? {
-            // If anything remains, the rename reports it.
-            let _ = std::fs::remove_dir_all(&aside);
-            self.disk.rename(dir, &aside)?;
-            dir.parent().map_or(Ok(()), |parent| self.disk.sync_dir(parent))?;
-            tracing::warn!(replica = handle.name(), directory = %aside.display(), "damaged data set aside");
+        let found = running.with(lost).await?;
+        // Each command discards at least one.
+        for _ in 0..if is_dry_run { 0 } else { found.count } {
+            ask(&running, Mail::DiscardLost).await?;
+            if running.with(|replica| replica.lost_pieces().next().is_none()).await? {
+                break;
+            }
         }
-        Ok(())
+        Ok(found)
     }
-
-    /// Deletes data that was set aside, unless the disk has space for as much again. A majority has had the data since.
-    fn free_space(&self, handle: &ReplicaHandle) {
-        let aside = aside_of(handle);
-        let mut aside_bytes = handle.rebuilds.aside_bytes.lock().unwrap_or_else(PoisonError::into_inner);
-        if aside.exists()
-            && !self.has_space_beyond(*aside_bytes.get_or_insert_with(|| size_of(&aside)))
-            && std::fs::remove_dir_all(&aside).is_ok()
-        {
-            tracing::info!(replica = handle.name(), "damaged data deleted, because the disk needs the space");
-        }
-    }
-}
-
-fn aside_of(handle: &ReplicaHandle) -> PathBuf {
-    handle.dir().path().with_file_name(format!("{}{SET_ASIDE}", handle.partition()))
-}
-
-/// The total size of the files below a directory, in bytes.
-fn size_of(dir: &Path) -> u64 {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let sizes = entries.filter_map(|entry| {
-        let metadata = entry.metadata().ok()?;
-        Some(if metadata.is_dir() { size_of(&entry.path()) } else { metadata.len() })
-    });
-    sizes.sum()
 }

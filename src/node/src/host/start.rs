@@ -12,8 +12,9 @@ use rustix::fs::statvfs;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;
+use crate::disk::writer::Volume;
 use crate::host::handle::ReplicaHandle;
-use crate::host::repair::SET_ASIDE;
+use crate::host::rebuild::SET_ASIDE;
 
 /// Interval for checking the free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -76,7 +77,7 @@ impl Host {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             for handle in self.handles() {
-                if handle.is_stalled() && self.has_space_beyond(0) {
+                if handle.is_stalled() {
                     let host = self.clone();
                     if tokio::task::spawn_blocking(move || host.reopen(&handle)).await.is_err() {
                         tracing::error!("failed to restart a stalled replica");
@@ -88,12 +89,24 @@ impl Host {
 
     fn reopen(self: &Arc<Self>, handle: &Arc<ReplicaHandle>) {
         let Ok(_lifecycle) = self.lock_lifecycle(handle) else { return };
-        if !handle.is_stalled() {
+        if handle.is_stalled() && !self.has_space_beyond(0) {
+            handle.dir().free_space();
+        }
+        if !handle.is_stalled() || !self.has_space_beyond(0) {
             return;
         }
         tracing::info!(replica = handle.name(), "disk space is available again, restarting replica");
         handle.stop();
         self.open(handle);
+    }
+
+    pub(super) fn volume(&self) -> Volume {
+        Volume { dir: self.config.data_dir.clone(), reserved_bytes: self.next_segments_bytes() }
+    }
+
+    /// The free space of the volume beyond the next segments of a log. Accesses the disk.
+    pub(crate) fn free_bytes(&self) -> u64 {
+        self.volume().free_bytes()
     }
 
     /// The space that a log needs to continue.

@@ -42,6 +42,9 @@ use crate::service::status;
 /// Maximum time until a change is committed.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Maximum number of names of lost data in a status.
+const LOST_NAMES_MAX: usize = 3;
+
 /// The admin service of a node.
 pub(crate) struct AdminService {
     pub(crate) host: Arc<Host>,
@@ -192,8 +195,8 @@ impl Admin for AdminService {
         &self,
         request: Request<DiscardLostRequest>,
     ) -> Result<Response<DiscardLostResponse>, Status> {
-        authorized(request, |request| &request.group)?;
-        Err(status(Error::new(ErrorCode::NotSupported, "this node cannot discard lost data")))
+        let DiscardLostRequest { group, partition, dry_run } = authorized(request, |request| &request.group)?;
+        self.host.discard_lost(&group, partition, dry_run).await.map(Response::new).map_err(status)
     }
 
     async fn create_backup(
@@ -343,25 +346,33 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
         }
         ReplicaStatus::Failed(member, error) => failed(handle, base, member, &error),
         ReplicaStatus::Running(running) => {
-            let inspect = |core: &mut synod_replica::Replica| {
-                (core.status(), synod_primitives::message_limit(core.machine().store()))
-            };
-            match running.with(inspect).await {
-                Ok((status, message_limit)) => {
-                    let receive_error = handle.receive_error(status.applied);
-                    let problem = problem_text(status.snapshot_problem.as_ref().or(receive_error.as_ref()));
-                    let message_bytes = message_limit.ok().flatten().unwrap_or_default();
-                    let limits = Some(WireLimits { message_bytes, ..(&status.limits).into() });
-                    Replica {
-                        problem,
-                        limits,
-                        backup: backup::status(&running).await,
-                        ..running_replica(base, &status)
+            let of_running = base.clone();
+            match running.with(|core| inspect(core, of_running)).await {
+                Ok(mut replica) => {
+                    if replica.problem.is_empty() {
+                        replica.problem =
+                            problem_text(handle.receive_error(LogIndex(replica.applied_log_index)).as_ref());
                     }
+                    let volume = running.summary().borrow().volume;
+                    Replica { volume, backup: backup::status(&running).await, ..replica }
                 }
                 Err(error) => failed(handle, base, Some(running.member), &error),
             }
         }
+    }
+}
+
+/// Adds all that the core of a running replica knows to `base`.
+fn inspect(core: &synod_replica::Replica, base: Replica) -> Replica {
+    let status = core.status();
+    let message_bytes =
+        synod_primitives::message_limit(core.machine().store()).ok().flatten().unwrap_or_default();
+    Replica {
+        problem: problem_text(core.blocked().as_ref().or(status.snapshot_problem.as_ref())),
+        limits: Some(WireLimits { message_bytes, ..(&status.limits).into() }),
+        damaged_pieces: core.damaged_pieces() as u64,
+        lost: core.lost_pieces().take(LOST_NAMES_MAX).map(|(_, name)| name.clone()).collect(),
+        ..running_replica(base, &status)
     }
 }
 

@@ -19,7 +19,7 @@ use tonic::Status;
 
 pub(crate) use abandoned_transactions::finisher;
 pub use admin::running_replica;
-pub(crate) use admin::{AdminService, reject_on_client_port, run_command};
+pub(crate) use admin::{AdminService, ask, reject_on_client_port, run_command};
 #[cfg(test)]
 pub(crate) use forward::Destination;
 pub(crate) use forward::Forwarder;

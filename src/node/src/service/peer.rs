@@ -1,4 +1,4 @@
-//! The service for other nodes: messages, and snapshots for members that lag too far behind.
+//! The service for other nodes: messages, snapshots for members that lag too far behind, and values that a member lacks.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use synod_replica::machine::ADDRESS_BYTES_MAX;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::disk::snapshot_receiver;
+use crate::disk::{pieces, snapshot_receiver};
 use crate::host::Host;
 use crate::net::peers::Address;
 use crate::net::tls::PeerIdentity;
@@ -75,9 +75,10 @@ impl Peer for PeerService {
 
     async fn read_pieces(
         &self,
-        _: Request<ReadPiecesRequest>,
+        request: Request<ReadPiecesRequest>,
     ) -> Result<Response<ReadPiecesResponse>, Status> {
-        Err(Status::unimplemented("this node serves no pieces"))
+        let peer = PeerIdentity::of(&request);
+        pieces::serve(&self.host, &peer, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn offer_files(

@@ -1,4 +1,4 @@
-//! The metrics that alerts read: leader, members, disk space and backlogs.
+//! The metrics that alerts read: leader, members, disk space, damage and backlogs.
 //!
 //! Their series exist only while the replica runs, and those about the whole partition only on its leader. So no alert sees an
 //! outdated value.
@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use rustix::time::{ClockId, clock_gettime};
+use synod_proto::admin::v1::VolumeStatus;
 use synod_protocol::Role;
-use synod_replica::Status;
 use synod_replica::machine::Machine;
+use synod_replica::{Replica, Status};
 use synod_types::Quorums;
 
 use super::backlogs::{self, Backlogs};
@@ -36,11 +37,14 @@ enum Metric {
     MemberReady,
     DiskBytes,
     DiskAvailableBytes,
+    DiskReserveBytes,
+    DamagedPieces,
+    LostPieces,
     BacklogMessages,
     DeadLetters,
 }
 
-const METRICS: [(Metric, &str, &str); 7] = [
+const METRICS: [(Metric, &str, &str); 10] = [
     (Metric::HasLeader, "replica_has_leader", "1 if this replica knows the leader of its partition"),
     (Metric::ElectionQuorum, "replica_election_quorum", "Replicas that the partition needs for a new leader"),
     (
@@ -50,6 +54,13 @@ const METRICS: [(Metric, &str, &str); 7] = [
     ),
     (Metric::DiskBytes, "replica_disk_bytes", "Size of the file system that has the data of this replica"),
     (Metric::DiskAvailableBytes, "replica_disk_available_bytes", "Free space of that file system"),
+    (
+        Metric::DiskReserveBytes,
+        "replica_volume_reserve_bytes",
+        "Free space that the next snapshot and the log need; below it, writes that add data fail",
+    ),
+    (Metric::DamagedPieces, "replica_damaged_pieces", "Damaged values that no other replica has sent yet"),
+    (Metric::LostPieces, "replica_lost_pieces", "Damaged values of which no replica has an intact copy"),
     (
         Metric::BacklogMessages,
         "replica_backlog_messages",
@@ -118,7 +129,13 @@ pub(crate) struct Health {
 
 impl Health {
     /// Updates the series, and starts the next sample if it is due. `dir` is the directory of the replica.
-    pub(crate) fn observe(&mut self, status: &Status, machine: &Machine, dir: &Path) {
+    pub(crate) fn observe(
+        &mut self,
+        status: &Status,
+        replica: &Replica,
+        volume: Option<VolumeStatus>,
+        dir: &Path,
+    ) {
         let is_leader = status.protocol.leadership.role == Role::Leader;
         match self.sampling.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => {}
@@ -127,10 +144,15 @@ impl Health {
                 self.next_sample = Instant::now() + SAMPLE_INTERVAL.max(self.sample.took * PAUSE_FACTOR);
             }
             None if Instant::now() < self.next_sample => {}
-            None => self.sampling = Some(start_sample(is_leader.then_some(machine), dir)),
+            None => self.sampling = Some(start_sample(is_leader.then(|| replica.machine()), dir)),
         }
         self.sample.backlogs = self.sample.backlogs.filter(|_| is_leader);
-        self.show([of_status(status), of_sample(&self.sample)].concat());
+        let mut of_files = vec![
+            (Metric::DamagedPieces, None, replica.damaged_pieces() as u64),
+            (Metric::LostPieces, None, replica.lost_pieces().count() as u64),
+        ];
+        of_files.extend(volume.map(|volume| (Metric::DiskReserveBytes, None, volume.reserve_bytes)));
+        self.show([of_status(status), of_files, of_sample(&self.sample)].concat());
     }
 
     /// Removes the series.
@@ -142,8 +164,16 @@ impl Health {
     pub(super) fn show_examples(&mut self) {
         let sample = Sample { disk: Some((0, 0)), backlogs: Some(Backlogs::default()), ..Sample::default() };
         let member = (Metric::MemberReady, Some(("member", "node".to_owned())), 0);
-        let others = vec![(Metric::HasLeader, None, 0), (Metric::ElectionQuorum, None, 0), member];
-        self.show([others, of_sample(&sample)].concat());
+        let others = [
+            Metric::HasLeader,
+            Metric::ElectionQuorum,
+            Metric::DiskReserveBytes,
+            Metric::DamagedPieces,
+            Metric::LostPieces,
+        ];
+        self.show(
+            [others.map(|metric| (metric, None, 0)).to_vec(), vec![member], of_sample(&sample)].concat(),
+        );
     }
 
     /// Shows exactly these series.

@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::{MutexGuard, PoisonError};
 
+use bytes::Bytes;
 use synod_replica::machine::Machine;
 use synod_storage::disk::DiskErrorKind;
 use synod_storage::identity::{Identity, Stage};
 use synod_storage::snapshot::{SnapshotError, SnapshotId, SnapshotReader};
-use synod_storage::state::Fault;
+use synod_storage::state::{ChunkId, Fault, Piece, PieceId};
 use synod_storage::wal::{self, LogChecker};
 use synod_types::{Error, ErrorCode, LogIndex};
 
@@ -34,12 +35,41 @@ impl ReplicaDir {
     pub(crate) fn forget_replica(&self) {
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         *self.findings() = Findings::default();
+        *self.unfinished_transfer() = None;
         self.chunks.reset();
     }
 
-    /// The first damaged file of the state that anything has read. [`ReplicaDir::open`] rebuilds it, unless both snapshots refer to it.
+    /// A damaged file of the state that anything has read. Its values are repaired from the other members, or by
+    /// [`ReplicaDir::open`] unless all snapshots refer to it.
     pub fn chunk_damage(&self) -> Option<Fault> {
         self.chunks.damage()
+    }
+
+    /// Internal: the files of these pieces that [`ReplicaDir::open`] might rebuild, because a snapshot does not refer to them.
+    #[doc(hidden)]
+    pub fn rebuildable(&self, pieces: &[Piece]) -> BTreeSet<ChunkId> {
+        let files: BTreeSet<_> = pieces.iter().filter_map(|piece| Some(piece.location()?.0)).collect();
+        let Some(store) = self.snapshots().ok().filter(|_| !files.is_empty()) else { return BTreeSet::new() };
+        let readers: Vec<_> =
+            store.list().into_iter().flatten().filter_map(|id| store.reader(id).ok()).collect();
+        files
+            .into_iter()
+            .filter(|file| readers.iter().any(|it| it.file_ids().binary_search(file).is_err()))
+            .collect()
+    }
+
+    /// Internal: reads values for another member: each from the first of its copies that is intact. It is empty if none is.
+    #[doc(hidden)]
+    pub fn read_copies(copies: &[Vec<Piece>]) -> Vec<Bytes> {
+        Piece::load_all(copies.iter().filter_map(|copies| copies.first()));
+        let first_intact = |copies: &Vec<Piece>| copies.iter().find_map(|piece| piece.load().ok());
+        copies.iter().map(|copies| first_intact(copies).map(Bytes::from_owner).unwrap_or_default()).collect()
+    }
+
+    /// Internal: the piece whose record is at an offset of a file, if a state or an open snapshot has the file.
+    #[doc(hidden)]
+    pub fn piece_at(&self, (file, offset): (ChunkId, u64), id: PieceId) -> Option<Piece> {
+        self.chunks.piece_at(file, offset, id)
     }
 
     /// The reason why a replica has stopped. A fault of the state is not damage if the disk could not write a file.
@@ -55,7 +85,12 @@ impl ReplicaDir {
 
     /// Reads all files of the state. [`ReplicaDir::chunk_damage`] returns the result.
     pub fn check_chunks(&self, pause: &mut dyn FnMut(u64)) {
-        self.chunks.check(pause);
+        self.check_chunks_from(0, pause);
+    }
+
+    /// As [`ReplicaDir::check_chunks`], beginning at the file that a number selects.
+    pub(crate) fn check_chunks_from(&self, start: u64, pause: &mut dyn FnMut(u64)) {
+        self.chunks.check_from(start, pause);
     }
 
     /// Reads the log. Returns the first damage.
@@ -66,7 +101,7 @@ impl ReplicaDir {
         damage
     }
 
-    /// Reads all snapshots. One of them must include the entry `newest`. Returns the first damage.
+    /// Reads all snapshots, without the files that they refer to. One of them must include the entry `newest`. Returns the first damage.
     pub fn check_snapshots(&self, newest: LogIndex, pause: &mut dyn FnMut(u64)) -> Option<Error> {
         let store = self.snapshots().ok()?;
         let ids = match store.list() {
@@ -82,7 +117,7 @@ impl ReplicaDir {
             )
         });
         for id in ids {
-            match store.reader(id).and_then(|reader| reader.verify_paced(pause)) {
+            match store.reader(id).and_then(|reader| reader.verify_content(pause)) {
                 Ok(()) => drop(self.findings().snapshots.remove(&id)),
                 // A newer snapshot has replaced it.
                 Err(SnapshotError::Disk(error)) if error.kind == DiskErrorKind::NotFound => {}
@@ -143,7 +178,7 @@ impl ReplicaDir {
     pub(crate) fn rebuild_identity(&self, node: &str, group: &str, partition: u32) -> Option<Identity> {
         let member = wal::owner(&*self.disk, &self.log_dir())?;
         self.check_versions().ok()?;
-        let newest = self.inspect_snapshots().ok()??.newest().ok()?;
+        let newest = self.inspect_snapshots().ok()??.newest_despite_files().ok()?;
         let reader = newest.reader.filter(|_| newest.damaged.is_empty())?;
         let (store, history) = self.load_state(&reader).ok()?;
         let machine = Machine::load(Box::new(store), history, self.features).ok()?;

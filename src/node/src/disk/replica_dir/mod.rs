@@ -12,12 +12,14 @@
 //!
 //! Everything here is synchronous and accesses files through a [`Disk`], so the simulator runs the same code.
 
+mod catch_up;
 mod damage;
 mod long_log;
 mod recovery;
 mod versions;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use synod_protocol::{HardState, SnapshotMetadata, Start};
@@ -28,15 +30,19 @@ use synod_storage::identity::{Identity, IdentityError, Stage};
 use synod_storage::snapshot::{
     Newest, Progress, SnapshotError, SnapshotFile, SnapshotId, SnapshotMeta, SnapshotReader, SnapshotStore,
 };
-use synod_storage::state::{ChunkDir, Fault, FileThresholds, MemoryStore, StateSnapshot, StateStore as _};
+use synod_storage::state::{
+    ChunkDir, Fault, FileTables, FileThresholds, MemoryStore, StateSnapshot, StateStore as _,
+};
 use synod_storage::wal::{self, Batch, SnapshotMark, Wal, WalError, WalOptions};
 use synod_types::{Error, ErrorCode, Feature, LogIndex, MemberId, Random};
 
+pub use self::catch_up::CatchUp;
 use self::damage::Findings;
 use crate::disk::log::from_record;
 
-/// Number of the snapshot section that contains the history.
+/// Numbers of the snapshot sections that contain the history, and the payloads of its events and of results.
 const HISTORY_SECTION: u8 = 128;
+const PAYLOADS_SECTION: u8 = 129;
 
 /// Number of bytes of a snapshot that are written per step. The writer can pause between steps.
 const SNAPSHOT_STEP_BYTES: u64 = 1 << 20;
@@ -101,10 +107,10 @@ impl From<ReplicaDirError> for Error {
 }
 
 impl ReplicaDirError {
-    /// The error for [`Input::SnapshotSaved`](synod_replica::Input::SnapshotSaved). It is permanent only if the state cannot be read.
+    /// The error for [`Input::SnapshotSaved`](synod_replica::Input::SnapshotSaved). It is permanent only if the memory is damaged: files are repaired.
     pub fn of_saving(self) -> Error {
         match self {
-            Self::Snapshot(SnapshotError::State(fault)) => fault.into(),
+            Self::Snapshot(SnapshotError::State(fault)) if !fault.is_of_file() => fault.into(),
             other => Error::new(ErrorCode::ResourceExhausted, other.to_string()),
         }
     }
@@ -156,6 +162,9 @@ pub struct ReplicaDir {
     /// Held while a snapshot is saved. That can outlast the replica that has started it.
     saving: Mutex<()>,
     findings: Mutex<Findings>,
+    /// Whether the next snapshots must save space.
+    is_space_short: AtomicBool,
+    unfinished_transfer: Mutex<Option<(LogIndex, FileTables)>>,
 }
 
 impl ReplicaDir {
@@ -164,7 +173,19 @@ impl ReplicaDir {
         let (log_bytes_max, snapshots) = (long_log::BYTES_MAX, Mutex::new(None));
         let (saving, findings) = (Mutex::default(), Mutex::default());
         let chunks = ChunkDir::new(disk.clone(), path.join(CHUNKS), FileThresholds::default());
-        Self { disk, path, segment_bytes, log_bytes_max, features, snapshots, chunks, saving, findings }
+        Self {
+            disk,
+            path,
+            segment_bytes,
+            log_bytes_max,
+            features,
+            snapshots,
+            chunks,
+            saving,
+            findings,
+            is_space_short: AtomicBool::new(false),
+            unfinished_transfer: Mutex::default(),
+        }
     }
 
     /// Keeps large values of the state on the disk instead of in memory. That is the default.
@@ -332,15 +353,27 @@ impl ReplicaDir {
     /// data has an unknown version, no file is changed.
     pub fn open(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
         self.forget_replica();
-        let opened = self.read(identity)?;
+        // An older snapshot and the log can rebuild damaged files. If not, the other members can repair them.
+        let opened = match self.read(identity, SnapshotStore::newest) {
+            Err(_) if !self.findings().snapshots.is_empty() => {
+                self.forget_replica();
+                self.read(identity, SnapshotStore::newest_despite_files)?
+            }
+            opened => opened?,
+        };
         self.findings().log = Some(opened.wal.checker());
         Ok(opened)
     }
 
-    fn read(&self, identity: &Identity) -> Result<Opened, ReplicaDirError> {
+    fn read(
+        &self,
+        identity: &Identity,
+        select: fn(&SnapshotStore) -> Result<Newest, SnapshotError>,
+    ) -> Result<Opened, ReplicaDirError> {
         self.check_versions()?;
         let snapshots = self.inspect_snapshots()?;
-        let newest = snapshots.map_or(Ok(Newest { reader: None, damaged: Vec::new() }), |it| it.newest())?;
+        let newest = snapshots.map_or(Ok(Newest { reader: None, damaged: Vec::new() }), |it| select(&it))?;
+        newest.damaged.iter().for_each(|(id, error)| drop(self.note_snapshot(*id, error)));
         let is_unmigrated = newest.reader.as_ref().map(|reader| self.check_snapshot(reader)).transpose()?;
         let after = newest.reader.as_ref().map_or(LogIndex(0), |reader| reader.meta().id.index);
         let options = self.replay_options(identity, after, self.log_bytes_max);
@@ -356,7 +389,6 @@ impl ReplicaDir {
                 .map_or("there is no snapshot".to_owned(), |(_, error)| error.to_string());
             return Err(Error::new(ErrorCode::Corrupt, why).into());
         };
-        newest.damaged.iter().for_each(|(id, error)| drop(self.note_snapshot(*id, error)));
         let (store, history) = self.load_state(&reader)?;
         let machine = Machine::load(Box::new(store), history, self.features)?;
         let snapshot_bytes = reader.file().bytes;
@@ -385,7 +417,41 @@ impl ReplicaDir {
     ///
     /// # Errors
     /// If the disk fails. The existing snapshots remain.
-    pub fn save_snapshot(&self, job: SnapshotJob, mut pause: impl FnMut()) -> Result<u64, ReplicaDirError> {
+    pub fn save_snapshot(&self, job: SnapshotJob, pause: impl FnMut()) -> Result<u64, ReplicaDirError> {
+        let saved = self.save(job, self.is_space_short.load(Ordering::Relaxed), pause);
+        if matches!(&saved, Err(ReplicaDirError::Snapshot(SnapshotError::Disk(error))) if error.kind == DiskErrorKind::NoSpace)
+        {
+            self.free_space();
+        }
+        saved
+    }
+
+    /// Internal: sets whether the next snapshots [save space](synod_replica::Replica::is_saving_space).
+    #[doc(hidden)]
+    pub fn set_space_short(&self, is_short: bool) {
+        self.is_space_short.store(is_short, Ordering::Relaxed);
+        self.chunks.set_space_short(is_short);
+    }
+
+    /// Removes what a full volume can spare: the older snapshot if the newest is intact, and the values of an unfinished transfer.
+    pub(crate) fn free_space(&self) {
+        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        *self.unfinished_transfer() = None;
+        if let Ok(store) = self.snapshots()
+            && store.list().is_ok_and(|ids| ids.len() > 1)
+            && store.newest_despite_files().is_ok_and(|newest| newest.damaged.is_empty())
+            && let Err(error) = store.prune(1)
+        {
+            tracing::warn!(%error, "cannot remove the older snapshot");
+        }
+    }
+
+    fn save(
+        &self,
+        job: SnapshotJob,
+        replaces_all: bool,
+        mut pause: impl FnMut(),
+    ) -> Result<u64, ReplicaDirError> {
         let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
         let SnapshotJob { metadata, state, history } = job;
         let store = self.snapshots()?;
@@ -399,12 +465,23 @@ impl ReplicaDir {
         for (key, value) in history.records() {
             writer.section(HISTORY_SECTION, &key, &value)?;
         }
+        for record in history.payload_records() {
+            let (key, value) = record.map_err(SnapshotError::from)?;
+            writer.section(PAYLOADS_SECTION, &key, &value)?;
+        }
         while writer.step(SNAPSHOT_STEP_BYTES)? == Progress::More {
             pause();
         }
         let file = writer.finish()?;
         self.remove_damaged_snapshots(id)?;
-        store.prune(SNAPSHOTS_KEPT)?;
+        self.unfinished_transfer().take_if(|(index, _)| *index <= id.index);
+        // A snapshot that was received meanwhile can be newer.
+        let kept = if replaces_all {
+            store.list()?.iter().filter(|other| **other >= id).count()
+        } else {
+            SNAPSHOTS_KEPT
+        };
+        store.prune(kept)?;
         Ok(file.bytes)
     }
 
@@ -444,9 +521,10 @@ impl ReplicaDir {
     /// Loads the state and the history of a snapshot.
     fn load_state(&self, reader: &SnapshotReader) -> Result<(MemoryStore, History), ReplicaDirError> {
         let (mut store, mut history) = (self.new_store()?, History::default());
-        let loaded = reader.load(&mut store, &mut |section, _, value| match section {
+        let loaded = reader.load(&mut store, &mut |section, key, value| match section {
             HISTORY_SECTION if reader.is_first_version() => Ok(()),
             HISTORY_SECTION => history.restore(value).map_err(|fault| fault.to_string()),
+            PAYLOADS_SECTION => history.restore_payloads(key, value).map_err(|fault| fault.to_string()),
             _ => Err(String::new()),
         });
         if loaded.is_err()
@@ -455,7 +533,7 @@ impl ReplicaDir {
             return Err(error.into());
         }
         match loaded {
-            Err(SnapshotError::Section { number, .. }) if number != HISTORY_SECTION => {
+            Err(SnapshotError::Section { number, .. }) if number > PAYLOADS_SECTION => {
                 return Err(versions::newer_section(reader, number));
             }
             loaded => loaded?,

@@ -63,7 +63,7 @@ impl ReplicaDir {
         }
         let gone =
             || Error::new(ErrorCode::Corrupt, "the snapshot for the recovery of the partition is missing");
-        let reader = self.snapshots()?.newest()?.reader.ok_or_else(gone)?;
+        let reader = self.snapshots()?.newest_despite_files()?.reader.ok_or_else(gone)?;
         let (store, history) = self.load_state(&reader)?;
         let machine = Machine::load(Box::new(store), history, self.features)?;
         let metadata = metadata_of(&machine);

@@ -1,0 +1,123 @@
+//! Turns a snapshot of another member into one of this replica.
+//!
+//! The files of two replicas differ, although their values are equal. So the replica keeps its own files, reads only the values
+//! that it lacks from the sender, and saves a snapshot of its own.
+
+use std::sync::PoisonError;
+
+use bytes::Bytes;
+use synod_protocol::SnapshotMetadata;
+use synod_replica::machine::Machine;
+use synod_replica::{History, SnapshotJob, take_batch};
+use synod_storage::snapshot::SnapshotReceiver;
+use synod_storage::state::{Fault, FileTables, MemoryStore, Piece, StateRead as _, StateStore as _};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId};
+
+use super::{ReplicaDir, ReplicaDirError, check_content};
+
+/// Internal: what a replica needs to receive a snapshot without its files.
+#[doc(hidden)]
+pub struct CatchUp<'a> {
+    /// The member that has sent the snapshot.
+    pub sender: MemberId,
+    /// The tables of the current state, if there is one.
+    pub own: Option<FileTables>,
+    /// The space that new values can take.
+    pub free_bytes: u64,
+    /// Reads pieces from the sender.
+    pub read: &'a mut ReadPieces<'a>,
+}
+
+/// Reads pieces from the member with a peer address. A value is empty if the member has no intact copy.
+type ReadPieces<'a> = dyn FnMut(&str, &[Piece]) -> Result<Vec<Bytes>, Error> + 'a;
+
+impl ReplicaDir {
+    /// Internal: makes a received snapshot durable, checks it against the offer, and loads it. Returns its size, too. Without
+    /// `catch_up`, the files that it refers to must have been received.
+    ///
+    /// # Errors
+    /// If the snapshot is damaged or does not match the offer, or the disk or the sender fails. Another attempt continues with
+    /// the values that were read.
+    #[doc(hidden)]
+    pub fn accept(
+        &self,
+        receiver: SnapshotReceiver,
+        offered: &SnapshotMetadata,
+        of: (&str, u32),
+        catch_up: Option<CatchUp<'_>>,
+    ) -> Result<(MemoryStore, History, u64), ReplicaDirError> {
+        let reader = receiver.open_foreign()?;
+        let Some(catch_up) = catch_up.filter(|_| !reader.file_ids().is_empty()) else {
+            let file = receiver.finish()?;
+            let loaded = self.load(&file, offered, of);
+            if loaded.is_err() {
+                self.snapshots()?.remove(file.id)?;
+            }
+            return loaded.map(|(store, history)| (store, history, file.bytes));
+        };
+        let (mut store, history) = self.load_state(&reader)?;
+        drop((reader, receiver));
+        let machine = Machine::load(Box::new(store.clone()), history.clone(), self.features)?;
+        check_content(&machine, offered, of)?;
+        let sender = machine.members().get(catch_up.sender).map(|member| member.peer_address.clone());
+        let sender = sender.ok_or_else(|| {
+            Error::new(ErrorCode::Unavailable, "the sender is not a member in its snapshot")
+        })?;
+        let read = &mut |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
+
+        let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
+        let resumed = self.unfinished_transfer().take().map(|(_, tables)| tables);
+        let empty = self.new_store()?.files().cloned().unwrap_or_default();
+        let mut own = resumed.or(catch_up.own).unwrap_or(empty);
+        if let Err(error) = complete(&mut own, &target, catch_up.free_bytes, read) {
+            *self.unfinished_transfer() = Some((offered.index, own));
+            return Err(self.chunks.take_load_error().map_or(error, Into::into));
+        }
+        store.set_file_tables(own)?;
+        if store.hash() != hash {
+            return Err(Fault("the state differs from the snapshot that was received".to_owned()).into());
+        }
+        let job =
+            SnapshotJob { metadata: offered.clone(), state: store.snapshot(), history: history.clone() };
+        let bytes = self.save(job, false, || {}).map_err(ReplicaDirError::of_saving)?;
+        Ok((store, history, bytes))
+    }
+
+    /// The entry of a snapshot whose transfer has failed, and the tables so far.
+    pub(super) fn unfinished_transfer(&self) -> std::sync::MutexGuard<'_, Option<(LogIndex, FileTables)>> {
+        self.unfinished_transfer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Gives the tables the content of `target`.
+fn complete(
+    own: &mut FileTables,
+    target: &FileTables,
+    free_bytes: u64,
+    read: &mut dyn FnMut(&[Piece]) -> Result<Vec<Bytes>, Error>,
+) -> Result<(), ReplicaDirError> {
+    own.keep_common(target)?;
+    if own
+        .lacking(target)
+        .map(|piece| piece.map(|piece| u64::from(piece.id().bytes)))
+        .sum::<Result<u64, _>>()?
+        > free_bytes
+    {
+        own.remove_other_files()?;
+    }
+    // The sum has found no fault.
+    let mut lacking = own.lacking(target).flatten();
+    loop {
+        let batch = take_batch(&mut lacking);
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let wanted: Vec<_> = batch.iter().filter(|piece| piece.location().is_some()).cloned().collect();
+        if !wanted.is_empty() {
+            for (piece, value) in wanted.iter().zip(read(&wanted)?) {
+                piece.mend(&value);
+            }
+        }
+        batch.iter().try_for_each(|piece| own.add(piece))?;
+    }
+}
