@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use synod_client::ErrorCode;
 use synod_client::admin::{Phase, ReplicaName};
+use synod_client::stream::Stream;
 use synod_tests::running::binary;
 use synod_types::{FeatureLevel, PartitionId};
 use tokio::process::Command;
@@ -146,6 +147,25 @@ async fn run_old_client(endpoints: &str, stop: &Cell<bool>) {
     println!("the client \"{}\" completed {operations} operations without an error", release().display());
 }
 
+/// More messages than a snapshot copies.
+const BACKLOG: u64 = 300;
+
+fn payload(sequence: u64) -> Vec<u8> {
+    sequence.to_le_bytes().repeat(32 << 10)
+}
+
+/// Consumes the backlog with a new consumer.
+async fn read_backlog(backlog: &Stream, consumer: &str) {
+    let (consumer, mut sequence) = (backlog.consumer(consumer).await.unwrap(), 0);
+    while sequence < BACKLOG {
+        for delivery in consumer.fetch().max(4).await.unwrap() {
+            sequence += 1;
+            assert!(delivery.message.payload == payload(sequence), "message {sequence}");
+            assert!(delivery.acknowledge().await.unwrap());
+        }
+    }
+}
+
 /// Saves a snapshot of these partitions on a node.
 async fn snapshot(cluster: &HostCluster, node: usize, partitions: Range<u32>) {
     let (_, admin) = cluster.view.admins().swap_remove(node);
@@ -257,6 +277,11 @@ fn rolling_upgrade_from_release_and_back_loses_nothing() {
         Options { arguments: RELEASE, is_first_level: true, ..Options::default() },
         async |cluster| {
             let level = raise_to_supported_level(cluster).await;
+            let (client, group) = cluster.view.client().await;
+            let backlog = group.stream("backlog");
+            for sequence in 1..=BACKLOG {
+                backlog.publish("a", payload(sequence)).await.unwrap();
+            }
             let (load, agreement) = (Load::start(&cluster.view, 1).await, Agreement::start(&cluster.view));
             let endpoints: Vec<_> = cluster.view.nodes.iter().map(|node| node.client.clone()).collect();
             let (endpoints, stop) = (endpoints.join(","), Cell::new(false));
@@ -271,6 +296,10 @@ fn rolling_upgrade_from_release_and_back_loses_nothing() {
                     cluster.restart_with(node, version).await;
                     catch_up(cluster).await;
                     load.record.progress(PROGRESS).await;
+                    if (version, node) == (RELEASE, 1) {
+                        // Both versions execute the fetches.
+                        read_backlog(&backlog, "mixed").await;
+                    }
                 }
                 if level < FeatureLevel::LATEST {
                     cluster.raise_feature_level().await;
@@ -278,9 +307,11 @@ fn rolling_upgrade_from_release_and_back_loses_nothing() {
                     release_rejects_raised_level(cluster, 0).await;
                     load.record.progress(PROGRESS).await;
                 }
+                read_backlog(&backlog, "raised").await;
                 stop.set(true);
             };
             tokio::join!(roll, run_old_client(&endpoints, &stop));
+            client.close().await;
             let record = load.record.clone();
             load.finish().await;
             check_history(&record.history());

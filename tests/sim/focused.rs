@@ -36,6 +36,17 @@ fn state_limit_counts_the_effect_only_at_the_latest_level() {
 }
 
 #[test]
+fn values_that_are_intact_on_any_replica_are_repaired_on_all() {
+    const SEEDS: u64 = 30;
+    // At level 2, log entries read payloads.
+    for level in [FeatureLevel(2), FeatureLevel::LATEST] {
+        let summary = run(Focus::DamagedValues, level, 0..SEEDS);
+        summary.assert_no_violation();
+        assert!(summary.answers > 5 * SEEDS, "only {} values were repaired", summary.answers);
+    }
+}
+
+#[test]
 fn transactions_over_partitions_are_atomic() {
     const SEEDS: u64 = 40;
     let summary = run(Focus::Transactions, FeatureLevel::LATEST, 0..SEEDS);

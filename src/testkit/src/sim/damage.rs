@@ -1,13 +1,10 @@
 //! Damage that a running replica repairs: to the files of the state, and what the background check finds.
-//! It corresponds to the repairs of the server.
 
-use synod_node::{ReplicaDirError, Write};
+use synod_node::Write;
 use synod_replica::{DamagedFile, Input};
 use synod_storage::disk::Disk as _;
-use synod_storage::snapshot::SnapshotError;
-use synod_types::Error;
+use synod_storage::state::{KeyRange, Piece, PieceId, Table};
 
-use super::invariants::{Check, Violation};
 use super::node::Mail;
 use super::plan::Fault;
 use super::world::World;
@@ -41,16 +38,63 @@ impl World {
             _ => disk.flip_bit(&file, offset, 0),
         };
         self.note(node, format_args!("has damage in {}: {done:?}", file.display()));
+        self.nodes[node].has_damaged_values = true;
         if let Some(process) = self.nodes[node].process_mut() {
             process.has_chunk_fault = true;
         }
     }
 
+    /// Damages a value on all nodes at once, except on the one that its hash selects. Each node has intact values that the others need.
+    pub(super) fn damage_value(&mut self) {
+        if !self.plan.damages_values || self.faults_ended {
+            return;
+        }
+        let node = self.random.below(self.nodes.len() as u64) as usize;
+        let stored: Vec<_> =
+            self.stored_values(node).into_iter().filter(|piece| piece.location().is_some()).collect();
+        if stored.is_empty() {
+            return;
+        }
+        let id = stored[self.random.below(stored.len() as u64) as usize].id();
+        let keeper = (id.hash % self.nodes.len() as u128) as usize;
+        let is_durable = self.nodes[keeper].working().is_some_and(|process| !process.is_writing);
+        if !is_durable || self.copy_on(keeper, id).is_none_or(|piece| piece.load().is_err()) {
+            return;
+        }
+        for node in (0..self.nodes.len()).filter(|node| *node != keeper) {
+            let Some((file, offset)) = self.copy_on(node, id).and_then(|piece| piece.location()) else {
+                continue;
+            };
+            let state = &mut self.nodes[node];
+            let path = state.replica_dir.path().join("chunks").join(file.to_string());
+            // The last byte of the record, after two lengths and the key.
+            let last = offset + 7 + id.key.len() as u64 + u64::from(id.bytes);
+            let done = state.disk.flip_bit(&path, last, self.random.below(8) as u8);
+            state.has_damaged_values = true;
+            self.note(node, format_args!("has damage in {} at {offset}: {done:?}", path.display()));
+        }
+    }
+
+    /// The values of a node that can be in files.
+    pub(super) fn stored_values(&self, node: usize) -> Vec<Piece> {
+        let Some(store) = self.nodes[node].working().map(|process| process.replica.machine().store()) else {
+            return Vec::new();
+        };
+        let of_table = |table| {
+            store.keys(table, KeyRange::all()).filter_map(move |key| store.piece(table, &key).ok()?)
+        };
+        [Table::Chunks, Table::Archive, Table::Payloads].into_iter().flat_map(of_table).collect()
+    }
+
+    fn copy_on(&self, node: usize, id: &PieceId) -> Option<Piece> {
+        let store = self.nodes[node].working()?.replica.machine().store();
+        store.piece(id.table, &id.key).ok()?.filter(|piece| piece.id() == id)
+    }
+
     /// Checks the files of a damaged node from time to time, and always when the faults have ended.
     pub(super) fn check_files(&mut self, node: usize) {
         let state = &self.nodes[node];
-        let Some(process) = state.working() else { return };
-        let is_suspect = process.has_chunk_fault || state.is_damaged;
+        let is_suspect = state.working().is_some() && (state.has_damaged_values || state.is_damaged);
         if !is_suspect || !(self.faults_ended || self.random.one_in(CHECK_ONE_IN)) {
             return;
         }
@@ -61,9 +105,6 @@ impl World {
         }
         self.check_snapshots(node);
         dir.check_chunks(&mut |_| {});
-        if let Some(damage) = dir.chunk_damage() {
-            self.kill(node, &format!("to rebuild its files: {damage}"));
-        }
     }
 
     /// Replaces the damaged snapshots of a node.
@@ -73,18 +114,5 @@ impl World {
         if state.replica_dir.check_snapshots(process.replica.status().snapshot, &mut |_| {}).is_some() {
             self.arrive(node, None, Mail::Input(Input::Damaged(DamagedFile::Snapshot)));
         }
-    }
-
-    /// Checks that a replica does not try again to save a state that it cannot read. Its log would grow without bound.
-    pub(super) fn check_saved(&mut self, node: usize, saved: &Result<u64, ReplicaDirError>) -> Check {
-        let Err(ReplicaDirError::Snapshot(SnapshotError::State(fault))) = saved else { return Ok(()) };
-        self.check_failure(node, &Error::from(fault.clone()))?;
-        let Some(process) = self.nodes[node].process_mut() else { return Ok(()) };
-        process.has_chunk_fault = true;
-        if std::mem::replace(&mut process.has_unreadable_state, true) {
-            let what = format!("node-{node} tries again to save a state that it cannot read: {fault}");
-            return Err(Violation::new("damage heals", what));
-        }
-        Ok(())
     }
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_node::{ReplicaDirError, Write};
+use synod_node::{CatchUp, ReplicaDirError, Write};
 use synod_protocol::{Message, SnapshotMetadata};
 use synod_replica::{Input, SnapshotJob};
 use synod_storage::disk::Operation;
-use synod_storage::snapshot::{SnapshotFile, SnapshotId};
-use synod_storage::state::ChunkId;
-use synod_types::{Error, ErrorCode, MemberId};
+use synod_storage::snapshot::{SnapshotId, SnapshotReceiver};
+use synod_storage::state::{ChunkId, Piece};
+use synod_types::{Error, ErrorCode, LogIndex, MemberId};
 
-use super::invariants::{Check, failed_sync};
+use super::invariants::{Check, Violation, failed_sync};
 use super::network::Endpoint;
 use super::node::{Mail, Stage};
 use super::world::{Event, GROUP, World};
@@ -25,11 +25,12 @@ const SPARE_STEP_BYTES: u64 = 128 << 10;
 
 const CHUNK_BYTES: u32 = 4 << 10;
 
-/// A snapshot on its way, and the files that it refers to.
+/// A snapshot on its way.
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
     snapshot: Bytes,
-    files: BTreeMap<ChunkId, Bytes>,
+    /// The files that it refers to, as release `feb2c603` sends them. Otherwise the receiver reads the values that it lacks.
+    files: Option<BTreeMap<ChunkId, Bytes>>,
 }
 
 impl World {
@@ -146,7 +147,9 @@ impl World {
 
     pub(super) fn begin_save(&mut self, node: usize, job: SnapshotJob) {
         let (incarnation, took) = (self.nodes[node].incarnation, self.random.ms(2, 80));
+        let replica_dir = self.nodes[node].replica_dir.clone();
         if let Some(process) = self.nodes[node].process_mut() {
+            replica_dir.set_space_short(process.replica.is_saving_space());
             process.saving = Some(job);
         }
         self.schedule.at(self.now + took, Event::Save { node, incarnation });
@@ -165,7 +168,7 @@ impl World {
             return Ok(());
         }
         self.note(node, format_args!("saves a snapshot at {}: {saved:?}", metadata.index));
-        self.check_saved(node, &saved)?;
+
         let saved = saved.map_err(ReplicaDirError::of_saving);
         self.arrive(node, Some(incarnation), Mail::Input(Input::SnapshotSaved(metadata, saved)));
         Ok(())
@@ -174,7 +177,8 @@ impl World {
     pub(super) fn send_snapshot(&mut self, node: usize, to: MemberId, message: Message) {
         let incarnation = self.nodes[node].incarnation;
         self.note(node, format_args!("sends a snapshot to member {to}"));
-        let sent = self.read_snapshot(node, to, &message);
+        let sends_files = !self.plan.damages_values && self.random.one_in(4);
+        let sent = self.read_snapshot(node, to, &message, sends_files);
         let arrivals =
             sent.as_ref().map(|(target, _)| self.network.send(Endpoint::Node(node), Endpoint::Node(*target)));
         match (sent, arrivals) {
@@ -184,27 +188,38 @@ impl World {
                     Event::Offer { from: node, from_incarnation: incarnation, to: target, message, file };
                 self.schedule.at(at, offer);
             }
-            _ => self.report_offer(node, incarnation, to, false),
+            _ => self.report_offer(node, incarnation, &message, false),
         }
     }
 
     /// Reports to the leader whether a snapshot was sent successfully.
-    fn report_offer(&mut self, node: usize, incarnation: u64, to: MemberId, success: bool) {
+    fn report_offer(&mut self, node: usize, incarnation: u64, offer: &Message, success: bool) {
         if !success {
             self.check_snapshots(node);
         }
+        // The protocol has not made this offer.
+        if offer.request_snapshot != LogIndex(0) {
+            return;
+        }
         let wait = if success { self.network.delay() } else { self.random.ms(1, 1_000) };
-        let mail = Mail::Input(Input::SnapshotSent(to, success));
+        let mail = Mail::Input(Input::SnapshotSent(offer.to, success));
         self.schedule.at(self.now + wait, Event::Arrival { node, incarnation: Some(incarnation), mail });
     }
 
     /// The node to send a snapshot to, and the bytes of the snapshot that a message offers.
-    fn read_snapshot(&self, node: usize, to: MemberId, message: &Message) -> Option<(usize, Box<Sent>)> {
+    fn read_snapshot(
+        &self,
+        node: usize,
+        to: MemberId,
+        message: &Message,
+        sends_files: bool,
+    ) -> Option<(usize, Box<Sent>)> {
         let target = *self.nodes[node].process()?.addresses.get(&to)?;
         let id = id(message.snapshot.as_ref()?);
         let reader = self.nodes[node].replica_dir.snapshot_to_send(id).ok()?;
         let files = reader.file_ids().iter().map(|id| Some((*id, reader.read_file(*id).ok()?)));
-        let (files, mut file) = (files.collect::<Option<_>>()?, Vec::new());
+        let (files, mut file) =
+            (if sends_files { Some(files.collect::<Option<_>>()?) } else { None }, Vec::new());
         loop {
             let chunk = reader.read_chunk(file.len() as u64, CHUNK_BYTES).ok()?;
             if chunk.is_empty() {
@@ -224,20 +239,17 @@ impl World {
         message: Message,
         file: &Sent,
     ) -> Check {
-        let (member, offered) = (message.to, message.snapshot.clone().unwrap_or_default());
+        let offered = message.snapshot.clone().unwrap_or_default();
         let is_cut = self.network.is_cut(Endpoint::Node(from), Endpoint::Node(to));
         let accepts_snapshot = !is_cut && self.accepts_snapshot(to, &message);
         let received = if accepts_snapshot { self.receive(to, &offered, file) } else { None };
-        if self.cut_power_if_off(to) {
-            self.report_offer(from, from_incarnation, member, false);
-            return Ok(());
-        }
         let accepted = match received {
-            Some(file) => self.install_snapshot(to, message, &offered, &file)?,
+            Some(receiver) => self.install_snapshot((from, to), &message, receiver, file.files.is_none())?,
             None => false,
         };
+        self.cut_power_if_off(to);
         self.note(to, format_args!("is offered a snapshot at {}; accepted: {accepted}", offered.index));
-        self.report_offer(from, from_incarnation, member, accepted);
+        self.report_offer(from, from_incarnation, &message, accepted);
         Ok(())
     }
 
@@ -254,9 +266,9 @@ impl World {
         }
     }
 
-    fn receive(&mut self, node: usize, offered: &SnapshotMetadata, sent: &Sent) -> Option<SnapshotFile> {
+    fn receive(&mut self, node: usize, offered: &SnapshotMetadata, sent: &Sent) -> Option<SnapshotReceiver> {
         let (store, Sent { snapshot: bytes, files }) = (self.nodes[node].replica_dir.snapshots().ok()?, sent);
-        if !files.is_empty() {
+        if let Some(files) = files.as_ref().filter(|files| !files.is_empty()) {
             for id in store.missing_files(&Vec::from_iter(files.keys().copied())).ok()? {
                 store.add_file(id, files.get(&id)?).ok()?;
             }
@@ -265,21 +277,33 @@ impl World {
         for chunk in bytes.chunks(CHUNK_BYTES as usize) {
             receiver.append(receiver.received_bytes(), chunk).ok()?;
         }
-        receiver.finish().ok()
+        Some(receiver)
     }
 
     fn install_snapshot(
         &mut self,
-        node: usize,
-        message: Message,
-        offered: &SnapshotMetadata,
-        file: &SnapshotFile,
-    ) -> Result<bool, super::invariants::Violation> {
-        let replica_dir = self.nodes[node].replica_dir.clone();
-        let (store, history) = match replica_dir.load(file, offered, (GROUP, self.plan.partition)) {
+        (from, node): (usize, usize),
+        message: &Message,
+        receiver: SnapshotReceiver,
+        serves_pieces: bool,
+    ) -> Result<bool, Violation> {
+        let (state, offered) = (&self.nodes[node], &message.snapshot.clone().unwrap_or_default());
+        let (replica_dir, of) = (state.replica_dir.clone(), (GROUP, self.plan.partition));
+        let own = state.working().and_then(|process| process.replica.machine().store().files().cloned());
+        let read = &mut |_: &str, pieces: &[Piece]| {
+            self.damage_value();
+            let copies = self.read_pieces((node, message.to), (from, message.from), pieces, LogIndex(0));
+            copies.map(|copies| copies.values).ok_or_else(|| Error::new(ErrorCode::Unavailable, "no answer"))
+        };
+        let catch_up =
+            serves_pieces.then_some(CatchUp { sender: message.from, own, free_bytes: u64::MAX, read });
+        let (store, history, bytes) = match replica_dir.accept(receiver, offered, of, catch_up) {
             Ok(loaded) => loaded,
-            Err(ReplicaDirError::Inconsistent(error)) if !self.is_outdated(node, &error) => {
-                return Err(super::invariants::Violation::new("snapshots", error.to_string()));
+            Err(ReplicaDirError::Inconsistent(error))
+                if !matches!(error.code(), ErrorCode::Unavailable | ErrorCode::ResourceExhausted)
+                    && !self.is_outdated(node, &error) =>
+            {
+                return Err(Violation::new("snapshots", error.to_string()));
             }
             Err(_) => return Ok(false),
         };
@@ -287,7 +311,7 @@ impl World {
         match &self.nodes[node].stage {
             Stage::Running(_) => {
                 let store = Box::new(store);
-                let input = Input::SnapshotReceived { message, store, history, bytes: file.bytes };
+                let input = Input::SnapshotReceived { message: message.clone(), store, history, bytes };
                 self.arrive(node, Some(incarnation), Mail::Input(input));
                 Ok(true)
             }

@@ -7,6 +7,7 @@ use synod_node::Write;
 use synod_proto::session::v1::reply;
 use synod_protocol::Message;
 use synod_replica::{Effect, Input, payload_bytes, wire};
+use synod_storage::state::Piece;
 use synod_types::{Error, MemberId, Monotonic, Position};
 
 use super::invariant_checker::Step;
@@ -139,6 +140,11 @@ impl World {
             process.check_idle_turns(now, local)?;
         }
         let deadline = clock.when(process.replica.deadline());
+        let payloads = process.replica.take_payloads();
+        if !payloads.is_empty() {
+            let (at, mail) = (now + self.random.ms(0, 20), Mail::Payloads(payloads));
+            self.schedule.at(at, Event::Arrival { node, incarnation: Some(incarnation), mail });
+        }
         if let Some(Effect::Failed(error)) = effects.iter().find(|effect| matches!(effect, Effect::Failed(_)))
         {
             self.check_failure(node, error)?;
@@ -336,6 +342,10 @@ impl Process {
                 }
             }
             Mail::Admin(request, admin) => self.replica.handle(local, Input::Admin(request, admin)),
+            Mail::Payloads(pieces) => {
+                Piece::load_all(&pieces);
+                self.replica.payloads_loaded();
+            }
         }
     }
 

@@ -21,6 +21,8 @@ pub enum Focus {
     ExpensiveCommand,
     /// Map transactions over 2 or 3 partitions, during random faults. [`Report::answers`] counts the acknowledged ones.
     Transactions,
+    /// The usual workload, while values are damaged on all replicas at once. [`Report::answers`] counts those that another one sent.
+    DamagedValues,
 }
 
 /// Runs a simulation whose partitions stay at this feature level. The invariants are those of the latest level, so a run at an
@@ -31,6 +33,7 @@ pub fn run_focused(focus: Focus, level: FeatureLevel, seed: u64) -> Report {
         Focus::FullPartition => full_partition(level, random),
         Focus::ExpensiveCommand => expensive_command(level, seed, random),
         Focus::Transactions => transactions(level, random),
+        Focus::DamagedValues => damaged_values(level, random),
     };
     Report {
         seed,
@@ -44,6 +47,24 @@ fn full_partition(level: FeatureLevel, mut random: SeededRandom) -> Result<Repor
     let mut world = World::of(plan, random, false)?;
     let undecided = world.run_to_end()? as u64;
     Ok(Report { undecided, ..world.report() })
+}
+
+fn damaged_values(level: FeatureLevel, mut random: SeededRandom) -> Result<Report, Violation> {
+    use Fault::{Delay, Kill, Loss, Partition, Pause, PowerCut, SlowDisk, TornWrite, Transfer};
+    let mut plan =
+        Plan { level: Some(level), replicas: 3, spares: 0, damages_values: true, ..Plan::of(&mut random) };
+    plan.faults.retain(|fault| {
+        matches!(
+            fault,
+            Delay | Loss | Partition | Pause | PowerCut | SlowDisk | TornWrite | Transfer | Fault::ClockJump
+        )
+    });
+    plan.faults.insert(Kill);
+    // Snapshots refer to the files.
+    plan.segment_bytes |= 4_096;
+    let mut world = World::of(plan, random, false)?;
+    let undecided = world.run_to_end()? as u64;
+    Ok(Report { undecided, answers: world.repaired, ..world.report() })
 }
 
 fn expensive_command(level: FeatureLevel, seed: u64, random: SeededRandom) -> Result<Report, Violation> {

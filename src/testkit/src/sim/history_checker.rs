@@ -61,6 +61,9 @@ impl World {
             {
                 return Some(format!("node-{node} is {role:?} and not a voter"));
             }
+            if let Some(problem) = self.unrepaired(*node) {
+                return Some(problem);
+            }
             if applied != last {
                 return Some(format!(
                     "node-{node} has applied {applied} of {last}; the leader is node-{leader}"

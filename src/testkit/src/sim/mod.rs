@@ -16,6 +16,7 @@
 //! - A run is fully determined by its seed: the same seed gives the same events, byte for byte.
 //! - All faults are within the assumptions of the product: at most a minority of the voters loses its data at a time,
 //!   and clock drift stays within the bounds of leases. Runs with clock jumps have no leases and no checks of time.
+//! - Single values are damaged on all replicas at once, but each has an intact copy on one of them.
 //! - Only the last step of a run, `lost_majority`, loses more. Nothing but the recovered state machine runs after it.
 //! - A log is damaged only while it is sealed. Damage to the last records of an open log cannot be distinguished from
 //!   an incomplete write (see `synod_storage::wal`).
@@ -59,6 +60,7 @@ mod plan;
 mod quiet;
 mod reader;
 mod register;
+mod repair;
 mod schedule;
 mod scripted;
 mod shadow;

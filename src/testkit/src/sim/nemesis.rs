@@ -415,10 +415,12 @@ impl World {
     }
 
     /// Does the work of the environment: restarts failed processes and replaces damaged volumes.
-    pub(super) fn maintain_nodes(&mut self) {
+    pub(super) fn maintain_nodes(&mut self) -> Check {
+        self.damage_value();
         for node in 0..self.nodes.len() {
             self.damage_chunk(node);
             self.check_files(node);
+            self.repair(node)?;
             let state = &self.nodes[node];
             let has_failed = match &state.stage {
                 Stage::Running(process) => process.failed.is_some(),
@@ -436,5 +438,6 @@ impl World {
                 self.kill(node, "because it has failed");
             }
         }
+        Ok(())
     }
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use synod_node::{FileThresholds, LogWriter, ReplicaDir, Write};
 use synod_protocol::Message;
-use synod_replica::{Admin, ClientId, Features, Input, Replica, SnapshotJob};
+use synod_replica::{Admin, ClientId, Damage, Features, Input, Replica, SnapshotJob};
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
+use synod_storage::state::{ChunkId, Piece};
 use synod_types::{MemberId, Monotonic};
 
 use super::clock::NodeClock;
@@ -53,6 +54,10 @@ pub(super) struct Node {
     pub(super) data_of: Option<MemberId>,
     /// Whether durable data was damaged. The node then does not count toward a quorum with data.
     pub(super) is_damaged: bool,
+    /// Whether files of the state were damaged, which the node must repair.
+    pub(super) has_damaged_values: bool,
+    /// The damaged files for which the replica has last restarted.
+    pub(super) rebuilt_files: BTreeSet<ChunkId>,
     /// Whether the log was sealed when the last process ended.
     pub(super) was_sealed: bool,
     /// Whether the disk has returned an error. A start can then fail legitimately.
@@ -81,6 +86,8 @@ pub(super) enum Mail {
     Request(ClientId, synod_proto::session::v1::Request),
     PeerLost(usize),
     Admin(u64, Admin),
+    /// The payloads of replies, which another thread has read by now.
+    Payloads(Vec<Piece>),
 }
 
 /// A running replica.
@@ -105,8 +112,8 @@ pub(super) struct Process {
     pub(super) failed: Option<String>,
     /// Whether a file with a large value or past versions was damaged, or could not be read.
     pub(super) has_chunk_fault: bool,
-    /// Whether a snapshot has failed because of that.
-    pub(super) has_unreadable_state: bool,
+    /// The round of repair that has begun.
+    pub(super) round: Option<Damage>,
     /// The start of the current measuring period, and the number of idle turns since.
     pub(super) idle_turns: (Monotonic, u32),
 }
@@ -129,7 +136,7 @@ impl Process {
             streams: BTreeSet::new(),
             failed: None,
             has_chunk_fault: false,
-            has_unreadable_state: false,
+            round: None,
             idle_turns: (Monotonic::default(), 0),
         }
     }
@@ -153,6 +160,8 @@ impl Node {
             effects_left: None,
             data_of: None,
             is_damaged: false,
+            has_damaged_values: false,
+            rebuilt_files: BTreeSet::new(),
             was_sealed: false,
             has_disk_error: false,
         }
@@ -169,6 +178,8 @@ impl Node {
         self.disk = SimDisk::new(seed);
         self.data_of = None;
         self.is_damaged = false;
+        self.has_damaged_values = false;
+        self.rebuilt_files.clear();
         self.has_disk_error = false;
         self.reopen_replica_dir();
     }

@@ -64,7 +64,7 @@ impl World {
     pub(super) fn run_operator(&mut self) -> Check {
         let at = self.now + self.random.ms(100, 400);
         self.schedule.at(at, Event::Operator);
-        self.maintain_nodes();
+        self.maintain_nodes()?;
         if !self.faults_ended && self.random.one_in(3) {
             self.run_second_operator();
         }

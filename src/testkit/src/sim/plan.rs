@@ -157,6 +157,8 @@ pub(super) struct Plan {
     pub(super) replica: synod_replica::Options,
     pub(super) limits: Limits,
     pub(super) segment_bytes: u64,
+    /// Whether values are damaged on all nodes at once. No fault of such a run may take the data of a whole node.
+    pub(super) damages_values: bool,
 }
 
 impl Plan {
@@ -192,6 +194,7 @@ impl Plan {
             replica: replica_options(random, rejects_writes),
             limits: limits(random, request_bytes, rejects_writes),
             segment_bytes: 2 * request_bytes + 4_096 * random.between(2, 14),
+            damages_values: false,
             faults,
         }
     }

@@ -131,6 +131,8 @@ pub(super) struct World {
     pub(super) events: u64,
     /// Number of recorded replies.
     pub(super) answers: u64,
+    /// Number of damaged values that nodes have received from others.
+    pub(super) repaired: u64,
     /// Whether all faults have ended.
     pub(super) faults_ended: bool,
     /// Whether all primitives exist.
@@ -204,6 +206,7 @@ impl World {
             injected: BTreeMap::new(),
             events: 0,
             answers: 0,
+            repaired: 0,
             faults_ended: false,
             is_set_up: false,
         })
