@@ -1,6 +1,7 @@
 //! The replica: processes inputs, drives the protocol and the state machine, and returns effects.
 
 mod committed;
+mod placement;
 mod requests;
 
 use std::collections::VecDeque;

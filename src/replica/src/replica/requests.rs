@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_primitives as primitives;
 use synod_proto::log::v1::proposal::Body as ProposalBody;
 use synod_proto::log::v1::{CloseSession, OpenSession, Proposal, RaiseFeatureLevel};
-use synod_proto::primitive::v1::{Command, Create};
+use synod_proto::primitive::v1::Command;
 use synod_proto::session::v1::{
     self as session, Consistency, InChosenSession, Request, Watching, in_chosen_session, reply, request,
 };
@@ -12,7 +12,7 @@ use synod_proto::types::v1::{ChosenSession, Error as WireError, LeaderHint};
 use synod_proto::{REQUEST_PARTS_MAX, decode_request};
 use synod_protocol::{Leadership, Role};
 use synod_storage::state::Fault;
-use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, PrimitiveKind, Reason, SessionId, Term};
+use synod_types::{Error, ErrorCode, Index, Position, PrimitiveId, Reason, SessionId, Term};
 
 use crate::event::{ClientId, Effect, Options, Tag};
 use crate::leader::expiry::Renewal;
@@ -23,7 +23,7 @@ use crate::reads::reply_budget::payload_bytes;
 use crate::reads::usage::user_share;
 use crate::reads::watches::{Filter, Keys};
 use crate::reads::{LARGE_BYTES_MAX, Read, Waiting};
-use crate::replica::{Replica, compacted};
+use crate::replica::{Replica, compacted, placement};
 use crate::writes::proposals::Waiter;
 
 /// Maximum size of an encoded scan, in addition to its keys.
@@ -67,6 +67,7 @@ impl Replica {
             }
             Some(request::Body::Query(query)) => decode(query.query, "query", self.query_bytes_max())
                 .and_then(|(decoded, bytes)| {
+                    placement::check_query(&self.machine, &decoded)?;
                     let waiting = Waiting { client, user, tag, bytes, read: Read::Query(Box::new(decoded)) };
                     self.queue_read(query.consistency, query.seen_index, waiting)
                 }),
@@ -135,6 +136,7 @@ impl Replica {
         if command.len() > REQUEST_PARTS_MAX {
             decode_request::<Command>(command.clone()).map(drop)?;
         }
+        placement::check_command(&self.machine, &command)?;
         let body = Some(ProposalBody::Command(command));
         let proposal =
             Proposal { session_id, sequence, acknowledged, body, chosen_session, ..Proposal::default() };
@@ -242,14 +244,19 @@ impl Replica {
         if let Some(session::watch::Filter::Key(key) | session::watch::Filter::Prefix(key)) = &watch.filter {
             check_length("filter", key.len(), key_bytes_max)?;
         }
+        let primitive = PrimitiveId(watch.primitive);
+        placement::check_watch(
+            &self.machine,
+            self.legacy.current_id(&self.machine, client, primitive),
+            &watch,
+        )?;
         // Without a copy, the watch would keep the whole frame of its request in memory.
         let keys = match watch.filter {
             None => Keys::All,
             Some(session::watch::Filter::Key(key)) => Keys::Exactly(Bytes::copy_from_slice(&key)),
             Some(session::watch::Filter::Prefix(prefix)) => Keys::Prefix(Bytes::copy_from_slice(&prefix)),
         };
-        let primitive = PrimitiveId(watch.primitive);
-        if watch.description.as_ref().is_some_and(|it| !is_hash_of(primitive, it)) {
+        if watch.description.as_ref().is_some_and(|it| !placement::is_hash_of(primitive, it)) {
             let message = "the primitive ID is not the hash of application, type and name";
             return Err(Error::new(ErrorCode::UnknownPrimitive, message));
         }
@@ -374,7 +381,11 @@ impl Replica {
     fn begin_watch(&mut self, client: ClientId, tag: Tag, filter: Filter, after: Position) {
         let history = self.machine.history();
         let position = if after == Position(0) { history.last() } else { after };
-        if !history.reaches_back_to(position) {
+        // Only a replica that has applied every committed entry knows that the position is of another history.
+        let is_foreign = position > history.last()
+            && self.lease_until().is_some_and(|until| self.now < until)
+            && self.machine.applied().log_index >= self.commit();
+        if is_foreign || !history.reaches_back_to(position) {
             return self.reply_error(client, tag, &compacted());
         }
         self.reply(client, tag, reply::Body::Watching(Watching { position: position.get() }));
@@ -437,11 +448,6 @@ impl Replica {
         let client_address = leader.client_address.clone();
         Some(LeaderHint { member_id: leader.id, term: Term::get(term), client_address })
     }
-}
-
-/// Whether an ID is that of this primitive.
-fn is_hash_of(id: PrimitiveId, Create { application, kind, name, .. }: &Create) -> bool {
-    PrimitiveKind::from_number(*kind).is_some_and(|kind| PrimitiveId::of(application, kind, name) == id)
 }
 
 /// Decodes a read, and returns its size too. It can wait in memory for a while.

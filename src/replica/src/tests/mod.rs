@@ -9,6 +9,7 @@ mod feature_level;
 mod leadership;
 mod legacy;
 mod limits;
+mod placement;
 mod reads;
 mod sessions;
 mod snapshots;
