@@ -24,7 +24,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 ///
 /// | code | meaning | write executed? |
 /// |---|---|---|
-/// | [`Invalid`](ErrorCode::Invalid) | a name, key, value or option is out of bounds | no |
+/// | [`Invalid`](ErrorCode::Invalid) | a name, key, value or option is out of bounds, or the number of partitions has changed | no |
 /// | [`Forbidden`](ErrorCode::Forbidden) | the name belongs to another primitive type, or permission to read the group is missing | no |
 /// | [`Unauthenticated`](ErrorCode::Unauthenticated) | the controller requires a valid token | no |
 /// | [`NotFound`](ErrorCode::NotFound) | the primitive does not exist, and the handle was created with `existing()` | no |
@@ -37,7 +37,23 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[error(transparent)]
 pub struct Error(#[from] synod_types::Error);
 
+/// The field of the error for a changed number of partitions.
+const PARTITIONS: &str = "partitions";
+
 impl Error {
+    /// The error for a group that was created again with another number of partitions.
+    pub(crate) fn other_partitions(group: &str, known: usize, found: usize) -> Self {
+        let message = format!(
+            "the number of partitions of group \"{group}\" has changed from {known} to {found}: restart the program, or \
+             build a new client"
+        );
+        Self(synod_types::Error::new(ErrorCode::Invalid, message).with_field(PARTITIONS, None))
+    }
+
+    /// Whether this is [`Error::other_partitions`].
+    pub(crate) fn has_other_partitions(&self) -> bool {
+        self.0.fields().iter().any(|field| field.name == PARTITIONS)
+    }
     /// An error that guarantees that nothing was written.
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self(synod_types::Error::new(code, message))

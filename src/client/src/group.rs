@@ -46,6 +46,8 @@ pub struct Group {
 pub(crate) struct Shared {
     name: String,
     topology: watch::Receiver<Arc<Topology>>,
+    /// Set while the resolver reports another number of partitions. Every request fails with it.
+    outdated: watch::Receiver<Option<Error>>,
     data: Partitions,
     /// Used by the first lock or candidacy.
     ownership: OnceLock<Partitions>,
@@ -89,10 +91,12 @@ impl Shared {
         let runtime = environment.resolver_runtime.as_ref().unwrap_or(environment.connections.runtime());
         let (namespace, name) = (first.namespace.clone(), first.name.clone());
         let grants = Grants::start(runtime, resolver.clone(), namespace, name);
-        runtime.spawn(follow_topology(resolver, changes, sender));
+        let (outdate, outdated) = watch::channel(None);
+        runtime.spawn(follow_topology(resolver, changes, sender, outdate));
         Ok(Arc::new(Self {
             name: first.full_name(),
             topology,
+            outdated,
             data: Partitions::new(environment.connections, first.partitions.len()),
             ownership: OnceLock::new(),
             seen: first.partitions.iter().map(|_| Arc::default()).collect(),
@@ -235,17 +239,25 @@ impl Group {
     ///
     /// # Errors
     /// [`ErrorCode::WrongPartition`] if the partition does not exist, because the slot table contradicts the topology.
+    /// [`ErrorCode::Invalid`] if the number of partitions has changed.
     pub(crate) fn partition(&self, id: PartitionId) -> Result<Arc<Partition>> {
+        self.shared.outdated.borrow().clone().map_or(Ok(()), Err)?;
         let index = usize::try_from(id.get()).unwrap_or(usize::MAX);
         let Partitions { connections, opened } = self.partitions()?;
         let (slot, seen) = opened.get(index).zip(self.shared.seen.get(index)).ok_or_else(|| {
             Error::new(ErrorCode::WrongPartition, format!("group \"{}\" has no partition {id}", self.name()))
         })?;
         let partition = slot.get_or_init(|| {
-            let Shared { name, topology, settings, grants, .. } = &*self.shared;
+            let Shared { name, topology, outdated, settings, grants, .. } = &*self.shared;
             let client = settings.client_name.clone();
             let context = LinkContext {
-                identity: StreamIdentity { group: name.clone(), partition: id, client },
+                identity: StreamIdentity {
+                    group: name.clone(),
+                    partition: id,
+                    partitions: opened.len(),
+                    client,
+                },
+                outdated: outdated.clone(),
                 connections: connections.clone(),
                 topology: topology.clone(),
                 grants: grants.clone(),
@@ -306,6 +318,7 @@ async fn follow_topology(
     resolver: Arc<dyn Resolver>,
     mut changes: Changes,
     sender: watch::Sender<Arc<Topology>>,
+    outdate: watch::Sender<Option<Error>>,
 ) {
     let mut backoff = Backoff::new(RETRY.0, RETRY.1, clock::random());
     loop {
@@ -316,7 +329,7 @@ async fn follow_topology(
         match change {
             Some(Ok(topology)) => {
                 backoff.reset();
-                update(&sender, topology);
+                update(&sender, &outdate, topology);
             }
             Some(Err(_)) | None => {
                 tokio::select! {
@@ -330,13 +343,15 @@ async fn follow_topology(
     }
 }
 
-fn update(sender: &watch::Sender<Arc<Topology>>, topology: Topology) {
+/// A client cannot follow another number of partitions: its sessions, cursors and watches are those of the previous group.
+fn update(sender: &watch::Sender<Arc<Topology>>, outdate: &watch::Sender<Option<Error>>, topology: Topology) {
+    let (known, found) = (sender.borrow().partitions.len(), topology.partitions.len());
+    outdate
+        .send_replace((known != found).then(|| Error::other_partitions(&topology.full_name(), known, found)));
+    if known != found {
+        return;
+    }
     sender.send_if_modified(|known| {
-        if topology.partitions.len() != known.partitions.len() {
-            let group = topology.full_name();
-            tracing::warn!(group, "ignored a topology with a different number of partitions");
-            return false;
-        }
         let is_changed = **known != topology;
         if is_changed {
             *known = Arc::new(topology);

@@ -22,6 +22,24 @@ impl Cursor {
         self.positions.get(&partition).copied()
     }
 
+    /// Checks that the cursor has a position on all `watched` partitions, and none beyond the `count` of the group. An empty
+    /// cursor starts with the next change.
+    pub(crate) fn check(&self, watched: &[PartitionId], count: usize) -> Result<(), Error> {
+        let missing = watched.iter().find(|it| !self.positions.contains_key(it));
+        let message = match (self.positions.last_key_value(), missing) {
+            (Some((last, _)), _) if last.get() as usize >= count => {
+                format!(
+                    "the cursor has partition {last}, but the group has only {count}: use one of this group"
+                )
+            }
+            (Some(_), Some(missing)) => {
+                format!("the cursor has no position for partition {missing}: use one of the same watch")
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new(ErrorCode::Invalid, message))
+    }
+
     pub(crate) fn set(&mut self, partition: PartitionId, position: Position) {
         self.positions.insert(partition, position);
     }

@@ -108,6 +108,7 @@ async fn open<C: Send + 'static>(
     after: Option<Cursor>,
     decode: Decode<C>,
 ) -> Result<EventStream<C>> {
+    after.iter().try_for_each(|cursor| cursor.check(&partitions, handle.group.partition_ids().count()))?;
     handle.check(handle.deadline()).await?;
     let mut feeds = Vec::new();
     for partition in partitions {
@@ -159,6 +160,8 @@ impl<C> Events<C> {
     /// Awaiting then fails with [`ErrorCode::Compacted`] if the event history no longer contains this position. In
     /// this case, read the current state and subscribe without a cursor. By default, each partition keeps at most
     /// 1,000,000 changes and 128 MiB. It keeps changes older than 10 seconds only within the newest 16 MiB.
+    ///
+    /// It fails with [`ErrorCode::Invalid`] if the cursor lacks a watched partition, as that of a watch of one key does.
     pub fn after(mut self, cursor: Cursor) -> Self {
         self.after = Some(cursor);
         self

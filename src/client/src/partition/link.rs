@@ -49,6 +49,8 @@ pub(crate) struct LinkContext {
     pub(crate) identity: StreamIdentity,
     pub(crate) connections: Arc<Connections>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,
+    /// Set while the resolver reports another number of partitions.
+    pub(crate) outdated: watch::Receiver<Option<Error>>,
     pub(crate) grants: Grants,
     /// The greatest command index seen in a response or event of the partition.
     pub(crate) seen: Arc<AtomicU64>,
@@ -239,6 +241,7 @@ impl Driver {
         let mut timer = Timer::new();
         let mut topology = self.context.topology.clone();
         let mut grants = self.context.grants.clone();
+        let mut outdated = self.context.outdated.clone();
         loop {
             let now = clock::now();
             self.pipeline.tick(now);
@@ -258,6 +261,7 @@ impl Driver {
                 }
                 event = self.connection.next(wants_to_send) => self.on_connection_event(event),
                 Ok(()) = topology.changed() => self.on_topology(&topology.borrow_and_update().clone()),
+                Ok(()) = outdated.changed() => outdated.borrow().iter().for_each(|error| self.pipeline.fail_all(error)),
                 Some(grant) = grants.next() => self.new_grant = Some(grant),
                 () = timer.fired() => {}
             }
@@ -339,6 +343,10 @@ impl Driver {
                 tracing::debug!(address = stream.address, "connected");
                 self.connection = Connection::Connected(stream);
                 self.pipeline.connected(clock::now());
+            }
+            Event::Opened(Err(error)) if error.has_other_partitions() => {
+                self.pipeline.fail_all(&error);
+                self.connection_lost(error);
             }
             Event::Opened(Err(error)) | Event::Received(Err(error)) => self.connection_lost(error),
             Event::Writable => {

@@ -118,6 +118,7 @@ impl Partition {
 
     /// Starts a watch.
     pub(crate) fn watch(&self, watch: wire::Watch) -> Result<WatchReceiver> {
+        self.context.outdated.borrow().clone().map_or(Ok(()), Err)?;
         self.leader.watch(watch)
     }
 

@@ -24,6 +24,9 @@ const FRAMES: usize = 2;
 /// Time limit for opening the stream on an established connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The metadata of the response with the number of partitions of the group. Nodes of earlier releases send none.
+const PARTITIONS_METADATA: &str = "synod-partitions";
+
 /// An open stream.
 #[derive(Debug)]
 pub(crate) struct ReplicaStream {
@@ -39,11 +42,16 @@ pub(crate) struct StreamIdentity {
     /// The group, as `namespace/name`.
     pub(crate) group: String,
     pub(crate) partition: PartitionId,
+    /// The number of partitions with which the client places keys and names.
+    pub(crate) partitions: usize,
     pub(crate) client: String,
 }
 
 impl ReplicaStream {
     /// Opens a stream to the replica at an address.
+    ///
+    /// # Errors
+    /// If the replica is unreachable or rejects the stream, and [`Error::other_partitions`].
     pub(crate) async fn open(
         connections: &Connections,
         address: String,
@@ -52,8 +60,8 @@ impl ReplicaStream {
         grants: Grants,
     ) -> Result<Self> {
         let (outbound, frames) = mpsc::channel(FRAMES);
-        let StreamIdentity { group, partition, client } = identity;
-        let hello = Hello { group, partition: partition.get(), client };
+        let StreamIdentity { group, partition, partitions, client } = identity;
+        let hello = Hello { group: group.clone(), partition: partition.get(), client };
         // The channel is empty, so it has capacity.
         let _ = outbound.try_send(ClientFrame { hello: Some(hello), ..Default::default() });
         // The size of a frame is limited by the requests of this client.
@@ -67,6 +75,13 @@ impl ReplicaStream {
         let at = |error: Error| error.context(format!("replica {address}"));
         match opened {
             Ok(Ok(response)) => {
+                let found = response
+                    .metadata()
+                    .get(PARTITIONS_METADATA)
+                    .and_then(|it| it.to_str().ok()?.parse().ok());
+                if let Some(found) = found.filter(|found| *found != partitions) {
+                    return Err(Error::other_partitions(&group, partitions, found));
+                }
                 let inbound = Box::new(response.into_inner());
                 Ok(Self { address, outbound, inbound, grants })
             }

@@ -351,3 +351,19 @@ async fn dropping_a_stream_ends_its_watch() {
     drop(events);
     eventually("the watch ends", async || cluster.replica(0, 0).await.watches == 0).await;
 }
+
+#[tokio::test]
+async fn cursor_that_does_not_match_the_watched_partitions_is_rejected() {
+    let (_cluster, group) = Cluster::with_group(Shape { nodes: 1, partitions: 2, ..Shape::default() }).await;
+    let map = group.map("m");
+    for key in ["a", "b"] {
+        map.put(key, "1").await.unwrap();
+    }
+    let whole = map.events().await.unwrap().cursor().clone();
+    let of_key = map.events().key("a").await.unwrap().cursor().clone();
+    for cursor in [of_key, format!("{whole},2:1").parse().unwrap()] {
+        assert_eq!(map.events().after(cursor).await.unwrap_err().code(), ErrorCode::Invalid);
+    }
+    map.events().key("a").after(whole).await.unwrap();
+    map.events().after(Cursor::default()).await.unwrap();
+}

@@ -267,3 +267,36 @@ async fn embedded_group_is_removed_with_its_last_handle() {
     drop(group);
     assert!(!dir.exists());
 }
+
+#[tokio::test]
+async fn requests_and_watches_fail_while_the_controller_reports_another_number_of_partitions() {
+    let cluster = Cluster::new(Shape { nodes: 1, ..Shape::default() }).await;
+    let first = describe(&cluster, 1).await;
+    let (groups, receiver) = watch::channel(vec![first.clone()]);
+    let controller = RunningController::start(any(), receiver).await;
+    let client = Client::builder().controller(controller.address.to_string()).build().await.unwrap();
+    let counter = client.default_group().await.unwrap().counter("c");
+    let mut events = counter.events().await.unwrap();
+    let mut larger = first.clone();
+    larger.partitions.push(wire::Partition { id: 1, ..Default::default() });
+    groups.send(vec![larger]).unwrap();
+    let ended = soon("the end of the watch", events.next()).await.unwrap().unwrap_err();
+    assert!(!ended.is_retryable() && ended.to_string().contains("from 1 to 2"), "{ended}");
+    assert_eq!(counter.increment(1).await.unwrap_err().code(), ErrorCode::Invalid);
+    groups.send(vec![first]).unwrap();
+    assert_eq!(eventually("the group is back", async || counter.increment(1).await).await, 1);
+}
+
+#[tokio::test]
+async fn requests_fail_if_the_nodes_have_another_number_of_partitions() {
+    let mut cluster = Cluster::new(Shape { nodes: 1, partitions: 2, ..Shape::default() }).await;
+    cluster.nodes.settings.partitions = 1;
+    let group = cluster.group().await;
+    // Partition 0 would answer each of them, but with only a part of the data.
+    let map = group.map("m");
+    for error in
+        [map.len().await.unwrap_err(), map.events().await.unwrap_err(), map.clear().await.unwrap_err()]
+    {
+        assert!(!error.is_retryable() && error.to_string().contains("from 1 to 2"), "{error}");
+    }
+}

@@ -298,6 +298,13 @@ impl Pipeline {
         self.silent_since.map(|since| since + self.settings.stall_timeout)
     }
 
+    /// When a keep-alive tests a silent server. Its reply shows that a write only takes long.
+    fn probes_at(&self) -> Option<Monotonic> {
+        self.silent_since
+            .filter(|_| self.session.can_probe())
+            .map(|since| since + self.settings.stall_timeout / 2)
+    }
+
     /// Whether there is any work that needs a stream.
     pub(crate) fn needs_connection(&self) -> bool {
         !self.pending.is_empty() || !self.watches.is_empty() || self.session.open().is_some()
@@ -321,9 +328,19 @@ impl Pipeline {
 
     /// Fails all pending requests, because nothing more will be sent.
     pub(crate) fn give_up(&mut self) {
+        self.fail_requests(&Error::closed());
+    }
+
+    /// Fails all pending requests and all watches.
+    pub(crate) fn fail_all(&mut self, error: &Error) {
+        self.fail_requests(error);
+        self.watches.fail_all(error);
+    }
+
+    fn fail_requests(&mut self, error: &Error) {
         for id in self.pending.keys().copied().collect::<Vec<_>>() {
             let may_have_happened = self.pending.get(&id).is_some_and(Pending::may_have_happened);
-            let error = Error::closed();
+            let error = error.clone();
             self.finish(id, Err(if may_have_happened { error.into_ambiguous() } else { error }));
         }
     }
@@ -342,6 +359,9 @@ impl Pipeline {
             self.later.pop_first();
             self.queue(id);
         }
+        if self.probes_at().is_some_and(|at| at <= now) {
+            self.session.keep_alive_now(now);
+        }
         // Abandoned requests must not look like work.
         while self.writes.first().is_some_and(|write| !self.pending.contains_key(&write.id())) {
             self.writes.pop_first();
@@ -359,7 +379,8 @@ impl Pipeline {
         let session = self.session.deadline(!self.writes.is_empty());
         let session = session.filter(|at| self.connected && *at > now);
         let pause = self.session.open().and_then(Open::paused_until).filter(|at| *at > now);
-        let times = [first(&self.deadlines), first(&self.later), session, pause, self.stalls_at()];
+        let probe = self.probes_at().filter(|at| *at > now);
+        let times = [first(&self.deadlines), first(&self.later), session, pause, probe, self.stalls_at()];
         times.into_iter().flatten().min()
     }
 

@@ -201,6 +201,11 @@ impl Session {
         }
     }
 
+    /// Whether a keep-alive can be sent.
+    pub(super) const fn can_probe(&self) -> bool {
+        matches!(self, Self::Open(open) if !open.keep_alive_in_flight)
+    }
+
     /// When the next session request is due.
     pub(super) fn deadline(&self, is_wanted: bool) -> Option<Monotonic> {
         match self {

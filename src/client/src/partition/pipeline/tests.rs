@@ -555,6 +555,40 @@ fn server_is_stalled_if_silent_with_requests_in_flight() {
 }
 
 #[test]
+fn server_that_answers_keep_alives_is_not_stalled_by_a_long_write() {
+    let mut client = Client::in_session();
+    let mut write = client.write("long");
+    let long = client.send_writes()[0].0;
+    while client.now < START + SECOND * 8 {
+        client.now = client.pipeline.deadline(client.now).unwrap();
+        assert!(!client.pipeline.is_stalled(client.now));
+        for (tag, body) in client.send() {
+            assert!(matches!(body, RequestBody::KeepAlive(_)), "{body:?}");
+            client.succeed(tag);
+        }
+    }
+    client.succeed(long);
+    assert!(write.try_recv().unwrap().is_ok());
+}
+
+#[test]
+fn write_is_sent_again_on_the_same_stream_while_another_is_in_progress() {
+    let mut client = Client::in_session();
+    let mut write = client.write("blocked");
+    let (mut tag, first) = client.send_writes().remove(0);
+    for _ in 0..8 {
+        client.answer(tag, reply::Body::Error(Reason::WriteInProgress.error("wait").into()));
+        assert!(client.pipeline.redirect().is_none() && client.send_writes().is_empty());
+        client.pass(SECOND / 2);
+        let (next, again) = client.send_writes().remove(0);
+        assert_eq!(again, first);
+        tag = next;
+    }
+    client.succeed(tag);
+    assert!(write.try_recv().unwrap().is_ok());
+}
+
+#[test]
 fn requests_in_flight_are_bounded() {
     let mut client = Client::in_session();
     let _reads: Vec<_> = (0..10_000).map(|_| client.read()).collect();

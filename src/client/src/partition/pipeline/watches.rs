@@ -121,6 +121,15 @@ impl Watches {
         }
     }
 
+    /// Ends all watches with an error.
+    pub(super) fn fail_all(&mut self, error: &Error) {
+        for id in self.watches.keys().copied().collect::<Vec<_>>() {
+            // If the channel is full, the subscriber watches again later and gets the error then.
+            let _ = self.watches.get(&id).map(|watch| watch.items.try_send(Err(error.clone())));
+            self.cancel(id);
+        }
+    }
+
     fn hand_over(&mut self, tag: Tag, item: WatchItem) {
         let Some(id) = self.by_tag.get(&tag).copied() else {
             self.is_cancel_urgent = !self.to_cancel.is_empty();
