@@ -44,6 +44,8 @@ pub use config::{Config, ListenError};
 pub use disk::log::{LogWriter, Write};
 pub use disk::replica_dir::{Opened, ReplicaDir, ReplicaDirError};
 pub use memory::buffers::Buffers;
+#[doc(hidden)]
+pub use memory::responses::PagedResponse;
 pub use memory::responses::Unread;
 pub use net::accept::{connections, grpc_server};
 pub use net::tls::{TlsError, check_gateway_certificates};
@@ -53,6 +55,8 @@ pub use service::{
     AppliedIndex, GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, UnaryService, Watch,
     call_timeout, client_common_name, is_encrypted, running_replica,
 };
+#[doc(hidden)]
+pub use service::{WholeRevisions, read_whole_revisions};
 pub use synod_storage::state::FileThresholds;
 pub use telemetry::audit::AuditLevel;
 pub use telemetry::http::http_paths;

@@ -168,9 +168,15 @@ impl Node {
         let incoming = |acceptor, side, port| {
             tls::serve(acceptor, tls.clone(), side, host.metrics.handshake_failures(port))
         };
-        let from_clients = incoming(accept(clients, "clients", CLIENTS_MAX), Port::Clients, "clients");
+        // Half of the share of nodes is for replication, and half for the requests that they forward to the port for clients.
+        let of_nodes = NODES_MAX.min(limit / PORTS / 2);
+        let from_clients = incoming(
+            accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes),
+            Port::Clients,
+            "clients",
+        );
         within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
-        let from_nodes = incoming(accept(peers, "nodes", NODES_MAX), Port::Nodes, "nodes");
+        let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
         serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
         let routes = Routes::new(AdminServer::new(AdminService { host: host.clone(), authenticator }));
         let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
@@ -251,7 +257,8 @@ impl Node {
         Ok(within(&runtime, || self.serve_gateway(listener, name, tls, routes, front)))
     }
 
-    /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions.
+    /// As [`Node::add_gateway`], for clients without encryption: everyone who can reach the port has all permissions,
+    /// except for web pages.
     /// Several processes can share the port, which then distributes the connections between them.
     ///
     /// The current runtime serves this port. On a single thread, calls reach the replica in the order in which they start.
@@ -265,7 +272,7 @@ impl Node {
         routes: impl FnOnce(Primitives) -> GatewayRoutes,
     ) -> Result<SocketAddr, StartError> {
         let listener = listen_on(address, name, true)?;
-        Ok(self.serve_gateway(listener, name, None, routes, identity))
+        Ok(self.serve_gateway(listener, name, None, routes, gateway_server::without_web_pages))
     }
 
     fn serve_gateway(

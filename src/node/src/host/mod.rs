@@ -289,6 +289,16 @@ impl Host {
         })
     }
 
+    /// As [`Host::resolve`]. A node without any replica has lost its disk or is new, so a client must try another one.
+    pub(crate) fn resolve_for_client(&self, group: &str) -> Result<String, Error> {
+        self.resolve(group).map_err(|error| {
+            if !self.handles().is_empty() {
+                return error;
+            }
+            Error::new(ErrorCode::Unavailable, "this node has no data yet: try another node")
+        })
+    }
+
     /// The full name of a group that this node hosts.
     pub(crate) fn resolve(&self, group: &str) -> Result<String, Error> {
         let handles = self.handles.read().unwrap_or_else(PoisonError::into_inner);

@@ -2,7 +2,8 @@
 //!
 //! The server pings HTTP/2 clients, and they respond. So a silent connection is half-open, or not from a Synod client.
 //! The connection limit reserves file descriptors for the logs: many connections must not stop a replica. A connection
-//! beyond the limit is accepted only to tell the client the reason, and is then closed.
+//! beyond the limit is accepted only to tell the client the reason, and is then closed, unless it gets a place in the reserve
+//! for other nodes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -35,7 +36,7 @@ const FILES_RESERVED: u64 = 256;
 const REJECTED_MAX: usize = 8;
 
 /// Maximum duration of a rejection.
-const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reason of a rejection, for the client.
 const ALL_IN_USE: &[u8] =
@@ -71,6 +72,8 @@ pub(crate) struct Acceptor {
     listener: TcpListener,
     permits: Arc<Semaphore>,
     rejections: Arc<Semaphore>,
+    /// The further connections of other nodes.
+    pub(super) reserve: Option<Arc<Semaphore>>,
     open: IntGauge,
 }
 
@@ -79,10 +82,15 @@ impl Acceptor {
     /// open connections.
     pub(crate) fn new(listener: TcpListener, max: usize, open: IntGauge) -> Self {
         let permits = Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)));
-        Self { listener, permits, rejections: Arc::new(Semaphore::new(REJECTED_MAX)), open }
+        Self { listener, permits, rejections: Arc::new(Semaphore::new(REJECTED_MAX)), reserve: None, open }
     }
 
-    /// The next connection, which must be [rejected](reject) if it is [beyond the limit](Connection::is_excess).
+    /// Also accepts this many connections beyond the limit from nodes that forward requests.
+    pub(crate) fn with_reserve(self, connections: usize) -> Self {
+        Self { reserve: Some(Arc::new(Semaphore::new(connections))), ..self }
+    }
+
+    /// The next connection, which must be [rejected](reject) if it is [beyond the limit](Connection::take_rejection).
     /// Cancel-safe.
     pub(crate) async fn next(&mut self) -> (Connection, SocketAddr) {
         loop {
@@ -164,7 +172,7 @@ pub(crate) struct Connection {
     idle: Pin<Box<Sleep>>,
     is_excess: bool,
     open: IntGauge,
-    _permit: OwnedSemaphorePermit,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
@@ -174,12 +182,12 @@ impl Connection {
         open.inc();
         let now = Instant::now();
         let idle = Box::pin(sleep_until(now + IDLE_TIMEOUT));
-        Self { stream, last_read: now, idle, is_excess, open, _permit: permit }
+        Self { stream, last_read: now, idle, is_excess, open, permit: Some(permit) }
     }
 
-    /// Whether the connection is beyond the limit.
-    pub(crate) const fn is_excess(&self) -> bool {
-        self.is_excess
+    /// If the connection is beyond the limit: its place among those that are being rejected.
+    pub(super) fn take_rejection(&mut self) -> Option<OwnedSemaphorePermit> {
+        self.permit.take_if(|_| self.is_excess)
     }
 
     /// Fails if nothing was received for [`IDLE_TIMEOUT`]. A caller that continues gets the same time again.

@@ -9,6 +9,7 @@ use hyper_util::rt::TokioIo;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
 
+use crate::net::forwarding_mark::HEADER_LIST_BYTES;
 use crate::net::tls::{Tls, dial};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -62,6 +63,7 @@ impl Dialer {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
+            .http2_max_header_list_size(HEADER_LIST_BYTES)
             .initial_stream_window_size(stream_bytes)
             .initial_connection_window_size(connection_bytes)
             .http2_keep_alive_interval(Duration::from_secs(2))

@@ -11,8 +11,9 @@ use std::task::{Context, Poll, ready};
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::Request;
-use axum::http::header::CONTENT_LENGTH;
+use axum::http::header::{CONTENT_LENGTH, ORIGIN};
+use axum::http::{Request, StatusCode, Version};
+use axum::middleware::map_request;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryFutureExt as _};
@@ -57,6 +58,16 @@ pub(crate) fn split(
         while tasks.join_next().await.is_some() {}
     };
     (UnboundedReceiverStream::new(for_grpc).map(Ok).boxed(), task)
+}
+
+/// Rejects the requests of web pages on a port without TLS. A page can post a gRPC message over HTTP/1 without asking first.
+pub(crate) fn without_web_pages(routes: Router) -> Router {
+    routes.layer(map_request(|request: Request<Body>| async {
+        if request.version() < Version::HTTP_2 && request.headers().contains_key(ORIGIN) {
+            return Err((StatusCode::FORBIDDEN, "web pages cannot use this port\n"));
+        }
+        Ok(request)
+    }))
 }
 
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod dialer;
+mod forwarding_mark;
 pub(crate) mod gateway_server;
 pub(crate) mod gateway_stream;
 pub(crate) mod peers;

@@ -20,14 +20,14 @@ use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
-use super::group_client::{Call, GroupClient};
+use super::group_client::GroupClient;
 use super::session::SessionService;
-use super::unary::{Filter, RequestId, Target, UnaryService, watch};
+use super::unary::{Filter, RequestId, Target, UnaryService, Watching};
 use crate::host::driver::Mail;
 use crate::host::{Host, group_hash};
 use crate::memory::buffers::Buffers;
 use crate::memory::outbox::Outgoing;
-use crate::memory::responses::Unread;
+use crate::memory::responses::{PagedResponse, Unread};
 use crate::net::tls::{Peer, PeerIdentity};
 use crate::service::access::{Authenticator, Caller, ClientAccess};
 use crate::telemetry::measurements::Measurements;
@@ -247,6 +247,37 @@ impl Primitive {
         timeout_at(self.0.client.deadline(), has_space).await.map_err(|_| no_memory())
     }
 
+    /// Internal: the same primitive for a read that can take long. A caller without a deadline gets more time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_long_request(&self) -> Self {
+        Self(self.0.with_client(self.0.client.for_long_request()))
+    }
+
+    /// Internal: reserves memory for the next page of a response. After `false`, drop all pages, call
+    /// [`Primitive::until_turn`] and start again.
+    ///
+    /// # Errors
+    /// [`ErrorCode::ResourceExhausted`] if the response would not fit alone, and at the deadline of the call.
+    #[doc(hidden)]
+    pub async fn add_page(&self, response: &mut PagedResponse, bytes: usize) -> Result<bool, Error> {
+        let responses = &self.0.client.host().responses;
+        match timeout_at(self.0.client.deadline(), responses.add_page(response, bytes)).await {
+            Ok(is_added) if is_added || responses.can_grow(response) => Ok(is_added),
+            _ => Err(no_memory()),
+        }
+    }
+
+    /// Internal: waits until a response that had no memory can start again.
+    ///
+    /// # Errors
+    /// [`ErrorCode::ResourceExhausted`] at the deadline of the call.
+    #[doc(hidden)]
+    pub async fn until_turn(&self, response: &mut PagedResponse) -> Result<(), Error> {
+        let turn = self.0.client.host().responses.take_turn(response);
+        timeout_at(self.0.client.deadline(), turn).await.map_err(|_| no_memory())
+    }
+
     /// A number that identifies the group. Never 0.
     pub fn group_id(&self) -> u64 {
         group_hash(self.0.client.group()).max(1)
@@ -294,7 +325,7 @@ impl Primitive {
     /// # Errors
     /// As [`Primitive::read_here`].
     pub async fn watch(&self, seen: Index) -> Result<Watch, Error> {
-        let started = watch(&self.0, 0, Filter::none(), seen.get()).await;
+        let started = Watching::start(&self.0, 0, Filter::none(), seen.get()).await;
         let (call, first) = started.map_err(from_status)?;
         Ok(Watch { call, first: Some(first) })
     }
@@ -351,7 +382,7 @@ impl Primitive {
 
 /// A watch of a primitive.
 pub struct Watch {
-    call: Call,
+    call: Watching,
     first: Option<Outgoing>,
 }
 
@@ -359,7 +390,7 @@ impl Watch {
     /// Waits until the primitive has changed. Returns early if the connection to the replica only shows progress.
     ///
     /// # Errors
-    /// If the watch has ended: start another one.
+    /// If the watch has ended, for example because the node is cut off: start another one.
     pub async fn changed(&mut self) -> Result<(), Error> {
         let outgoing = match self.first.take().filter(|first| !first.deliveries.is_empty()) {
             Some(first) => first,

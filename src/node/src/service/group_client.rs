@@ -11,7 +11,7 @@ use synod_proto::session::v1::in_chosen_session::Request as InSession;
 use synod_proto::session::v1::{InChosenSession, Propose, Reply, Request, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::Role;
-use synod_types::{Error, ErrorCode, Random as _};
+use synod_types::{Error, ErrorCode, Random as _, Reason};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Extensions;
@@ -19,16 +19,29 @@ use tonic::metadata::MetadataMap;
 
 use crate::clock::SystemRandom;
 use crate::host::Host;
-use crate::host::driver::Mail;
+use crate::host::driver::{Mail, Summary};
 use crate::host::handle::Running;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::PeerIdentity;
 use crate::service::access::{Caller, ClientAccess};
+use crate::service::cut_off::request_patience;
 use crate::service::forward::{Destination, Opened};
 use crate::telemetry::audit::Source;
 
 /// Timeout of calls without a `grpc-timeout` header.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How many nodes a request asks at least for a partition that this node does not host. It selects them by chance.
+const SEARCH_ATTEMPTS: u32 = 32;
+
+/// Timeout of such calls if they are or wait for a large command.
+const LONG_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// First and maximum delay before a request is sent again while a large command is in progress.
+const IN_PROGRESS_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
+
+/// How long the previous leader has to answer a request that cannot be repeated, after this node knows a new one.
+const HAND_OVER_GRACE: Duration = Duration::from_secs(2);
 
 /// Maximum delay before a retry. A new leader ends the delay early.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -54,6 +67,8 @@ pub(crate) struct GroupClient {
     caller: Caller,
     source: Option<Source>,
     deadline: Instant,
+    /// Whether the caller has set the deadline.
+    has_own_deadline: bool,
     /// Whether requests can go to the partitions that this node does not host.
     leaves_node: bool,
 }
@@ -78,7 +93,7 @@ impl GroupClient {
         extensions: &Extensions,
     ) -> Result<Self, Error> {
         host.drain.admit_call()?;
-        Ok(Self::of_call(host, host.resolve(group)?.into(), metadata, extensions))
+        Ok(Self::of_call(host, host.resolve_for_client(group)?.into(), metadata, extensions))
     }
 
     fn of_call(host: &Arc<Host>, group: Arc<str>, metadata: &MetadataMap, extensions: &Extensions) -> Self {
@@ -89,7 +104,15 @@ impl GroupClient {
         // Without a grant, another partition would see the certificate of this node, which allows nearly nothing there.
         let is_open = config.tls_dir.is_none() || config.client_access == ClientAccess::Open;
         let leaves_node = is_open || caller.user().is_some();
-        Self { host: host.clone(), group, caller, source, deadline, leaves_node }
+        Self {
+            host: host.clone(),
+            group,
+            caller,
+            source,
+            deadline,
+            has_own_deadline: timeout.is_some(),
+            leaves_node,
+        }
     }
 
     /// A client with the permissions of this node.
@@ -154,20 +177,61 @@ impl GroupClient {
 
     /// The same client with a new deadline, for cleaning up after the caller is gone.
     pub(crate) fn with_new_deadline(&self) -> Self {
-        Self { deadline: Instant::now() + DEFAULT_TIMEOUT, ..self.clone() }
+        Self { deadline: Instant::now() + DEFAULT_TIMEOUT, has_own_deadline: false, ..self.clone() }
     }
 
-    /// Sends a request to the leader of a partition and returns its only response. Retries until the deadline.
+    /// The same client with more time, unless the caller has set the deadline.
+    pub(crate) fn for_long_request(&self) -> Self {
+        let deadline = if self.has_own_deadline { self.deadline } else { Instant::now() + LONG_TIMEOUT };
+        Self { deadline, has_own_deadline: true, ..self.clone() }
+    }
+
+    /// Sends a request to the leader of a partition and returns its only response. Retries until the deadline, unless this node
+    /// cannot reach a leader for a while.
     pub(crate) async fn call(
         &self,
         partition: u32,
         body: request::Body,
         retry: Retry,
     ) -> Result<Reply, WireError> {
+        match self.call_leader(partition, &body, retry).await {
+            Err(error) if is_in_progress(&error, retry) => {
+                let (client, body) = (self.for_long_request(), &body);
+                Box::pin(client.repeat(error, retry, || client.call_leader(partition, body, retry))).await
+            }
+            answered => answered,
+        }
+    }
+
+    /// Sends a request again until the large command that has caused an error is complete, or until the deadline.
+    async fn repeat<F: Future<Output = Result<Reply, WireError>>>(
+        &self,
+        mut error: WireError,
+        retry: Retry,
+        send: impl Fn() -> F,
+    ) -> Result<Reply, WireError> {
+        let mut delay = IN_PROGRESS_DELAYS.0;
+        while is_in_progress(&error, retry) && Instant::now() + delay < self.deadline {
+            sleep(delay).await;
+            delay = (2 * delay).min(IN_PROGRESS_DELAYS.1);
+            match send().await {
+                Ok(reply) => return Ok(reply),
+                Err(next) => error = after_attempts(next, error.may_have_happened),
+            }
+        }
+        Err(error)
+    }
+
+    async fn call_leader(
+        &self,
+        partition: u32,
+        body: &request::Body,
+        retry: Retry,
+    ) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
         let running = self.locate(partition)?;
         let mut summary = running.as_ref().map(|running| running.summary());
-        let (mut hint, mut is_uncertain) = (None, false);
+        let (mut hint, mut is_uncertain, mut give_up_at) = (None, false, None);
         for attempt in 0.. {
             summary.iter_mut().for_each(watch::Receiver::mark_unchanged);
             let route = match (hint.take(), &running) {
@@ -182,7 +246,8 @@ impl GroupClient {
                 }
                 _ => None,
             };
-            let error = match self.try_once(route, partition, body.clone()).await {
+            let replaced = until_replaced(summary.as_mut(), retry);
+            let error = match self.try_once(route, partition, body.clone(), replaced).await {
                 Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if passes(&error) => error,
                 Ok(reply) => {
                     learns.into_iter().for_each(|leader| self.host.forwarder.note_leader(leader));
@@ -194,11 +259,14 @@ impl GroupClient {
                 }
                 Err(error) => error.into(),
             };
-            is_uncertain |= error.may_have_happened && is_write(&body);
+            is_uncertain |= error.may_have_happened && is_write(body);
             // A stopped replica does not learn about new leaders: the caller must use another node.
             let is_gone = running.as_ref().is_some_and(|running| running.is_gone());
             let can_retry = passes(&error) && (retry == Retry::Always || !error.may_have_happened);
-            if is_gone || !can_retry || Instant::now() + RETRY_DELAY >= self.deadline {
+            let (now, patience) = (Instant::now(), request_patience(self.host.config()));
+            let is_cut_off = now >= *give_up_at.get_or_insert(now + patience)
+                && (running.is_some() || attempt >= SEARCH_ATTEMPTS);
+            if is_gone || is_cut_off || !can_retry || now + RETRY_DELAY >= self.deadline {
                 return Err(after_attempts(error, is_uncertain));
             }
             hint = error.leader.map(|leader| leader.client_address).filter(|address| !address.is_empty());
@@ -239,13 +307,27 @@ impl GroupClient {
         Destination { address, group: self.group.clone(), partition, grant: self.caller.signed_grant() }
     }
 
-    /// Sends the request once.
-    async fn try_once(&self, route: Route, partition: u32, body: request::Body) -> Result<Reply, Error> {
+    /// Sends the request once. Stops waiting for another node when `replaced` completes.
+    async fn try_once(
+        &self,
+        route: Route,
+        partition: u32,
+        body: request::Body,
+        replaced: impl Future<Output = ()>,
+    ) -> Result<Reply, Error> {
         let answer = async {
             match route {
                 Route::Local(running) => self.begin(running, body)?.answer().await,
                 Route::Remote(address) => {
-                    self.host.forwarder.forward(self.destination(address, partition), body).await
+                    let is_read = matches!(body, request::Body::Query(_));
+                    tokio::select! {
+                        biased;
+                        answer = self.host.forwarder.forward(self.destination(address, partition), body) => answer,
+                        () = replaced => {
+                            let message = "no response from the previous leader";
+                            Err(Error::new(ErrorCode::Unavailable, message).with_ambiguity(!is_read))
+                        }
+                    }
                 }
                 Route::Unknown => {
                     Err(Error::new(ErrorCode::NotLeader, "no leader known: an election might be in progress"))
@@ -257,10 +339,22 @@ impl GroupClient {
 
     /// Sends a request to the replica on this node and returns its only response.
     pub(crate) async fn call_here(&self, partition: u32, body: request::Body) -> Result<Reply, WireError> {
+        match self.try_here(partition, &body).await {
+            Err(error) if is_in_progress(&error, Retry::Always) => {
+                let (client, body) = (self.for_long_request(), &body);
+                Box::pin(client.repeat(error, Retry::Always, || client.try_here(partition, body))).await
+            }
+            answered => answered,
+        }
+    }
+
+    async fn try_here(&self, partition: u32, body: &request::Body) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
-        let call = self.begin(self.host.running(&self.group, partition)?, body)?;
-        let answered = timeout_at(self.deadline, call.answer()).await;
-        Ok(answered.unwrap_or_else(|_| Err(no_answer()))?)
+        let call = self.begin(self.host.running(&self.group, partition)?, body.clone())?;
+        match timeout_at(self.deadline, call.answer()).await.unwrap_or_else(|_| Err(no_answer()))? {
+            Reply { body: Some(reply::Body::Error(error)), .. } => Err(error),
+            reply => Ok(reply),
+        }
     }
 
     /// Starts a request with many responses: a watch or a scan. The replica on this node serves it, or else the one that has
@@ -301,9 +395,32 @@ fn route(running: &Arc<Running>) -> Route {
     address.map_or(Route::Unknown, |leader| Route::Remote(leader.client_address.clone()))
 }
 
+/// Waits until the replica on this node knows another leader than when this was called. The previous one might hang.
+fn until_replaced(summary: Option<&mut watch::Receiver<Summary>>, retry: Retry) -> impl Future<Output = ()> {
+    let known = summary.map(|summary| {
+        let leader = summary.borrow().leadership.leader;
+        (summary, leader)
+    });
+    async move {
+        let Some((summary, Some(before))) = known else { return std::future::pending().await };
+        if summary.wait_for(|it| it.leadership.leader.is_some_and(|leader| leader != before)).await.is_err() {
+            return std::future::pending().await;
+        }
+        if retry == Retry::IfNotExecuted {
+            sleep(HAND_OVER_GRACE).await;
+        }
+    }
+}
+
 /// Whether an error is about the way to the leader.
 fn passes(error: &WireError) -> bool {
     [ErrorCode::NotLeader, ErrorCode::Unavailable].contains(&ErrorCode::from_number(error.code))
+        && error.reason != Reason::WriteInProgress.number()
+}
+
+/// Whether a request must be sent again after a large command.
+fn is_in_progress(error: &WireError, retry: Retry) -> bool {
+    error.reason == Reason::WriteInProgress.number() && (retry == Retry::Always || !error.may_have_happened)
 }
 
 const fn is_write(body: &request::Body) -> bool {

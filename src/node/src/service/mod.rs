@@ -3,6 +3,8 @@
 mod abandoned_transactions;
 pub(crate) mod access;
 mod admin;
+mod changes;
+mod cut_off;
 mod forward;
 mod gateway;
 mod group_client;
@@ -20,6 +22,7 @@ use tonic::Status;
 pub(crate) use abandoned_transactions::finisher;
 pub use admin::running_replica;
 pub(crate) use admin::{AdminService, reject_on_client_port, run_command};
+pub use changes::{WholeRevisions, read_whole_revisions};
 #[cfg(test)]
 pub(crate) use forward::Destination;
 pub(crate) use forward::Forwarder;

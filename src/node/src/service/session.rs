@@ -26,6 +26,7 @@ use crate::memory::outbox::{Outbox, OutboxReceiver, Outgoing, WeakOutbox, outbox
 use crate::memory::streams::Requests;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
+use crate::service::cut_off::{until_leaderless, watch_patience};
 use crate::service::forward::FORWARDER;
 use crate::service::group_client::{GroupClient, Retry};
 use crate::service::status;
@@ -35,6 +36,9 @@ use crate::telemetry::audit::Source;
 /// Maximum number of requests in flight per stream. Above it, the node stops reading from the stream, and flow control
 /// slows the client down.
 const REQUESTS_IN_FLIGHT_MAX: usize = 8_192;
+
+/// The metadata of a session stream's response with the number of partitions of the group. The Rust client compares it.
+const PARTITIONS_METADATA: &str = "synod-partitions";
 
 /// The session service of a node.
 #[derive(Clone)]
@@ -60,7 +64,7 @@ impl SessionService {
             let message = "the first frame of a session stream must contain a hello";
             return Err(status(Error::new(ErrorCode::Invalid, message)));
         };
-        let full_name = self.host.resolve(&group).map_err(status)?;
+        let full_name = self.host.resolve_for_client(&group).map_err(status)?;
         let only_outcomes = caller.is_other_partition(&full_name, partition);
         if !only_outcomes {
             caller.check(&full_name, partition).map_err(status)?;
@@ -68,6 +72,7 @@ impl SessionService {
         let replica = self.host.running(&group, partition).map_err(status)?;
         check_client_name(&client).map_err(status)?;
         tracing::debug!(group, partition, client, "client connected");
+        let partitions = replica.slots.partitions();
         let (sender, receiver) = outbox();
         let connection = Connection::new(self.host.clone(), replica, sender, source, client == FORWARDER);
         let replies = ReplyStream::new(receiver, connection.clone());
@@ -85,7 +90,9 @@ impl SessionService {
             }
             connection.close();
         });
-        Ok(Response::new(replies))
+        let mut response = Response::new(replies);
+        response.metadata_mut().insert(PARTITIONS_METADATA, partitions.into());
+        Ok(response)
     }
 }
 
@@ -181,6 +188,7 @@ impl Connection {
     /// - a frame was rejected
     /// - its grant has expired, or was replaced by an invalid one
     /// - it can only read the outcomes of transactions, and has sent another request
+    /// - it has started a watch, and the replica is cut off
     async fn serve(
         &self,
         first: Vec<wire::Request>,
@@ -190,8 +198,11 @@ impl Connection {
         authenticator: &Authenticator,
     ) -> Result<(), Status> {
         let mut expired = Box::pin(caller.expired());
-        let mut requests = first;
+        let mut cut_off =
+            Box::pin(until_leaderless(self.replica.summary(), watch_patience(self.host.config())));
+        let (mut requests, mut has_watch) = (first, false);
         loop {
+            has_watch |= requests.iter().any(|it| matches!(it.body, Some(request::Body::Watch(_))));
             if only_outcomes {
                 requests.iter().try_for_each(check_reads_outcome).map_err(status)?;
             }
@@ -205,6 +216,7 @@ impl Connection {
                 biased;
                 error = &mut expired => return Err(status(error)),
                 next = next => next,
+                error = &mut cut_off, if has_watch => return Err(status(error)),
             };
             let Some(frame) = next.transpose()? else { return Ok(()) };
             if frame.hello.is_some() {

@@ -8,6 +8,7 @@ mod discard;
 mod drain;
 mod group;
 mod http;
+mod leader_loss;
 mod legacy;
 mod lock;
 mod peers;

@@ -370,3 +370,15 @@ async fn calls_that_are_canceled_before_they_start_leave_the_connection_open() {
         }
     }
 }
+
+#[tokio::test]
+async fn gateway_without_tls_rejects_web_pages() {
+    let mut cluster = Cluster::new(1).await;
+    let (any, node) = ((cluster.address, 0).into(), cluster.nodes.get_mut(&0).unwrap());
+    let authenticated = axum::Router::new().route("/write", axum::routing::post(|| async {}));
+    let routes = |_| crate::GatewayRoutes { authenticated, open: axum::Router::new() };
+    let address = node.add_plain_text_gateway(any, "test", routes).await.unwrap();
+    let post = || synod_harness::http::Request::new("POST", address, "/write");
+    assert_eq!(post().send().await.unwrap().status, 200);
+    assert_eq!(post().header("origin", "https://other.example").send().await.unwrap().status, 403);
+}

@@ -204,3 +204,28 @@ async fn bug_list_on_a_follower_omits_a_key_that_was_read_as_expired() {
         assert!(chunks.iter().all(|chunk| chunk.entries.is_empty()), "{chunks:?}");
     }
 }
+
+#[tokio::test]
+async fn watch_of_a_key_without_a_partition_gets_its_changes() {
+    let cluster = Cluster::of_partitions(1, 3).await;
+    let mut maps = MapClient::new(cluster.channel(0).await);
+    // The key belongs to partition 1.
+    let request = map::WatchRequest { primitive: named("m"), key: Some("baz".into()), ..Default::default() };
+    let foreign = maps.watch(map::WatchRequest { partition: 2, ..request.clone() }).await;
+    assert_eq!(foreign.unwrap_err().code(), Code::InvalidArgument);
+    let mut changes = maps.watch(request).await.unwrap().into_inner();
+    maps.put(map::PutRequest { primitive: named("m"), key: "baz".into(), ..Default::default() })
+        .await
+        .unwrap();
+    while soon("a response", changes.message()).await.unwrap().unwrap().event.is_none() {}
+}
+
+#[tokio::test]
+async fn watch_after_a_position_of_another_history_fails_on_every_node() {
+    let cluster = Cluster::of_partitions(3, 1).await;
+    for number in 0..3 {
+        let request = WatchRequest { primitive: named("hits"), after_position: 1_000 };
+        let rejected = cluster.counter(number).await.watch(request).await.unwrap_err();
+        assert_eq!(code(&rejected), ErrorCode::Compacted);
+    }
+}

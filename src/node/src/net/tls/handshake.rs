@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, FuturesUnordered};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client};
@@ -20,7 +21,8 @@ use tonic::transport::server::Connected;
 
 use super::common_name::common_name;
 use super::{LogThrottle, Memberships, Peer, PeerIdentity, Tls};
-use crate::net::accept::{Acceptor, Connection, reject};
+use crate::net::accept::{Acceptor, Connection, REJECTION_TIMEOUT, reject};
+use crate::net::forwarding_mark::read_marked;
 use crate::telemetry::metrics::Counter;
 
 /// Maximum duration of a handshake.
@@ -46,7 +48,8 @@ pub(crate) fn serve(
     port: Port,
     failures: Counter,
 ) -> BoxStream<'static, io::Result<ServerConnection>> {
-    let handshaker = Arc::new(Handshaker { tls, port, failures, throttle: LogThrottle::default() });
+    let reserve = acceptor.reserve.clone();
+    let handshaker = Arc::new(Handshaker { tls, port, reserve, failures, throttle: LogThrottle::default() });
     futures::stream::unfold((acceptor, FuturesUnordered::new()), move |(mut acceptor, mut handshakes)| {
         let handshaker = handshaker.clone();
         async move {
@@ -68,27 +71,46 @@ pub(crate) fn serve(
 struct Handshaker {
     tls: Option<Arc<Tls>>,
     port: Port,
+    reserve: Option<Arc<Semaphore>>,
     failures: Counter,
     throttle: LogThrottle,
 }
 
 impl Handshaker {
-    async fn accept(self: Arc<Self>, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
-        let is_excess = connection.is_excess();
-        let connection = self.secure(connection, from).await?;
-        if is_excess {
+    async fn accept(
+        self: Arc<Self>,
+        mut connection: Connection,
+        from: SocketAddr,
+    ) -> Option<ServerConnection> {
+        let rejection = connection.take_rejection();
+        let mut connection = self.secure(connection, from).await?;
+        if rejection.is_none() {
+            return Some(connection);
+        }
+        let Some((start, permit)) = self.reserve_for_node(&mut connection).await else {
             reject(connection).await;
             return None;
-        }
-        Some(connection)
+        };
+        let (reader, writer) = tokio::io::split(connection.transport);
+        let transport = Box::new(tokio::io::join(io::Cursor::new(start).chain(reader), writer));
+        Some(ServerConnection { transport, peer: connection.peer, _reserved: Some(permit) })
+    }
+
+    /// If a connection is from a node and the reserve has space: what was read from it, and its place.
+    async fn reserve_for_node(
+        &self,
+        connection: &mut ServerConnection,
+    ) -> Option<(Vec<u8>, OwnedSemaphorePermit)> {
+        let reserve =
+            self.reserve.clone().filter(|_| !matches!(connection.peer.identity, PeerIdentity::Missing))?;
+        let start = timeout(REJECTION_TIMEOUT, read_marked(connection)).await.ok()?.ok()??;
+        Some((start, reserve.try_acquire_owned().ok()?))
     }
 
     async fn secure(&self, connection: Connection, from: SocketAddr) -> Option<ServerConnection> {
         let Some(tls) = &self.tls else {
-            return Some(ServerConnection {
-                transport: Box::new(connection),
-                peer: Peer { identity: PeerIdentity::Unchecked, address: from, common_name: None },
-            });
+            let peer = Peer { identity: PeerIdentity::Unchecked, address: from, common_name: None };
+            return Some(ServerConnection::new(connection, peer));
         };
         match timeout(HANDSHAKE_TIMEOUT, self.handshake(tls, connection, from)).await {
             Ok(Ok(connection)) => Some(connection),
@@ -121,7 +143,7 @@ impl Handshaker {
         };
         let common_name = chain.and_then(|chain| common_name(chain.first()?)).map(Arc::from);
         let peer = Peer { identity, address, common_name };
-        Ok(ServerConnection { transport: Box::new(stream), peer })
+        Ok(ServerConnection::new(stream, peer))
     }
 
     fn fail(&self, from: SocketAddr, error: &dyn std::fmt::Display) -> Option<ServerConnection> {
@@ -214,11 +236,13 @@ pub(crate) async fn dial(
 pub(crate) struct ServerConnection {
     transport: Box<dyn Transport>,
     peer: Peer,
+    /// Its place in the reserve for other nodes.
+    _reserved: Option<OwnedSemaphorePermit>,
 }
 
 impl ServerConnection {
     pub(crate) fn new(transport: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: Peer) -> Self {
-        Self { transport: Box::new(transport), peer }
+        Self { transport: Box::new(transport), peer, _reserved: None }
     }
 }
 

@@ -9,9 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::{Event as Change, Scan, scan};
-use synod_proto::session::v1::{
-    Consistency, Delivery, Reply, Scan as SessionScan, Watch, Watching, reply, request, watch,
-};
+use synod_proto::session::v1::{Consistency, Delivery, Reply, Scan as SessionScan, reply, request, watch};
 use synod_proto::types::v1::Error as WireError;
 use synod_transactions::locks_of_scan;
 use synod_types::{Error, ErrorCode, PrimitiveKind};
@@ -19,7 +17,7 @@ use tokio::time::timeout_at;
 use tonic::{Request, Response, Status};
 
 use super::target::{Addressed, Target, addressed};
-use super::{PrimitiveRequest, UnaryService, decode, is_locked};
+use super::{PrimitiveRequest, UnaryService, Watching, decode, is_locked};
 use crate::memory::outbox::Outgoing;
 use crate::service::group_client::Call;
 use crate::service::status;
@@ -45,7 +43,7 @@ macro_rules! event_of {
 pub(crate) use event_of;
 
 /// The events that a watch receives.
-pub(crate) struct Filter(Option<watch::Filter>);
+pub(crate) struct Filter(pub(super) Option<watch::Filter>);
 
 impl Filter {
     /// All events.
@@ -142,8 +140,7 @@ impl UnaryService {
         filter: Filter,
     ) -> Result<Answers<Notice>, Status> {
         let (target, ()) = Target::of_kind(&self.host, kind, request).map_err(status)?;
-        let seen_index = target.check().await?.0.index;
-        let (call, first) = watch(&target, after_position, filter, seen_index).await?;
+        let (call, first) = Watching::start_for_client(&target, after_position, filter).await?;
         let mut ready = VecDeque::new();
         collect_answers(first, &mut ready);
         let answers = futures::stream::unfold(Some((call, ready)), move |state| async move {
@@ -172,7 +169,7 @@ pub(super) async fn outcome<T>(
     pick: impl Fn(Event) -> Option<Result<T, Status>>,
 ) -> Result<T, Status> {
     let filter = Filter::of(Some(key), None).map_err(status)?;
-    let (mut call, mut outgoing) = watch(target, position, filter, index).await?;
+    let (mut call, mut outgoing) = Watching::start(target, position, filter, index).await?;
     loop {
         let mut outcome = None;
         for delivery in outgoing.deliveries {
@@ -189,20 +186,8 @@ pub(super) async fn outcome<T>(
     }
 }
 
-/// Starts a watch and waits for its acknowledgment.
-pub(crate) async fn watch(
-    target: &Target,
-    after_position: u64,
-    Filter(filter): Filter,
-    seen_index: u64,
-) -> Result<(Call, Outgoing), Status> {
-    let (primitive, description) = (target.primitive.get(), Some(target.description()));
-    let watch = Watch { primitive, after_position, filter, seen_index, description };
-    begin(target, request::Body::Watch(watch)).await
-}
-
 /// Starts a call with many responses and waits for the first ones. Fails if the first is an error.
-async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing), Status> {
+pub(super) async fn begin(target: &Target, body: request::Body) -> Result<(Call, Outgoing), Status> {
     let mut call = target.client.stream(target.partition, body).await.map_err(status)?;
     let first = timeout_at(target.client.deadline(), call.next()).await.map_err(|_| {
         let message = "timeout: the replica lags behind, try another node";
@@ -234,8 +219,8 @@ fn collect_answers(outgoing: Outgoing, answers: &mut VecDeque<Result<Notice, Sta
     let mut ends = None;
     for Reply { index, body, .. } in outgoing.replies {
         match body {
-            Some(reply::Body::Watching(Watching { position })) => {
-                answers.push_back(Ok((position, index, None)));
+            Some(reply::Body::Watching(watching)) => {
+                answers.push_back(Ok((watching.position, index, None)));
             }
             Some(reply::Body::Error(error)) => ends = Some(Err(error.into())),
             _ => {}

@@ -23,9 +23,9 @@ primitive_requests!(
     LenRequest,
     ClearRequest,
     ListRequest,
-    StatsRequest,
-    WatchRequest
+    StatsRequest
 );
+primitive_requests!(|request| Routing::of_watch(request.partition, request.key.as_deref()), WatchRequest);
 primitive_requests!(|request| first_key(request).map_or(Routing::Name, Routing::Key), TransactRequest);
 
 /// The key whose partition decides whether a transaction has keys of several partitions.

@@ -36,6 +36,7 @@ mod top_k;
 mod transactions;
 mod value;
 mod waiting;
+mod watching;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -56,12 +57,13 @@ use tonic::server::NamedService;
 use tonic::service::RoutesBuilder;
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::answers::{Filter, watch};
+pub(crate) use self::answers::Filter;
 pub(crate) use self::group::serve_batch;
 pub(crate) use self::request_id::RequestId;
 pub(crate) use self::target::Target;
 use self::target::{Addressed, addressed};
 pub(crate) use self::transactions::decode as decode_reply;
+pub(crate) use self::watching::Watching;
 use crate::config::FRAME_BYTES_MAX;
 use crate::host::Host;
 use crate::memory::responses::Unread;
@@ -88,6 +90,16 @@ pub(crate) enum Routing<'a> {
     Key(&'a str),
     /// By number.
     Partition(u32),
+}
+
+impl<'a> Routing<'a> {
+    /// For a watch of a keyed primitive. Partition 0 is also what a request without a partition has.
+    const fn of_watch(partition: u32, key: Option<&'a str>) -> Self {
+        match key {
+            Some(key) if partition == 0 && !key.is_empty() => Self::Key(key),
+            _ => Self::Partition(partition),
+        }
+    }
 }
 
 /// An operation, which belongs to a primitive type.

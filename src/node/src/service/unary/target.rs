@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use prost::Message as _;
+use synod_proto::etcd::etcdserverpb::TxnRequest;
+use synod_proto::etcd::etcdserverpb::request_op::Request as KeyOperation;
 use synod_proto::primitive::v1::{
     Command, Create, Describe, DescribeResponse, Fence, FenceGuard, PrimitiveReference, Query, command, query,
 };
@@ -254,13 +256,17 @@ impl Target {
     /// Returns whether this partition knows the primitive, and fails if it must. The index of the reply covers
     /// everything that was acknowledged before.
     pub(crate) async fn check(&self) -> Result<(Reply, bool), WireError> {
-        let describe = query::Operation::Describe(Describe::default());
-        let reply = self.query(self.partition, describe, false).await?;
+        let reply = self.reach_leader().await?;
         let exists = is_described(&reply);
         if !exists {
             self.check_name().await?;
         }
         Ok((reply, exists))
+    }
+
+    /// Reads the description of the primitive from the leader.
+    pub(super) async fn reach_leader(&self) -> Result<Reply, WireError> {
+        self.query(self.partition, query::Operation::Describe(Describe::default()), false).await
     }
 
     /// Checks a primitive that this partition does not know: the name must not belong to another type, and the partition of the
@@ -286,7 +292,12 @@ impl Target {
         operation: command::Operation,
     ) -> Result<Reply, WireError> {
         let retry = if id.has_session() { Retry::Always } else { Retry::IfNotExecuted };
-        self.client.call(self.partition, self.command(id, operation), retry).await
+        let patient = can_take_long(&operation).then(|| self.client.for_long_request());
+        patient
+            .as_ref()
+            .unwrap_or(&self.client)
+            .call(self.partition, self.command(id, operation), retry)
+            .await
     }
 
     /// The same target with a new deadline, for a request after a long wait or after the caller is gone.
@@ -354,6 +365,25 @@ impl Target {
         });
         self.client.call(partition, body, Retry::Always).await
     }
+}
+
+/// Whether the time of a command depends on the stored data, so that it can continue over many log entries.
+fn can_take_long(operation: &command::Operation) -> bool {
+    match operation {
+        command::Operation::KeyspaceTransact(request) => {
+            request.transaction.as_ref().is_some_and(deletes_range)
+        }
+        command::Operation::KeyspaceRevokeLease(_) | command::Operation::StreamPurge(_) => true,
+        _ => false,
+    }
+}
+
+fn deletes_range(transaction: &TxnRequest) -> bool {
+    transaction.success.iter().chain(&transaction.failure).any(|operation| match &operation.request {
+        Some(KeyOperation::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
+        Some(KeyOperation::RequestTxn(nested)) => deletes_range(nested),
+        _ => false,
+    })
 }
 
 /// Whether the reply to `Describe` has a primitive.

@@ -1,17 +1,15 @@
 //! Pushes messages to a consumer: the node waits for them in its place, as far as the consumer has given credit.
 
-use std::time::Duration;
-
 use futures::{FutureExt as _, StreamExt as _, stream};
 use synod_proto::group::v1::consume_request::Source;
 use synod_proto::group::v1::{ConsumeRequest, ConsumeResponse};
 use synod_proto::queue::v1::ReceiveRequest;
 use synod_proto::stream::v1::FetchRequest;
-use synod_types::{Error, ErrorCode, PrimitiveKind};
+use synod_types::PrimitiveKind;
 use tonic::{Request, Status, Streaming};
 
 use super::{Answers, Whole as _, invalid, until_interrupted};
-use crate::service::status;
+
 use crate::service::unary::waiting::new_request_id;
 use crate::service::unary::{RequestId, Target, UnaryService};
 
@@ -51,13 +49,6 @@ pub(super) async fn consume(
     Ok(stream::iter([Ok(ConsumeResponse::default())]).chain(pushed).boxed())
 }
 
-/// Ends a wait whose outcome does not arrive, because the replica that should report it is cut off.
-async fn in_time<A>(wait: impl Future<Output = Result<A, Status>>) -> Result<A, Status> {
-    let silent =
-        |_| Err(status(Error::new(ErrorCode::Unavailable, "the replica reports nothing: try another node")));
-    tokio::time::timeout(Duration::from_millis(2 * WAIT_MS), wait).await.unwrap_or_else(silent)
-}
-
 impl Consumer {
     /// The next messages. `None` if there is no credit, and the caller can give no more.
     async fn next(&mut self) -> Result<Option<ConsumeResponse>, Status> {
@@ -73,13 +64,11 @@ impl Consumer {
                 Source::Queue(it) => {
                     let receive =
                         ReceiveRequest { request_id, max_wait_ms, count: it.count.min(credit), ..it };
-                    response.messages =
-                        in_time(self.service.receive_from(&target, id, receive)).await?.messages;
+                    response.messages = self.service.receive_from(&target, id, receive).await?.messages;
                 }
                 Source::Stream(it) => {
                     let fetch = FetchRequest { request_id, max_wait_ms, count: it.count.min(credit), ..it };
-                    response.deliveries =
-                        in_time(self.service.receive_from(&target, id, fetch)).await?.deliveries;
+                    response.deliveries = self.service.receive_from(&target, id, fetch).await?.deliveries;
                 }
             }
             let count = (response.messages.len() + response.deliveries.len()) as u64;

@@ -1,16 +1,18 @@
 //! The changes of keys in a keyspace. Its events contain only revisions, so their changes are read.
 
+use std::convert::identity;
+
 use futures::{FutureExt as _, StreamExt as _, stream};
 use synod_proto::group::v1::{FollowRequest, WatchResponse};
-use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
+use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, Revision};
 use synod_proto::primitive::v1::event::Event;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::{Error, ErrorCode, PrimitiveKind};
 use tonic::{Request, Status};
 
 use super::{Answers, Whole as _, read, until_interrupted, watch};
-use crate::service::status;
 use crate::service::unary::{Filter, Target, UnaryService};
+use crate::service::{read_whole_revisions, status};
 
 struct Follower {
     service: UnaryService,
@@ -32,8 +34,7 @@ pub(super) async fn follow(
         .await?;
     // Before the first read, so that no revision is missed.
     let (_, events) = watch::start(&target, 0, Filter::none()).await?;
-    let events =
-        stream::select(events, stream::once(watch::until_cut_off(vec![target.clone()])).map(Err)).boxed();
+
     let (service, request, client) = (service.clone(), request.into_inner(), target.client.clone());
     let mut follower = Follower { service, target, request, events, has_caught_up: false };
     let first = follower.next().await?;
@@ -44,6 +45,27 @@ pub(super) async fn follow(
 
 fn deleted() -> Status {
     status(Error::new(ErrorCode::Compacted, "the keyspace was deleted: watch it again from the start"))
+}
+
+/// The leader of a release rejects `first_change`. It returns whole revisions.
+async fn read_page(
+    service: &UnaryService,
+    target: &Target,
+    request: ChangesRequest,
+) -> Result<ChangesResponse, Status> {
+    match read(service, target, Read::KeyspaceChanges(request.clone())).await {
+        Err(error) if error.code() == tonic::Code::Unimplemented => {
+            if request.first_change > Some(0) {
+                return Err(status(Error::new(
+                    ErrorCode::Unavailable,
+                    "the leader has changed: watch again",
+                )));
+            }
+            read(service, target, Read::KeyspaceChanges(ChangesRequest { first_change: None, ..request }))
+                .await
+        }
+        page => page,
+    }
 }
 
 impl Follower {
@@ -63,7 +85,9 @@ impl Follower {
             range_end,
             ..Default::default()
         };
-        let page: ChangesResponse = read(&self.service, &self.target, Read::KeyspaceChanges(request)).await?;
+        let (service, target) = (&self.service, &self.target);
+        let (changes, page) =
+            read_whole_revisions(request, |it| read_page(service, target, it), identity).await?;
         if first_write_index != 0 && first_write_index != page.first_write_index {
             return Err(deleted());
         }
@@ -79,7 +103,8 @@ impl Follower {
         (self.request.after_revision, self.request.first_write_index) =
             (Some(through_revision), page.first_write_index);
         self.has_caught_up = through_revision >= page.revision;
-        Ok(ChangesResponse { through_revision, ..page })
+        let changes = changes.into_iter().map(|(revision, events)| Revision { revision, events }).collect();
+        Ok(ChangesResponse { changes, through_revision, ..page })
     }
 
     fn note(&mut self, response: Option<Result<WatchResponse, Status>>) -> Result<(), Status> {

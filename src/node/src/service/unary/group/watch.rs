@@ -1,24 +1,19 @@
 //! Watches of whole primitives: one on each partition, merged.
 
-use std::time::Duration;
-
 use futures::future::try_join_all;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use synod_proto::group::v1::{Cursor, WatchRequest, WatchResponse};
 use synod_proto::primitive::v1::Event;
 use synod_proto::session::v1::{Reply, reply};
-use synod_proto::types::v1::Error as WireError;
+
 use synod_types::{Error, ErrorCode};
 use tonic::{Request, Status};
 
 use super::{Answers, Whole as _, invalid, kind_of, until_interrupted};
 use crate::memory::outbox::Outgoing;
 use crate::service::status;
-use crate::service::unary::answers::{self, Filter, interrupted};
-use crate::service::unary::{Target, UnaryService};
-
-/// How often a watch checks that its partitions have a leader. A replica that is cut off delivers nothing, and reports no error.
-const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+use crate::service::unary::answers::{Filter, interrupted};
+use crate::service::unary::{Target, UnaryService, Watching};
 
 pub(super) async fn watch(
     service: &UnaryService,
@@ -31,6 +26,12 @@ pub(super) async fn watch(
         _ => target.parts(),
     };
     let parts = parts.map_err(status)?;
+    let count = service.host.placement(target.client.group()).map_err(status)?.partitions();
+    if let Some(other) = after.iter().flat_map(|it| it.positions.keys()).find(|it| **it >= count) {
+        return Err(invalid(format!(
+            "the cursor has partition {other}, but the group has only {count}: use one of this group"
+        )));
+    }
     let mut starts = Vec::new();
     for part in &parts {
         let position = after
@@ -44,9 +45,9 @@ pub(super) async fn watch(
         })?;
         starts.push(start(part, position, Filter::of(key.as_deref(), prefix.as_deref()).map_err(status)?));
     }
-    let (positions, mut feeds): (Vec<_>, Vec<_>) = try_join_all(starts).await?.into_iter().unzip();
+    let (positions, feeds): (Vec<_>, Vec<_>) = try_join_all(starts).await?.into_iter().unzip();
     let cursor = Cursor { positions: parts.iter().map(|part| part.partition).zip(positions).collect() };
-    feeds.push(stream::once(until_cut_off(parts)).map(Err).boxed());
+
     let first = WatchResponse { cursor: Some(cursor), ..WatchResponse::default() };
     Ok(stream::iter([Ok(first)]).chain(until_interrupted(&target.client, stream::select_all(feeds))).boxed())
 }
@@ -57,8 +58,7 @@ pub(super) async fn start(
     after: u64,
     filter: Filter,
 ) -> Result<(u64, Answers<WatchResponse>), Status> {
-    let seen_index = part.check().await?.0.index;
-    let (call, first) = answers::watch(part, after, filter, seen_index).await?;
+    let (call, first) = Watching::start_for_client(part, after, filter).await?;
     let position = first.replies.iter().find_map(|reply| match &reply.body {
         Some(reply::Body::Watching(watching)) => Some(watching.position),
         _ => None,
@@ -86,19 +86,4 @@ fn responses(partition: u32, outgoing: Outgoing) -> impl Stream<Item = Result<Wa
         _ => None,
     });
     stream::iter(delivered.chain(end))
-}
-
-/// Waits until a partition has no leader that this node can reach. For a partition on other nodes, any new leader counts: the
-/// previous one serves the watch, and might be cut off.
-pub(super) async fn until_cut_off(parts: Vec<Target>) -> Status {
-    let leaders = || Vec::from_iter(parts.iter().map(|part| part.client.remote_leader(part.partition)));
-    let serving = leaders();
-    while leaders() == serving {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let parts: Vec<_> = parts.iter().map(Target::with_new_deadline).collect();
-        if let Err(error) = try_join_all(parts.iter().map(Target::check)).await {
-            return WireError { may_have_happened: false, ..error }.into();
-        }
-    }
-    status(Error::new(ErrorCode::Unavailable, "a partition has a new leader: watch again after the cursor"))
 }
