@@ -59,7 +59,7 @@ failover: ## Measure how long writes fail after a leader is killed: make failove
 backlog: ## Publish and consume a stream that is larger than memory, with failures (needs 35 GiB of disk): make backlog MIB=10240
 	SYNOD_BACKLOG_MIB=$(MIB) .ci/run backlog
 
-large: ## Check the memory for an object of 1 GiB and for collections of 1,000,000 elements (needs 5 GiB of disk).
+large: ## Check an object of 1 GiB, collections of 1,000,000 elements, and 200,000 keys as in etcd (needs 5 GiB of disk).
 	.ci/run large
 
 sim: ## Replay one simulation with its event log: make sim SEED=42

@@ -81,7 +81,7 @@ async fn acknowledged_writes_and_all_events_survive_killed_nodes() {
     assert_eq!(revisions, (2..2 + revisions.len() as i64).collect::<Vec<_>>(), "a revision is missing");
 }
 
-fn with_leader<T>(message: T) -> tonic::Request<T> {
+pub(crate) fn with_leader<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("hasleader", "true".parse().unwrap());
     request

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use synod_harness::{DEADLINE, Process, endpoint, eventually, ports};
 use synod_proto::etcd::etcdserverpb::RangeRequest;
@@ -51,10 +52,10 @@ impl Synod {
         Self::with_spec(&format!("replicas: {replicas}"), arguments).await
     }
 
-    /// Starts a group with these fields in its `spec`, and by default `etcd: {}`.
+    /// Starts a group with these fields in its `spec`. By default, it allows all origins, as etcd does.
     pub(crate) async fn with_spec(fields: &str, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let etcd = if fields.contains("etcd:") { "" } else { ", etcd: {}" };
+        let etcd = if fields.contains("etcd:") { "" } else { ", etcd: {allowedOrigins: ['*']}" };
         let dev =
             Dev::with_group(dir.path(), "store", &format!("partitions: 1, {fields}{etcd}"), arguments).await;
         Self { dev, _dir: dir }
@@ -88,12 +89,20 @@ impl Etcd {
         Self::start_from(Some(snapshot))
     }
 
+    /// As [`Etcd::start`], for three members.
+    pub(crate) fn cluster() -> Option<[Self; 3]> {
+        let program = PathBuf::from(std::env::var_os("ETCD")?);
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let members = dirs.map(|dir| (ports::reserve_for(dir.path()), dir));
+        let cluster = members.each_ref().map(|(port, _)| format!("m{port}={}", url(port + 1))).join(",");
+        Some(members.map(|(port, dir)| Self::spawn(&program, dir, port, &format!("m{port}"), &cluster)))
+    }
+
     fn start_from(snapshot: Option<&Path>) -> Option<Self> {
         let program = PathBuf::from(std::env::var_os("ETCD")?);
         let dir = tempfile::tempdir().unwrap();
         let port = ports::reserve_for(dir.path());
         let peer_port = port + 1;
-        let url = |port| format!("http://127.0.0.1:{port}");
         // etcd 3.4 restores only into a directory that does not exist.
         let data_dir = dir.path().join("data");
         if let Some(snapshot) = snapshot {
@@ -116,24 +125,37 @@ impl Etcd {
                 assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             }
         }
+        Some(Self::spawn(&program, dir, port, "default", &format!("default={}", url(peer_port))))
+    }
+
+    fn spawn(program: &Path, dir: TempDir, port: u16, name: &str, cluster: &str) -> Self {
         let mut command = Command::new(program);
         command
             .arg("--data-dir")
-            .arg(&data_dir)
+            .arg(dir.path().join("data"))
             .args(["--listen-client-urls", &url(port), "--advertise-client-urls", &url(port)])
-            .args(["--listen-peer-urls", &url(peer_port), "--initial-advertise-peer-urls", &url(peer_port)])
-            .args(["--initial-cluster", &format!("default={}", url(peer_port)), "--log-level", "error"]);
-        Some(Self { _process: Process::spawn(&mut command, dir.path().join("log")), port, _dir: dir })
+            .args(["--listen-peer-urls", &url(port + 1), "--initial-advertise-peer-urls", &url(port + 1)])
+            .args(["--name", name, "--initial-cluster", cluster, "--log-level", "error"]);
+        Self { _process: Process::spawn(&mut command, dir.path().join("log")), port, _dir: dir }
     }
+}
+
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
 }
 
 /// Runs a check with the port of a new Synod group, and with that of a real etcd if there is one.
 pub(crate) async fn with_both(check: impl AsyncFn(u16)) {
+    with_both_within(DEADLINE, check).await;
+}
+
+/// As [`with_both`], with this much time for each server.
+pub(crate) async fn with_both_within(deadline: Duration, check: impl AsyncFn(u16)) {
     let (etcd, synod) = (Etcd::start(), Synod::start(1).await);
     for (name, port) in etcd.iter().map(|etcd| ("etcd", etcd.port)).chain([("Synod", synod.ports()[0])]) {
         println!("checking {name}");
         let range = RangeRequest { key: "a".into(), ..Default::default() };
         Clients::connect(port).await.kv.range(range).await.unwrap();
-        tokio::time::timeout(DEADLINE, check(port)).await.expect(name);
+        tokio::time::timeout(deadline, check(port)).await.expect(name);
     }
 }

@@ -12,8 +12,9 @@ const TEXT: &str = "404 page not found";
 pub(crate) async fn send(port: u16, start: &str, headers: &str, body: &str) -> String {
     let mut connection = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     let length = body.len();
-    let head =
-        format!("{start} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}");
+    let head = format!(
+        "{start} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}"
+    );
     connection.write_all(format!("{head}\r\n{body}").as_bytes()).await.unwrap();
     let mut response = String::new();
     connection.read_to_string(&mut response).await.unwrap();
@@ -101,4 +102,23 @@ async fn only_pages_of_allowed_origins_can_send_requests() {
         "{allowed}"
     );
     assert!(send(port, "POST /v3/kv/put", "", KEY).await.starts_with("http/1.1 200"));
+}
+
+#[tokio::test]
+async fn synod_dev_serves_no_page_of_another_origin_by_default() {
+    let synod = Synod::with_spec("replicas: 1, etcd: {}", &[]).await;
+    let port = synod.ports()[0];
+    let foreign = "Origin: https://other.example\r\n";
+    let upgrade = format!("{foreign}Upgrade: websocket\r\n");
+    for (start, headers) in
+        [("POST /v3/kv/put", foreign), ("GET /metrics", foreign), ("GET /v3/watch", &upgrade)]
+    {
+        assert!(send(port, start, headers, KEY).await.starts_with("http/1.1 403"), "{start}");
+    }
+    let rebound = synod_harness::http::Request::new("GET", format!("127.0.0.1:{port}"), "/metrics");
+    assert_eq!(rebound.header("host", "other.example").send().await.unwrap().status, 403);
+    for headers in ["", "Origin: http://localhost\r\n"] {
+        let served = send(port, "POST /v3/kv/range", headers, KEY).await;
+        assert!(served.contains(r#""revision":"1""#) && !served.contains("access-control"), "{served}");
+    }
 }

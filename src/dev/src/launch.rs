@@ -58,9 +58,11 @@ impl Launch {
             if let Some(interval) = etcd.progress_interval_ms {
                 add("--etcd-progress-interval-ms", interval.to_string().into());
             }
-            if let Some(origins) = &etcd.allowed_origins {
-                add("--etcd-allowed-origins", origins.join(",").into());
-            }
+            // A browser runs on this host, so the default is stricter than that of a node.
+            add(
+                "--etcd-allowed-origins",
+                etcd.allowed_origins.as_deref().unwrap_or_default().join(",").into(),
+            );
             if let Some(dir) = &settings.etcd_tls_dir {
                 add("--etcd-tls-dir", dir.into());
             }

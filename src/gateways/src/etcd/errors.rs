@@ -53,11 +53,19 @@ pub(super) fn status(error: Error) -> Status {
     }
     match error.code() {
         ErrorCode::Timeout => etcd(Code::Unavailable, "request timed out"),
+        ErrorCode::Unavailable if reason == Some(Reason::WriteInProgress) => {
+            etcd(Code::Unavailable, "request timed out")
+        }
         ErrorCode::NotLeader | ErrorCode::Unavailable if error.may_have_happened() => {
             etcd(Code::Unavailable, "request timed out, possibly due to previous leader failure")
         }
-        ErrorCode::NotLeader | ErrorCode::Unavailable => etcd(Code::Unavailable, "leader changed"),
-        ErrorCode::ResourceExhausted if reason == Some(Reason::PartitionFull) => {
+        // A node that has lost its disk gets its partitions back one by one.
+        ErrorCode::NotLeader | ErrorCode::Unavailable | ErrorCode::WrongPartition => {
+            etcd(Code::Unavailable, "leader changed")
+        }
+        ErrorCode::ResourceExhausted
+            if matches!(reason, Some(Reason::PartitionFull | Reason::VolumeFull)) =>
+        {
             etcd(Code::ResourceExhausted, "mvcc: database space exceeded")
         }
         ErrorCode::ResourceExhausted if reason == Some(Reason::TooManyRequests) => {

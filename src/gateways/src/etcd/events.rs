@@ -5,7 +5,7 @@ use prost::Message as _;
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use synod_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use synod_proto::etcd::mvccpb::{self, event::EventType};
-use synod_proto::keyspace::v1 as keyspace;
+
 use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 
@@ -22,11 +22,7 @@ pub(super) struct Revision {
 }
 
 impl Revision {
-    pub(super) fn new(
-        keyspace::Revision { revision, events }: keyspace::Revision,
-        memory: &WatchMemory,
-    ) -> Self {
-        let events: Vec<Event> = events.iter().map(Event::new).collect();
+    pub(super) fn new((revision, events): (i64, Vec<Event>), memory: &WatchMemory) -> Self {
         let bytes =
             events.iter().map(|event| size_of::<Event>() + event.key.len() + event.encoded.len()).sum();
         Self { revision, events, held: memory.hold(bytes) }
@@ -48,14 +44,13 @@ pub(super) struct Event {
 }
 
 impl Event {
-    fn new(event: &mvccpb::Event) -> Self {
+    pub(super) fn new(event: mvccpb::Event) -> Self {
         Self {
             // A decoded key keeps the whole buffer of its page.
             key: event.kv.as_ref().map(|kv| Bytes::copy_from_slice(&kv.key)).unwrap_or_default(),
             is_deletion: event.r#type() == EventType::Delete,
             encoded: event.encode_to_vec(),
-            previous_at: mvccpb::Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv: None }
-                .encoded_len(),
+            previous_at: mvccpb::Event { prev_kv: None, ..event }.encoded_len(),
         }
     }
 

@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use synod_node::Primitive;
+use synod_node::{Primitive, read_whole_revisions};
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::{Error, ErrorCode, Index};
 use tokio::sync::watch;
 
-use super::events::Revision;
+use super::events::{Event, Revision};
 use super::watch_memory::WatchMemory;
 
 /// The feed keeps changes in one part in this number of the memory for changes. Slower watches read theirs from the replica.
@@ -142,14 +142,16 @@ impl Follower {
 
     async fn follow(&self) -> Result<std::convert::Infallible, Error> {
         let mut watch = self.keyspace.with_new_deadline().watch(Index(0)).await?;
-        let started = self.changes(i64::MAX).await?;
+        let started = self.page(changes_after(i64::MAX)).await?;
         lock(&self.recent).after = started.revision;
         self.progress.send_if_modified(|progress| progress.advance(&started));
         loop {
             watch.changed().await?;
             loop {
                 let seen = self.progress.borrow().clone();
-                let mut page = self.changes(seen.revision).await?;
+                let (changes, page) =
+                    read_whole_revisions(changes_after(seen.revision), |it| self.page(it), Event::new)
+                        .await?;
                 if !seen.is_continued_by(&page) {
                     return Err(self.why_discontinued(&seen).await?);
                 }
@@ -157,7 +159,7 @@ impl Follower {
                     let message = "the keyspace was compacted before its changes were read";
                     return Err(Error::new(ErrorCode::Unavailable, message));
                 }
-                for change in std::mem::take(&mut page.changes) {
+                for change in changes {
                     lock(&self.recent).push(Revision::new(change, &self.memory), &self.memory);
                 }
                 self.progress.send_if_modified(|progress| progress.advance(&page));
@@ -171,19 +173,22 @@ impl Follower {
     /// Why the keyspace on this node is another or an older one than before: it was deleted, or the replica has restarted and
     /// lags behind.
     async fn why_discontinued(&self, seen: &Progress) -> Result<Error, Error> {
-        let (current, _): (ChangesResponse, _) =
-            self.keyspace.with_new_deadline().read(changes_after(i64::MAX)).await?;
+        let (current, _): (ChangesResponse, _) = self
+            .keyspace
+            .with_new_deadline()
+            .read(Operation::KeyspaceChanges(changes_after(i64::MAX)))
+            .await?;
         if !seen.is_continued_by(&current) {
             return Ok(Error::new(ErrorCode::UnknownPrimitive, "the keyspace was deleted"));
         }
         Ok(Error::new(ErrorCode::Unavailable, "the replica on this node has restarted"))
     }
 
-    async fn changes(&self, after_revision: i64) -> Result<ChangesResponse, Error> {
-        self.keyspace.with_new_deadline().read_here(changes_after(after_revision), Index(0)).await
+    async fn page(&self, request: ChangesRequest) -> Result<ChangesResponse, Error> {
+        self.keyspace.with_new_deadline().read_here(Operation::KeyspaceChanges(request), Index(0)).await
     }
 }
 
-fn changes_after(after_revision: i64) -> Operation {
-    Operation::KeyspaceChanges(ChangesRequest { after_revision, ..Default::default() })
+fn changes_after(after_revision: i64) -> ChangesRequest {
+    ChangesRequest { after_revision, ..Default::default() }
 }

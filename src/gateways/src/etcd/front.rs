@@ -10,17 +10,20 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Redirect, Response};
+use synod_types::shortened;
 use tonic::Status;
 
-use super::http;
 use super::json::{self, failure};
+use super::{host, http};
 
 /// The response for an unknown path outside the JSON gateway.
 pub(super) const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "404 page not found\n");
 
 /// Adds the layer to all routes of the port.
-pub(super) fn layer(routes: Router, allowed_origins: Vec<String>) -> Router {
-    routes.layer(from_fn_with_state(Arc::<[String]>::from(allowed_origins), handle))
+pub(super) fn layer(routes: Router, mut allowed_origins: Vec<String>, is_loopback: bool) -> Router {
+    allowed_origins.retain(|origin| !origin.is_empty());
+    let is_private = is_loopback && allowed_origins.is_empty();
+    routes.layer(from_fn_with_state((Arc::<[String]>::from(allowed_origins), is_private), handle))
 }
 
 fn is_grpc(request: &Request) -> bool {
@@ -29,14 +32,33 @@ fn is_grpc(request: &Request) -> bool {
         && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-async fn handle(State(allowed): State<Arc<[String]>>, request: Request, next: Next) -> Response {
+async fn handle(
+    State((allowed, is_private)): State<(Arc<[String]>, bool)>,
+    request: Request,
+    next: Next,
+) -> Response {
     if is_grpc(&request) {
         return next.run(request).await;
     }
+    let host = host::of(&request);
+    let checks_host = is_private && !synod_node::is_encrypted(request.extensions());
+    if let Some(host) = host.filter(|host| checks_host && !host::is_loopback(host)) {
+        let message = format!(
+            "the host \"{}\" is not allowed: use localhost or 127.0.0.1, or set spec.etcd.allowedOrigins",
+            shortened(host)
+        );
+        return failure(&Status::permission_denied(message));
+    }
+    // WebSocket libraries send the port itself as the origin. It serves no pages.
+    let is_own = |origin: &HeaderValue| {
+        let named = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+        named.is_some_and(|(_, named)| Some(named) == host && host::is_loopback(named))
+    };
     let allows_all = allowed.iter().any(|origin| origin == "*");
     let origin = match request.headers().get(header::ORIGIN) {
         _ if allows_all => Some(HeaderValue::from_static("*")),
         None => None,
+        Some(origin) if is_own(origin) => None,
         Some(origin) if allowed.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes())) => {
             Some(origin.clone())
         }

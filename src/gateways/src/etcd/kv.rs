@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use prost::Message;
-use synod_node::Unread;
+use synod_node::{PagedResponse, Unread};
 use synod_proto::etcd::etcdserverpb::kv_server::Kv;
 use synod_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use synod_proto::etcd::etcdserverpb::request_op::Request as Operation;
@@ -105,37 +105,110 @@ fn query(range: RangeRequest) -> Read {
     Read::KeyspaceRange(keyspace::RangeRequest { range: Some(range), ..Default::default() })
 }
 
+/// Reads a range, and reserves memory for the response. Waits for the memory if the range fits alone.
+async fn read_range(
+    session: &Session,
+    range: &RangeRequest,
+) -> Result<(RangeResponse, Option<Unread>), Error> {
+    let (mut memory, mut attempts) = (PagedResponse::default(), 1);
+    loop {
+        match read_pages(session, range, &mut memory).await {
+            Ok(Some(response)) => return Ok((response, memory.finish())),
+            Ok(None) => session.keyspace.until_turn(&mut memory).await?,
+            // The client has not asked for a revision, so it must not get an error about it.
+            Err(error)
+                if error.code() == ErrorCode::Compacted && range.revision <= 0 && attempts < ATTEMPTS =>
+            {
+                (memory, attempts) = (PagedResponse::default(), attempts + 1);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// `None` if another range must get the memory first.
+async fn read_pages(
+    session: &Session,
+    range: &RangeRequest,
+    memory: &mut PagedResponse,
+) -> Result<Option<RangeResponse>, Error> {
+    let (mut pages, mut response) = (Pages::new(session.clone(), range.clone()), RangeResponse::default());
+    while let Some(page) = pages.next().await? {
+        if !session.keyspace.add_page(memory, page.kvs.iter().map(Message::encoded_len).sum()).await? {
+            return Ok(None);
+        }
+        if response.kvs.is_empty() {
+            response.kvs = page.kvs;
+        } else {
+            response.kvs.extend(page.kvs);
+        }
+        response.count += page.count;
+        response.more |= page.more;
+    }
+    response.header = session.header(pages.first.map_or(0, |(revision, _)| revision));
+    Ok(Some(response))
+}
+
+/// The chunks of a streamed range.
+fn chunks(pages: Pages) -> BoxStream<'static, Result<RangeStreamResponse, Status>> {
+    let chunks = stream::unfold(Some((pages, 0, false)), |state| async {
+        let (mut pages, mut count, mut more) = state?;
+        pages.session = pages.session.renewed();
+        let page = match pages.next().await {
+            Ok(page) => page.unwrap_or_default(),
+            Err(error) => return Some((Err(status(error)), None)),
+        };
+        count += page.count;
+        more |= page.more;
+        let mut chunk = RangeResponse { kvs: page.kvs, ..Default::default() };
+        let is_last = pages.next.is_none();
+        if is_last {
+            chunk.header = pages.session.header(pages.first.map_or(0, |(revision, _)| revision));
+            (chunk.count, chunk.more) = (count, more);
+        }
+        let chunk = RangeStreamResponse { range_response: Some(chunk) };
+        Some((Ok(chunk), (!is_last).then_some((pages, count, more))))
+    });
+    chunks.boxed()
+}
+
+impl Session {
+    async fn delete(&self, delete: DeleteRangeRequest) -> Result<DeleteRangeResponse, Status> {
+        match self.execute(Operation::RequestDeleteRange(delete)).await? {
+            (header, Answer::ResponseDeleteRange(deleted)) => Ok(DeleteRangeResponse { header, ..deleted }),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// The error of a write that was executed. It must not say that the write was rejected.
+fn not_returned() -> Status {
+    etcd(Code::Unavailable, "request timed out")
+}
+
 impl Gateway {
-    /// Reads a range, and reserves memory for the response.
-    async fn read_range(
+    /// Deletes a range whose previous values do not fit into the result of a write. They are read at the revision before.
+    async fn delete_and_read(
         &self,
         session: &Session,
-        range: &RangeRequest,
-    ) -> Result<(RangeResponse, Option<Unread>), Error> {
-        let mut pages = Pages::new(session.clone(), range.clone());
-        let (mut response, mut unread) = (RangeResponse::default(), None::<Unread>);
-        while let Some(page) = pages.next().await? {
-            let bytes = page.kvs.iter().map(Message::encoded_len).sum();
-            if let Err(error) = self.primitives.reserve_page(&mut unread, bytes) {
-                if unread.is_some() {
-                    return Err(error);
-                }
-                // The first page is read again when there is space.
-                drop(page);
-                session.keyspace.until_space().await?;
-                pages = Pages::new(session.clone(), range.clone());
-                continue;
-            }
-            if response.kvs.is_empty() {
-                response.kvs = page.kvs;
-            } else {
-                response.kvs.extend(page.kvs);
-            }
-            response.count += page.count;
-            response.more |= page.more;
+        delete: DeleteRangeRequest,
+    ) -> Result<Response<DeleteRangeResponse>, Status> {
+        let DeleteRangeRequest { key, range_end, .. } = delete.clone();
+        let range = RangeRequest { key, range_end, ..Default::default() };
+        // A range that the node cannot return must not be deleted.
+        let (mut before, mut unread) = read_range(session, &range).await.map_err(status)?;
+        let mut deleted = session.delete(DeleteRangeRequest { prev_kv: false, ..delete }).await?;
+        if deleted.deleted == 0 {
+            return Ok(Response::new(deleted));
         }
-        response.header = session.header(pages.first.map_or(0, |(revision, _)| revision));
-        Ok((response, unread))
+        let revision = deleted.header.map_or(0, |header| header.revision) - 1;
+        if before.header.is_none_or(|header| header.revision != revision) {
+            drop((before, unread));
+            let read = read_range(session, &RangeRequest { revision, ..range }).await;
+            (before, unread) = read.map_err(|_| not_returned())?;
+        }
+        deleted.prev_kvs = before.kvs;
+        Ok(reserved(deleted, unread))
     }
 
     /// The response of a write, with memory until the client has received it.
@@ -144,9 +217,7 @@ impl Gateway {
         if bytes <= TINY_BYTES {
             return Ok(Response::new(response));
         }
-        // The write was executed, so the error must not say that it was rejected.
-        let unread = self.primitives.reserve(bytes);
-        let unread = unread.map_err(|_| etcd(Code::Unavailable, "request timed out"))?;
+        let unread = self.primitives.reserve(bytes).map_err(|_| not_returned())?;
         Ok(reserved(response, Some(unread)))
     }
 }
@@ -165,19 +236,9 @@ impl Kv for Gateway {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let session = self.session(&request)?;
         let range = request.into_inner();
-        for attempt in 1.. {
-            let (response, unread) = match self.read_range(&session, &range).await {
-                // The client has not asked for a revision, so it must not get an error about it.
-                Err(error)
-                    if error.code() == ErrorCode::Compacted && range.revision <= 0 && attempt < ATTEMPTS =>
-                {
-                    continue;
-                }
-                read => read.map_err(status)?,
-            };
-            return Ok(reserved(response, unread));
-        }
-        Err(etcd(Code::Unavailable, "request timed out"))
+        let session = if range.range_end.is_empty() { session } else { session.for_long_request() };
+        let (response, unread) = read_range(&session, &range).await.map_err(status)?;
+        Ok(reserved(response, unread))
     }
 
     type RangeStreamStream = BoxStream<'static, Result<RangeStreamResponse, Status>>;
@@ -203,34 +264,19 @@ impl Kv for Gateway {
         if filters != [0; 4] {
             return Err(Status::unimplemented("RangeStream does not support revision filters"));
         }
-        let pages = Pages::new(session, range);
-        let chunks = stream::unfold(Some((pages, 0, false)), |state| async {
-            let (mut pages, mut count, mut more) = state?;
-            pages.session = pages.session.renewed();
-            let page = match pages.next().await {
-                Ok(page) => page.unwrap_or_default(),
-                Err(error) => return Some((Err(status(error)), None)),
-            };
-            count += page.count;
-            more |= page.more;
-            let mut chunk = RangeResponse { kvs: page.kvs, ..Default::default() };
-            let is_last = pages.next.is_none();
-            if is_last {
-                chunk.header = pages.session.header(pages.first.map_or(0, |(revision, _)| revision));
-                (chunk.count, chunk.more) = (count, more);
+        let session = session.for_long_request();
+        loop {
+            let mut chunks = chunks(Pages::new(session.clone(), range.clone()));
+            let first = chunks.next().await.transpose()?;
+            // The node holds one chunk until the client has received it. Only the last one has a header.
+            let only =
+                first.as_ref().and_then(|it| it.range_response.as_ref()).filter(|it| it.header.is_some());
+            if let Ok(unread) = self.primitives.reserve(only.map_or(CHUNK_BYTES, Message::encoded_len)) {
+                return Ok(reserved(stream::iter(first.map(Ok)).chain(chunks).boxed(), Some(unread)));
             }
-            let chunk = RangeStreamResponse { range_response: Some(chunk) };
-            Some((Ok(chunk), (!is_last).then_some((pages, count, more))))
-        });
-        let mut chunks = chunks.boxed();
-        let first = chunks.next().await.transpose()?;
-        // The node holds one chunk until the client has received it. Only the last one has a header.
-        let only = first.as_ref().and_then(|it| it.range_response.as_ref()).filter(|it| it.header.is_some());
-        let bytes = only.map_or(CHUNK_BYTES, Message::encoded_len);
-        let unread = self.primitives.reserve(bytes).map_err(status)?;
-        let mut response = Response::new(stream::iter(first.map(Ok::<_, Status>)).chain(chunks).boxed());
-        response.extensions_mut().insert(unread);
-        Ok(response)
+            drop((first, chunks));
+            session.keyspace.until_space().await.map_err(status)?;
+        }
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -246,11 +292,17 @@ impl Kv for Gateway {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let session = self.session(&request)?;
-        match session.execute(Operation::RequestDeleteRange(request.into_inner())).await? {
-            (header, Answer::ResponseDeleteRange(deleted)) => {
-                self.written(DeleteRangeResponse { header, ..deleted })
+        let delete = request.into_inner();
+        if !delete.prev_kv || delete.range_end.is_empty() {
+            return self.written(session.delete(delete).await?);
+        }
+        let session = session.for_long_request();
+        match session.delete(delete.clone()).await {
+            // Nothing was deleted.
+            Err(status) if status.code() == Code::ResourceExhausted => {
+                Box::pin(self.delete_and_read(&session, delete)).await
             }
-            _ => Err(unexpected()),
+            deleted => self.written(deleted?),
         }
     }
 

@@ -137,7 +137,7 @@ impl Lease for Gateway {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let session = self.session(&request)?;
+        let session = self.session(&request)?.for_long_request();
         let LeaseTimeToLiveRequest { id, keys: with_keys } = request.into_inner();
         // Time passes only with writes, so that all replicas agree on it.
         let now = session.transact(TxnRequest::default()).await?;

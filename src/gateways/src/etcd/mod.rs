@@ -24,6 +24,7 @@ mod errors;
 mod events;
 mod feed;
 mod front;
+mod host;
 mod http;
 mod identity;
 mod json;
@@ -87,7 +88,8 @@ pub struct Settings {
     pub tls_dir: Option<PathBuf>,
     /// Interval between the progress notifications of a watch without events. At least 100 ms apply.
     pub progress_interval: Duration,
-    /// Origins of the web pages that can send requests. `*` stands for all.
+    /// Origins of the web pages that can send requests. `*` stands for all. Without any, a port on a loopback address and without
+    /// TLS also rejects HTTP requests for other hosts.
     pub allowed_origins: Vec<String>,
 }
 
@@ -110,7 +112,7 @@ pub async fn serve(
 ) -> Result<SocketAddr, StartError> {
     let Settings { tls_dir, progress_interval, allowed_origins } = settings;
     let routes = |primitives| routes_with(primitives, options, progress_interval);
-    let front = |routes| front::layer(routes, allowed_origins);
+    let front = |routes| front::layer(routes, allowed_origins, address.ip().is_loopback());
     node.add_gateway_with_front(address, "etcd", tls_dir.as_deref(), routes, front).await
 }
 

@@ -15,7 +15,7 @@ use synod_proto::etcd::etcdserverpb::{
 use synod_proto::etcd::mvccpb::KeyValue;
 use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::primitive::v1::query::Operation as Read;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::errors::status;
 use super::events::Event;
@@ -30,9 +30,9 @@ const DEFAULT_TTL_S: i64 = 60;
 const WITHDRAWALS_MAX: usize = 10;
 const WITHDRAWAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// The error of a lock or election: etcd reports all of them with the code Unknown.
+/// The error of a lock or election. etcd reports all of them with the code Unknown, but clients must see when to try another node.
 pub(super) fn raw(status: Status) -> Status {
-    Status::unknown(status.message())
+    if status.code() == Code::Unavailable { status } else { Status::unknown(status.message()) }
 }
 
 /// The place of a caller in a queue.

@@ -142,12 +142,20 @@ enum Operation {
 impl Session {
     /// The same caller with a new deadline, for another request of a stream.
     pub(super) fn renewed(&self) -> Self {
-        let Self { keyspace, requires_leader, credentials, returned, calls } = self;
-        let (keyspace, credentials) = (keyspace.with_new_deadline(), credentials.clone());
+        self.with(self.keyspace.with_new_deadline())
+    }
+
+    /// The same caller for a read that can take long. Without a deadline of its own, it gets more time.
+    pub(super) fn for_long_request(&self) -> Self {
+        self.with(self.keyspace.for_long_request())
+    }
+
+    fn with(&self, keyspace: Primitive) -> Self {
+        let Self { keyspace: _, requires_leader, credentials, returned, calls } = self;
         Self {
             keyspace,
             requires_leader: *requires_leader,
-            credentials,
+            credentials: credentials.clone(),
             returned: returned.clone(),
             calls: calls.clone(),
         }

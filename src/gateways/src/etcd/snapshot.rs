@@ -15,10 +15,11 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use synod_etcd_file::Builder;
-use synod_node::Primitives;
+use synod_node::{Primitives, read_whole_revisions};
 use synod_proto::etcd::etcdserverpb::SnapshotResponse;
+use synod_proto::etcd::mvccpb::{Event, KeyValue};
 use synod_proto::keyspace::v1::record::Item;
-use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse, ExportRequest, ExportResponse, Record};
+use synod_proto::keyspace::v1::{ChangesRequest, ExportRequest, ExportResponse, Record};
 use synod_proto::primitive::v1::query::Operation;
 use synod_types::Index;
 use tokio::sync::Semaphore;
@@ -103,15 +104,20 @@ async fn read(session: &Session, pages: Sender<ExportResponse>) -> Result<i64, S
 
 /// The keys that a revision has deleted.
 async fn deletions(session: &Session, revision: i64, index: Index) -> Result<Vec<Record>, Status> {
-    let request =
-        Operation::KeyspaceChanges(ChangesRequest { after_revision: revision - 1, ..Default::default() });
-    let found: ChangesResponse = session.renewed().read_here(request, index).await.map_err(status)?;
+    let request = ChangesRequest { after_revision: revision - 1, ..Default::default() };
+    let read =
+        |page| async move { session.renewed().read_here(Operation::KeyspaceChanges(page), index).await };
+    // A decoded key keeps the whole buffer of its page.
+    let deleted = |event: Event| {
+        let version = event.kv.filter(|version| version.version == 0)?;
+        Some(KeyValue { key: Bytes::copy_from_slice(&version.key), value: Bytes::new(), ..version })
+    };
+    let (changes, found) = read_whole_revisions(request, read, deleted).await.map_err(status)?;
     if found.compacted_revision > revision {
         return Err(changed("was compacted"));
     }
-    let events =
-        found.changes.into_iter().filter(|change| change.revision == revision).flat_map(|it| it.events);
-    let deleted = events.filter_map(|event| event.kv).filter(|version| version.version == 0);
+    let deleted =
+        changes.into_iter().filter(|(at, _)| *at == revision).flat_map(|(_, events)| events).flatten();
     Ok(deleted.map(|version| Record { item: Some(Item::Version(version)) }).collect())
 }
 

@@ -13,6 +13,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use futures::StreamExt as _;
+use synod_node::read_whole_revisions;
 use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcd::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
 use synod_proto::keyspace::v1::{ChangesRequest, ChangesResponse};
@@ -24,7 +25,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 use super::FRAME_BYTES_MAX;
 use super::errors::status;
-use super::events::{Revision, WatchDecoder};
+use super::events::{Event, Revision, WatchDecoder};
 use super::feed::{Feed, Progress};
 use super::outbox::{End, Outbox};
 use super::session::{CATCH_UP_TIMEOUT, Gateway, Session};
@@ -192,7 +193,7 @@ impl Watches {
             create.key = Bytes::from_static(b"\0");
         }
         // The replica checks the permissions of the caller.
-        let current: ChangesResponse = match self.changes(i64::MAX, &create).await {
+        let current: ChangesResponse = match self.page(changes_after(i64::MAX, &create)).await {
             Ok(current) => current,
             Err(status) => return self.reject(reason_of_denial(status)?).await,
         };
@@ -259,7 +260,8 @@ impl Watches {
     /// `None` if there is no watch, or the replica lags behind: a notification must not be older than a write of its client.
     async fn deliver_acknowledged(&mut self) -> Result<Option<i64>, End> {
         let Some(watcher) = self.watches.values().next() else { return Ok(None) };
-        let (query, session) = (changes_after(i64::MAX, &watcher.request), self.session.renewed());
+        let query = Operation::KeyspaceChanges(changes_after(i64::MAX, &watcher.request));
+        let session = self.session.renewed();
         let Some(current) = session.read_caught_up::<ChangesResponse>(query).await else { return Ok(None) };
         let fed = self.progress.wait_for(|feed| feed.revision >= current.revision || feed.error.is_some());
         if timeout(CATCH_UP_TIMEOUT, fed).await.is_err() {
@@ -275,6 +277,7 @@ impl Watches {
             if error.code() == ErrorCode::UnknownPrimitive {
                 self.cancel_all().await?;
             }
+            self.session.check_leader().map_err(Some)?;
             return Err(Some(status(error)));
         }
         if users_index != self.users_index {
@@ -314,7 +317,7 @@ impl Watches {
         let watches: Vec<_> =
             self.watches.iter().map(|(id, watcher)| (*id, watcher.request.clone())).collect();
         for (watch_id, request) in watches {
-            let Err(status) = self.changes(i64::MAX, &request).await else { continue };
+            let Err(status) = self.page(changes_after(i64::MAX, &request)).await else { continue };
             let (canceled, cancel_reason) = (true, reason_of_denial(status)?);
             self.watches.remove(&watch_id);
             let header = self.header(self.progress.borrow().revision);
@@ -372,8 +375,10 @@ impl Watches {
             }
             self.outbox.flush().await?;
             let reader = self.memory.wait_for_space().await.map_err(Some)?;
-            let page = match self.changes(next - 1, &request).await {
-                Ok(page) => page,
+            let read =
+                read_whole_revisions(changes_after(next - 1, &request), |it| self.page(it), Event::new);
+            let (changes, page) = match read.await {
+                Ok(read) => read,
                 // The feed reports soon that permissions have changed. Then the watch ends.
                 Err(status) => return reason_of_denial(status).map(drop),
             };
@@ -386,23 +391,16 @@ impl Watches {
                 self.watches.remove(&id);
                 return self.cancel_compacted(id, page.compacted_revision).await;
             }
-            let changes: Vec<_> = page
-                .changes
-                .into_iter()
-                .map(|change| Arc::new(Revision::new(change, &self.memory)))
-                .collect();
+            let changes: Vec<_> =
+                changes.into_iter().map(|change| Arc::new(Revision::new(change, &self.memory))).collect();
             drop(reader);
             self.deliver_recent(id, &changes, page.through_revision, 1).await?;
         }
         Ok(())
     }
 
-    async fn changes(
-        &self,
-        after_revision: i64,
-        range: &WatchCreateRequest,
-    ) -> Result<ChangesResponse, Status> {
-        self.session.renewed().read_here(changes_after(after_revision, range), Index(0)).await.map_err(status)
+    async fn page(&self, request: ChangesRequest) -> Result<ChangesResponse, Status> {
+        self.session.renewed().read_here(Operation::KeyspaceChanges(request), Index(0)).await.map_err(status)
     }
 
     /// Sends progress notifications to the watches that have requested them, and had no events since the last ones.
@@ -426,9 +424,9 @@ impl Watches {
     }
 }
 
-fn changes_after(after_revision: i64, range: &WatchCreateRequest) -> Operation {
+fn changes_after(after_revision: i64, range: &WatchCreateRequest) -> ChangesRequest {
     let (key, range_end) = (range.key.clone(), range.range_end.clone());
-    Operation::KeyspaceChanges(ChangesRequest { after_revision, key, range_end, ..Default::default() })
+    ChangesRequest { after_revision, key, range_end, ..Default::default() }
 }
 
 /// The error that ends a stream. Clients resume their watches only after `Unavailable`, so other codes are only

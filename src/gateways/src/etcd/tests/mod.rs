@@ -51,7 +51,7 @@ impl Server {
             found = Some(primitives.clone());
             routes(primitives, options())
         };
-        let front = |routes| super::front::layer(routes, Vec::new());
+        let front = |routes| super::front::layer(routes, Vec::new(), false);
         let address = node.add_gateway_with_front(any, "etcd", None, gateway, front).await.unwrap();
         Self { group, address, primitives: found.unwrap() }
     }

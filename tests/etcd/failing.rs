@@ -1,0 +1,72 @@
+//! While members fail, clients get the same statuses as from etcd.
+
+use futures::{StreamExt as _, stream};
+use synod_harness::{eventually, soon};
+use synod_proto::etcd::etcdserverpb::watch_request::RequestUnion;
+use synod_proto::etcd::etcdserverpb::*;
+use tonic::{Code, Status};
+
+use super::kills::with_leader;
+use super::server::{Clients, Etcd, Synod};
+
+const NO_LEADER: (Code, &str) = (Code::Unavailable, "etcdserver: no leader");
+
+fn put() -> PutRequest {
+    PutRequest { key: "a".into(), ..Default::default() }
+}
+
+fn get(serializable: bool) -> RangeRequest {
+    RangeRequest { key: "a".into(), serializable, ..Default::default() }
+}
+
+/// Whether a call has succeeded. Clients retry only Unavailable.
+fn is_served<T>(result: Result<T, Status>) -> bool {
+    result.inspect_err(|status| assert_eq!(status.code(), Code::Unavailable, "{status}")).is_ok()
+}
+
+/// Checks the first of three members while `fail` stops the second, and then the third.
+async fn check(port: u16, mut fail: impl FnMut(usize)) {
+    let Clients { mut kv, mut watch, lease, .. } = Clients::connect(port).await;
+    eventually("a write succeeds", async || is_served(kv.put(put()).await)).await;
+    fail(1);
+    eventually("two members serve reads", async || is_served(kv.range(get(false)).await)).await;
+    eventually("two members serve writes", async || is_served(kv.put(put()).await)).await;
+    let create = WatchCreateRequest { key: "b".into(), ..Default::default() };
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let requests = with_leader(stream::iter([create]).chain(stream::pending()));
+    let mut events = watch.watch(requests).await.unwrap().into_inner();
+    assert!(events.message().await.unwrap().unwrap().created);
+
+    fail(2);
+    let ended = soon("the end of the watch", events.message()).await.unwrap_err();
+    assert_eq!((ended.code(), ended.message()), NO_LEADER);
+    let rejected = kv.put(with_leader(put())).await.unwrap_err();
+    assert_eq!((rejected.code(), rejected.message()), NO_LEADER);
+    assert_eq!(kv.range(get(true)).await.unwrap().into_inner().count, 1);
+    let served = async {
+        tokio::join!(
+            async { is_served(kv.clone().range(get(false)).await) },
+            async { is_served(kv.clone().put(put()).await) },
+            async { is_served(lease.clone().lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await) },
+        )
+    };
+    assert_eq!(soon("the statuses", served).await, (false, false, false));
+}
+
+#[tokio::test]
+async fn statuses_with_failing_members_are_those_of_etcd() {
+    let of_etcd = async {
+        let Some(members) = Etcd::cluster() else { return };
+        let (port, mut members) = (members[0].port, members.map(Some));
+        check(port, |number| members[number] = None).await;
+    };
+    let of_synod = async {
+        let (synod, mut paused) = (Synod::start(3).await, Vec::new());
+        synod.dev.make_leader("node-1").await;
+        check(synod.ports()[0], |number| {
+            paused.push(synod.dev.pause_node("store", &format!("node-{number}")))
+        })
+        .await;
+    };
+    tokio::join!(of_etcd, of_synod);
+}
