@@ -2,6 +2,7 @@
 
 mod committed;
 mod damage;
+mod placement;
 mod requests;
 mod space;
 

@@ -10,6 +10,7 @@ mod leadership;
 mod legacy;
 mod limits;
 mod payloads;
+mod placement;
 mod reads;
 mod sessions;
 mod snapshots;
