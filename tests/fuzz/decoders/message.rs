@@ -43,8 +43,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
         metadata_from_wire(&metadata)
     );
     let snapshot = Replication { kind: 7, snapshot: Some(metadata), ..raft };
-    let message =
-        |raft| Message { group: 5, partition: 1, from: 1, to: 2, body: Some(message::Body::Raft(raft)) };
+    let message = |raft| Message {
+        group: 5,
+        partition: 1,
+        from: 1,
+        to: 2,
+        body: Some(message::Body::Raft(raft)),
+        volume_full: false,
+    };
     let frames = [
         Frame { hello: Some(hello), messages: vec![] },
         Frame { hello: None, messages: vec![message(append), message(snapshot)] },
