@@ -82,6 +82,7 @@ impl Numbers {
             }),
         };
         Message {
+            volume_full: false,
             group: groups[self.below(groups.len())],
             partition: [0, 0, 0, 1, u32::MAX][self.below(5)],
             from: senders[self.below(senders.len())],
@@ -166,6 +167,7 @@ async fn invalid_messages_from_members_are_dropped() {
         ];
         for raft in nonsense {
             let message = Message {
+                volume_full: false,
                 group: group_hash(GROUP),
                 partition: 0,
                 from: other,
@@ -197,7 +199,14 @@ fn offered(replica: &Replica, from: u64, to: u64) -> Message {
         snapshot: Some(SnapshotMetadata { index, term: replica.term.max(1), membership }),
         ..Replication::default()
     };
-    Message { group: group_hash(GROUP), partition: 0, from, to, body: Some(message::Body::Raft(raft)) }
+    Message {
+        volume_full: false,
+        group: group_hash(GROUP),
+        partition: 0,
+        from,
+        to,
+        body: Some(message::Body::Raft(raft)),
+    }
 }
 
 #[tokio::test]
@@ -217,7 +226,7 @@ async fn invalid_snapshots_are_rejected_and_deleted() {
     };
     let rest = |bytes: usize| chunk(None, 0, &vec![7; bytes]);
     let good = offered(&replica, replica.leader, replica.member_id);
-    let elsewhere = Message { group: 1, ..good.clone() };
+    let elsewhere = Message { volume_full: false, group: 1, ..good.clone() };
     let no_offer = Message {
         body: Some(message::Body::Raft(Replication { kind: 7, ..Replication::default() })),
         ..good.clone()
@@ -311,6 +320,7 @@ async fn flood_of_messages_does_not_exhaust_memory() {
         ..Replication::default()
     };
     let message = Message {
+        volume_full: false,
         group: group_hash(GROUP),
         partition: 0,
         from: 7,
