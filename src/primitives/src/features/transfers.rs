@@ -13,8 +13,10 @@
 //! is open, so the value is never added twice. A transfer without a ticket is aborted.
 //!
 //! If the client crashes, a timer removes an open ticket. Other records are reported to the leader, which ends the transfer as it
-//! ends a transaction of a map: the primitive [`TRANSFERS`] answers the same query and commands. If the source has no space for a
-//! value that returns, the value stays in escrow, and the leader tries again.
+//! ends a transaction of a map: the primitive [`TRANSFERS`] answers the same query and commands.
+//!
+//! The source holds the place of a value in escrow: see [`list::escrow`] and [`queue::escrow`]. A value that was taken before
+//! [`Feature::ExactReturns`] returns as a new one. If the source has no space for that, it stays in escrow, and the leader tries again.
 
 use bytes::Bytes;
 use synod_proto::list::v1::InsertRequest;
@@ -24,15 +26,17 @@ use synod_proto::primitive::v1::transfer_request::{Add, Step};
 use synod_proto::primitive::v1::{Create, FenceGuard, TransferRequest, TransferResponse, Transferred};
 use synod_proto::queue::v1::PushRequest;
 use synod_storage::state::{Blob, StateStore};
-use synod_types::{ErrorCode, PrimitiveId, PrimitiveKind};
+use synod_types::{ErrorCode, Feature, PrimitiveId, PrimitiveKind};
 
-use crate::engine::apply::run;
+use crate::engine::apply::{remove_unused, run};
 use crate::engine::context::{Context, Environment, Failure, Outcome, View, decode};
 use crate::engine::registry;
 use crate::engine::state_machine::{encode, not_supported, state_machine};
 use crate::engine::timers::StoredTimer;
+use crate::features::fences;
 use crate::features::moves::Move;
 use crate::features::stages::{begun_on_partition, parse, subkey};
+use crate::kinds::{list, queue};
 use crate::records::keys::Record;
 use crate::{Change, UnfinishedTransaction};
 
@@ -53,11 +57,14 @@ struct Transfer {
     /// On the destination, after the commit: the partition of the source.
     #[prost(uint32, optional, tag = "3")]
     source: Option<u32>,
-    /// On the source: the value in escrow.
+    /// On the source: the value in escrow. Empty if a queue holds it.
     #[prost(message, optional, tag = "4")]
     value: Option<Transferred>,
     #[prost(bool, tag = "5")]
     from_back: bool,
+    /// On the source: the gap in the list, or the receipt of the message.
+    #[prost(uint64, optional, tag = "6")]
+    hold: Option<u64>,
 }
 
 /// The partition of the source, if a stored transfer is a ticket that has committed.
@@ -180,8 +187,21 @@ impl Transfers<'_> {
         let Some(Move { value, remove }) = state_machine(kind).plan_move(&view, escrow.from_back)? else {
             return Ok(None);
         };
-        run(self.store, self.environment, id, (None, guard), remove, self.changes)?;
-        self.save(transaction, Transfer { value: Some(value.clone()), ..escrow })?;
+        if !self.environment.has(Feature::ExactReturns) {
+            run(self.store, self.environment, id, (None, guard), remove, self.changes)?;
+            self.save(transaction, Transfer { value: Some(value.clone()), ..escrow })?;
+            return Ok(Some(value));
+        }
+        let source = &mut Context::new(self.store, self.environment, id, self.changes);
+        let (hold, kept) = if kind == PrimitiveKind::List {
+            (list::escrow::hold(source, escrow.from_back)?, value.clone())
+        } else {
+            (queue::escrow::hold(source, escrow.from_back)?, Transferred::default())
+        };
+        if let Some(guard) = &guard {
+            fences::remember(self.store, id, guard)?;
+        }
+        self.save(transaction, Transfer { value: Some(kept), hold: Some(hold), ..escrow })?;
         Ok(Some(value))
     }
 
@@ -202,10 +222,21 @@ impl Transfers<'_> {
 
     /// Ends a transfer here. A value in escrow returns to its place, unless the transfer has committed.
     fn resolve(&mut self, transaction: Transaction, found: Option<Transfer>, commit: bool) -> Outcome<()> {
-        if let Some(Transfer { primitive, value: Some(value), from_back, .. }) = &found
-            && !commit
-        {
-            self.insert(primitive, value.clone(), !from_back, None)?;
+        match &found {
+            Some(Transfer { primitive, value: Some(value), hold: Some(hold), .. }) => {
+                let (id, kind) = identify(primitive)?;
+                let source = &mut Context::new(self.store, self.environment, id, self.changes);
+                if kind == PrimitiveKind::List {
+                    list::escrow::release(source, *hold, (!commit).then(|| value.value.clone()))?;
+                } else {
+                    queue::escrow::release(source, *hold, !commit)?;
+                }
+                remove_unused(self.store, self.environment, id, kind)?;
+            }
+            Some(Transfer { primitive, value: Some(value), from_back, .. }) if !commit => {
+                self.insert(primitive, value.clone(), !from_back, None)?;
+            }
+            _ => {}
         }
         self.remove(transaction, found)
     }
@@ -261,6 +292,9 @@ pub(crate) fn outcome(view: &View<'_>, request: &OutcomeRequest) -> Outcome<Outc
 }
 
 #[cfg(test)]
+mod rejection_tests;
+
+#[cfg(test)]
 mod tests {
     use synod_proto::list;
     use synod_proto::map::v1::{ForgetRequest, ResolveRequest};
@@ -269,7 +303,7 @@ mod tests {
     use synod_proto::primitive::v1::transfer_request::{Begin, End, Take};
     use synod_proto::primitive::v1::{CollectionOptions, Command};
     use synod_storage::state::{KeyRange, StateRead as _, Table};
-    use synod_types::{PartitionId, SlotTable};
+    use synod_types::{FeatureLevel, PartitionId, SlotTable};
 
     use super::*;
     use crate::testing::{Machine, described};
@@ -363,10 +397,12 @@ mod tests {
     }
 
     #[test]
-    fn value_stays_in_escrow_until_its_source_has_space() {
+    fn value_taken_at_level_2_stays_in_escrow_until_its_source_has_space() {
         let [mut source, mut destination] = lists(1);
+        source.0.level = FeatureLevel(2);
         let transaction = step(&mut destination, None, Step::Begin(Begin {})).unwrap().transaction;
         step(&mut source, transaction, Step::Take(Take { from_back: true })).unwrap();
+        source.0.level = FeatureLevel::LATEST;
         let third = Transferred { value: "3".into(), ..Default::default() };
         source.0.apply::<()>(source.1, addition(PrimitiveKind::List, third, true)).unwrap();
         finish(&mut source.0, &mut destination.0);

@@ -45,7 +45,7 @@
 //! | election | `Header` | none, with a leader | {term, leader {candidate, session}?} |
 //! | election | `Queue` | order(8) | {candidate, session} |
 //! | multimap, hash | `Header` | none | {contents, keys} |
-//! | list | `Item` | none, while not empty | {tree, version} |
+//! | list | `Item` | none, with values or gaps | {tree, version, gaps}; a gap is {index, position} |
 //! | indexed-map | `Header` | none | {contents, last index, entries} |
 //! | queue | `Header` | none, while in use | {contents, messages at the front and at the end, ready, delayed, received, dead, waiting, version} |
 //! | queue | `Queue` | index(8) | {request ID, session, count, visibility ms, maximum of deliveries, timer of the wait, whether from the end, fence guard?} |
@@ -69,7 +69,7 @@
 //! | counter, list, bloom, hyperloglog, count-min, top-k, t-digest | `Alarm` | none, if the data expires | {timer} |
 //! | all | `Node` | tree(8) node(8) | {elements, children}, see `tree.rs` |
 //! | none: primitive 0 | `Unused` | contents(8), or contents(8) content(8) | 1, for the chunks with this prefix |
-//! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end} |
+//! | none: primitive 4 | `Transaction` | partition(4) index(8) | {list or queue, timer, partition of the source?, value in escrow?, whether it is from the end, its gap or receipt?} |
 //! | all | `Fence` | lock(8) | 1, fence (u64, little-endian) |
 //!
 //! In the contents of a primitive:

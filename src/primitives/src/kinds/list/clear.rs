@@ -11,16 +11,22 @@ impl Apply for ClearRequest {
     type Response = ClearResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<ClearResponse> {
-        Ok(ClearResponse { removed: clear(context)? })
+        Ok(ClearResponse { removed: clear(context, false)? })
     }
 }
 
-/// Removes all values and returns their number.
-pub(super) fn clear(context: &mut Context<'_>) -> Outcome<u64> {
-    let list = Values::read(&context.view())?;
+/// Removes all values and returns their number. With `keeps_gaps`, a value that a move has taken can still return.
+pub(super) fn clear(context: &mut Context<'_>, keeps_gaps: bool) -> Outcome<u64> {
+    let mut list = Values::read(&context.view())?;
     let removed = list.values.len();
-    if removed > 0 {
+    if keeps_gaps && !list.gaps.is_empty() {
+        list.note_removed(0..removed);
+        std::mem::take(&mut list.values).discard(context)?;
+        list.write(context)?;
+    } else if removed > 0 || !list.gaps.is_empty() {
         list.discard(context)?;
+    }
+    if removed > 0 {
         super::emit(context, EventKind::Cleared(Cleared {}));
     }
     Ok(removed)

@@ -32,9 +32,10 @@ impl Apply for InsertRequest {
             return Ok(InsertResponse { position, len, version: list.version });
         }
         let options = SharedOptions::read(context)?;
-        options.check_len(len, self.values.len() as u64)?;
+        let (taken, count) = (list.gaps.len() as u64, self.values.len() as u64);
+        options.check_len(len + taken, count)?;
         if let Some(ttl_ms) = options.default_ttl_ms
-            && len == 0
+            && len + taken == 0
             && !expiry::expires(&context.view())?
         {
             expiry::arm(context, ttl_ms)?;
@@ -42,6 +43,7 @@ impl Apply for InsertRequest {
         for (place, value) in (position..).zip(&self.values) {
             list.values.insert(context, Place::Position(place), super::element(value.clone()))?;
         }
+        list.note_inserted(position, count, self.position == Some(0));
         let len = list.values.len();
         let version = list.write(context)?;
         super::emit(context, EventKind::Inserted(Inserted { position, values: self.values }));

@@ -1,8 +1,10 @@
 //! The list: a sequence of byte strings. Its name determines the partition that stores it.
 //!
-//! Record `Item`: the [tree](crate::records::tree) of the values, and the version of the list. Missing while the list is empty.
+//! Record `Item`: the [tree](crate::records::tree) of the values, the version of the list, and its [gaps](escrow). Missing while the list
+//! has neither values nor gaps.
 
 mod clear;
+pub(crate) mod escrow;
 mod get;
 mod insert;
 mod remove;
@@ -42,6 +44,9 @@ struct Values {
     /// The index of the last command that changed the list.
     #[prost(uint64, tag = "2")]
     version: u64,
+    /// In the order of the list.
+    #[prost(message, repeated, tag = "3")]
+    gaps: Vec<escrow::Gap>,
 }
 
 impl Values {
@@ -73,12 +78,20 @@ impl Values {
 
     /// Stores the list after a change, with a new version, and returns the version.
     fn write(mut self, context: &mut Context<'_>) -> Outcome<u64> {
+        let version = if self.values.len() == 0 { 0 } else { context.version().get() };
+        self.version = version;
+        self.store(context).map(|()| version)
+    }
+
+    /// Stores the list with the version that it has.
+    fn store(mut self, context: &mut Context<'_>) -> Outcome<()> {
         if self.values.len() == 0 {
-            return self.discard(context).map(|()| 0);
+            if self.gaps.is_empty() {
+                return self.discard(context);
+            }
+            std::mem::take(&mut self.values).discard(context)?;
         }
-        self.version = context.version().get();
-        context.write(Record::Item, b"", &self)?;
-        Ok(self.version)
+        Ok(context.write(Record::Item, b"", &self)?)
     }
 
     /// Removes the list with all its nodes and its TTL.
@@ -166,6 +179,6 @@ impl StateMachine for List {
 
     fn delete(&self, context: &mut Context<'_>) -> Outcome<()> {
         expiry::disarm(context)?;
-        clear::clear(context).map(drop)
+        clear::clear(context, false).map(drop)
     }
 }

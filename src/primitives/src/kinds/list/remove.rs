@@ -24,6 +24,7 @@ impl Apply for RemoveRequest {
         for _ in &page.items {
             list.values.remove(context, Place::Position(position))?;
         }
+        list.note_removed(position..position + page.items.len() as u64);
         let values: Vec<_> = page.items.into_iter().map(|element| element.value).collect();
         let len = list.values.len();
         let version = list.write(context)?;

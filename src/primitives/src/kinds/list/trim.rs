@@ -19,9 +19,12 @@ impl Apply for TrimRequest {
         let (start, end) = (self.start, self.end.unwrap_or(len).min(len));
         let removed = len - end.saturating_sub(start);
         if removed == len {
-            super::clear::clear(context)?;
+            // Only an empty range is sure to exclude a value that a move has taken.
+            super::clear::clear(context, self.end.is_none_or(|end| end > start))?;
         } else if removed > 0 {
             list.values.trim(context, start..end)?;
+            list.note_removed(end..len);
+            list.note_removed(0..start);
             list.write(context)?;
             sweep(context)?;
             super::emit(context, EventKind::Trimmed(Trimmed { start, end }));

@@ -18,6 +18,7 @@
 mod acknowledge;
 mod clear;
 mod dead_letters;
+pub(crate) mod escrow;
 mod extend;
 mod list;
 mod pop;
