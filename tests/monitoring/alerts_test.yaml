@@ -157,6 +157,54 @@ tests:
     - {value: 1, labels: 'ALERTS{alertname="SynodStateNearLimit", alertstate="firing", severity="warning", group="shop/a", partition="1"}'}
     - {value: 1, labels: 'ALERTS{alertname="SynodDiskNearLimit", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
 
+# A volume with a large reserve fills up, and so do the objects.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_disk_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x30
+  - series: 'synod_replica_volume_reserve_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 30x30
+  - series: 'synod_replica_disk_available_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 50x5 35x9 25x15
+  - series: 'synod_replica_object_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 50x15 90x15
+  - series: 'synod_replica_object_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x30
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 15m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDiskNearLimit", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 22m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDiskNearLimit", alertstate="firing", severity="warning", group="shop/a", instance="n0"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodVolumeFull", alertstate="firing", severity="critical", group="shop/a", partition="0"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodStateNearLimit", alertstate="firing", severity="warning", group="shop/a", partition="0"}'}
+
+# One replica repairs its data, one cannot, and the data of another partition is lost.
+- interval: 1m
+  input_series:
+  - series: 'synod_replica_damaged_pieces{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 3x2 0x20
+  - series: 'synod_replica_lost_pieces{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x20
+  - series: 'synod_replica_damaged_pieces{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 3x20
+  - series: 'synod_replica_lost_pieces{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 0x20
+  - series: 'synod_replica_damaged_pieces{group="shop/a", partition="1", job="synod", instance="n2"}'
+    values: 1x20
+  - series: 'synod_replica_lost_pieces{group="shop/a", partition="1", job="synod", instance="n2"}'
+    values: 1x20
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 16m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodDataDamaged", alertstate="firing", severity="warning", group="shop/a", instance="n1"}'}
+    - {value: 1, labels: 'ALERTS{alertname="SynodDataLost", alertstate="firing", severity="critical", group="shop/a", partition="1"}'}
+
 # One disk needs over 400 ms for 10 % of its syncs, and another one for 0.1 %.
 - interval: 1m
   input_series:

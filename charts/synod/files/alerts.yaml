@@ -41,6 +41,22 @@ groups:
     annotations:
       summary: Replicas of {{ $labels.group }} have different states.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatesdiffer
+  - alert: SynodDataLost
+    expr: |
+      group by (group, partition) (synod_replica_lost_pieces > 0)
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: No replica of partition {{ $labels.partition }} of {{ $labels.group }} has an intact copy of some data.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddatalost
+  - alert: SynodDataDamaged
+    expr: |
+      group by (group, instance, pod) (synod_replica_damaged_pieces > synod_replica_lost_pieces)
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The replica on {{ or $labels.pod $labels.instance }} in {{ $labels.group }} cannot repair its damaged data.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddatadamaged
   # For each member, so that the restarts of a rolling update do not add up.
   - alert: SynodMemberDown
     expr: |
@@ -53,7 +69,7 @@ groups:
   - alert: SynodDegraded
     expr: |
       group by (group) (
-        synod_operator_group_condition{condition="Degraded", status="True", reason!~"Rolling|Scaling"}
+        synod_operator_group_condition{condition="Degraded", status="True", reason!~"Rolling|Scaling|DataLost"}
         or synod_replica_failed == 1
       )
     for: 15m
@@ -66,20 +82,34 @@ groups:
   - alert: SynodStateNearLimit
     expr: |
       max by (group, partition) (synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0)) > 0.85
+      or max by (group, partition) (synod_replica_object_bytes / (synod_replica_object_limit_bytes > 0)) > 0.85
       or max by (group, partition) (synod_replica_message_bytes / (synod_replica_message_limit_bytes > 0)) > 0.85
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: Partition {{ $labels.partition }} of {{ $labels.group }} uses {{ $value | humanizePercentage }} of its limit.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatenearlimit
+  # The reserve is not available for data. A stopped replica and earlier versions report none.
   - alert: SynodDiskNearLimit
     expr: |
-      max by (group, instance, pod) (1 - synod_replica_disk_available_bytes / (synod_replica_disk_bytes > 0)) > 0.85
+      max by (group, instance, pod) (
+        (synod_replica_disk_bytes - synod_replica_disk_available_bytes)
+          / (synod_replica_disk_bytes - synod_replica_volume_reserve_bytes > 0)
+        or 1 - synod_replica_disk_available_bytes / (synod_replica_disk_bytes > 0)
+      ) > 0.85
     for: 5m
     labels: {severity: warning}
     annotations:
       summary: The disk of {{ or $labels.pod $labels.instance }} in {{ $labels.group }} is {{ $value | humanizePercentage }} full.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synoddisknearlimit
+  - alert: SynodVolumeFull
+    expr: |
+      group by (group, partition) (synod_replica_disk_available_bytes < synod_replica_volume_reserve_bytes)
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: A volume of partition {{ $labels.partition }} of {{ $labels.group }} is too full for more data.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodvolumefull
   - alert: SynodSlowDisk
     expr: |
       histogram_quantile(0.99, sum by (group, instance, pod, le) (rate(synod_replica_log_sync_seconds_bucket[5m]))) > 0.25

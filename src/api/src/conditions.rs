@@ -2,8 +2,8 @@
 //!
 //! Tools wait for condition types, so a type never changes its meaning. A reason is a single word; the message next
 //! to it describes the problem and what to do. [`READY`], [`CERTIFICATES_READY`], [`ACCESS_CONTROLLED`] and [`BACKED_UP`] should be
-//! `True`. [`DEGRADED`], [`QUORUM_LOST`], [`STATE_PRESSURE`] and [`SPEC_REJECTED`] should be `False`. The others are
-//! informational.
+//! `True`. [`DEGRADED`], [`QUORUM_LOST`], [`STATE_PRESSURE`], [`STORAGE_PRESSURE`] and [`SPEC_REJECTED`] should be `False`.
+//! The others are informational.
 
 /// Of a group: its current spec is applied, every partition has a leader, and all members are ready. Of a primitive: it
 /// exists as declared.
@@ -22,6 +22,8 @@ pub const CERTIFICATES_READY: &str = "CertificatesReady";
 pub const ACCESS_CONTROLLED: &str = "AccessControlled";
 /// The state of a partition uses much of `spec.limits.stateBytes`. At the limit, writes that add data are rejected.
 pub const STATE_PRESSURE: &str = "StatePressure";
+/// A volume is filling up, or the objects or messages of a partition use much of their limit.
+pub const STORAGE_PRESSURE: &str = "StoragePressure";
 /// `spec.paused` is true: the operator only renews certificates.
 pub const PAUSED: &str = "Paused";
 /// Every partition uploads its backup, and the latest verification has not failed. Only groups with `spec.backup` have it.
@@ -114,15 +116,17 @@ pub mod reasons {
     pub const VOLUMES_KEPT: &str = "VolumesKept";
     /// Members of a partition have different states, and no majority agrees. The message names them.
     pub const STATES_DIFFER: &str = "StatesDiffer";
+    /// No member has an intact copy of some data. The message names it, and the command that gives it up.
+    pub const DATA_LOST: &str = "DataLost";
     /// A partition has lost its majority and cannot recover by itself. The message lists the options.
     pub const MAJORITY_LOST: &str = "MajorityLost";
     /// The API server rejects a write of the operator, or a replica rejects a change. The message has the cause.
     pub const CANNOT_WRITE: &str = "CannotWrite";
-    /// The state of a partition uses at least 70 % of its limit.
+    /// The state, the objects, the messages or a volume of a partition use at least 70 % of their limit.
     pub const ABOVE_70_PERCENT: &str = "Above70Percent";
-    /// The state of a partition uses at least 85 % of its limit.
+    /// The state, the objects, the messages or a volume of a partition use at least 85 % of their limit.
     pub const ABOVE_85_PERCENT: &str = "Above85Percent";
-    /// The state of a partition has reached its limit.
+    /// The state, the objects, the messages or a volume of a partition have reached their limit.
     pub const FULL: &str = "Full";
     /// A partition has no leader.
     pub const NO_LEADER: &str = "NoLeader";

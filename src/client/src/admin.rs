@@ -195,6 +195,23 @@ impl Admin {
         Ok(LogIndex(done.log_index))
     }
 
+    /// Removes the messages, objects and past versions of which no member has an intact copy, and returns their names. With
+    /// `dry_run`, only returns the names. Send it to the leader.
+    ///
+    /// # Errors
+    /// As [`Admin::status`]. [`ErrorCode::Unavailable`](synod_types::ErrorCode::Unavailable) while a member does not
+    /// respond, because it might have a copy.
+    pub async fn discard_lost(
+        &self,
+        replica: ReplicaName<'_>,
+        dry_run: bool,
+    ) -> Result<wire::DiscardLostResponse> {
+        let ReplicaName { group, partition } = replica;
+        let request =
+            wire::DiscardLostRequest { group: group.to_owned(), partition: partition.get(), dry_run };
+        Ok(self.client.clone().discard_lost(request).await.map_err(failed)?.into_inner())
+    }
+
     /// Uploads a new base of a partition to its backup. Returns when the base is stored.
     ///
     /// # Errors

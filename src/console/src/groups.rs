@@ -17,12 +17,13 @@ use crate::viewer::Viewer;
 const PAGE: usize = 50;
 
 /// Conditions that are a problem when they are true, and when they are false. The most severe one is first.
-const PROBLEMS: [(&str, &str); 7] = [
+const PROBLEMS: [(&str, &str); 8] = [
     (conditions::QUORUM_LOST, "True"),
     (conditions::SPEC_REJECTED, "True"),
     (conditions::DEGRADED, "True"),
     (conditions::READY, "False"),
     (conditions::STATE_PRESSURE, "True"),
+    (conditions::STORAGE_PRESSURE, "True"),
     (conditions::CERTIFICATES_READY, "False"),
     (conditions::BACKED_UP, "False"),
 ];

@@ -7,10 +7,13 @@ use std::time::Duration;
 use anyhow::Context as _;
 use synod_api::{PartitionGroupSpec, ProtocolType, VolumePolicy};
 use synod_controller::backup::Restores;
+use synod_controller::decide::limits::volume::Target;
+use synod_controller::decide::stalls::Stalls;
+use synod_controller::decide::usage::Usage;
 use synod_controller::decide::{bootstrap, limits};
 use synod_controller::membership::{
     Action, AdminChannel, BootstrapConfiguration, Node as SeenNode, Nodes, Observation, Replica, Step,
-    can_decommission, carry_out, is_rejection, plan_up_to, register, with_limits,
+    can_decommission, carry_out, is_rejection, plan_up_to, register,
 };
 use synod_controller::service::{Catalog, GroupView, PartitionView};
 use synod_node::SystemClock;
@@ -66,6 +69,8 @@ pub(crate) struct Group {
 struct Partition {
     id: PartitionId,
     observation: Observation,
+    usage: Usage,
+    stalls: Stalls,
     step: Step,
     /// Whether a step is being executed.
     is_busy: bool,
@@ -80,6 +85,8 @@ impl Partition {
         Self {
             id,
             observation: Observation::default(),
+            usage: Usage::default(),
+            stalls: Stalls::default(),
             step: Step::Wait("the nodes are starting".to_owned()),
             is_busy: false,
             rejections: 0,
@@ -97,7 +104,9 @@ impl Partition {
     ) {
         let step = plan_up_to(&self.observation, bootstrap, spec.feature_level_max());
         if is_fresh || matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }) {
-            self.step = with_limits(step, &self.observation, &limits::of(spec, &self.observation, &[]));
+            // The disk is not for Synod alone, so the limits do not follow it.
+            let target = Target { limits: limits::of(spec, &self.observation, &[]), message_bytes: 0 };
+            self.step = target.plan(step, &self.observation, &self.usage);
         }
     }
 }
@@ -205,8 +214,12 @@ impl Group {
             self.state.nodes.iter().map(|node| (node, self.nodes.get(&node.name).map(Node::view))).collect();
         let mut fresh = Vec::new();
         for partition in &mut self.partitions {
+            let mut usage = Usage::default();
             let nodes = views.iter().map(|(node, view)| {
                 let status = view.as_ref().and_then(|view| view.status.as_ref());
+                if let Some(status) = status {
+                    usage.add(&node.name, status, &self.label, partition.id);
+                }
                 let of_status = |status| Replica::of_status(status, &self.label, partition.id);
                 SeenNode {
                     name: node.name.clone(),
@@ -217,6 +230,8 @@ impl Group {
                 }
             });
             partition.observation = Observation { nodes: nodes.collect() };
+            partition.stalls.update(&mut partition.observation, &usage, Instant::now().into_std());
+            partition.usage = usage;
             let is_new = |view: &View| view.requested_at > partition.observe_after;
             let all_new = views.iter().all(|(_, view)| view.as_ref().is_some_and(is_new));
             if all_new && !partition.is_busy {
@@ -362,6 +377,9 @@ impl Group {
                 .collect(),
         };
         let mut group = view.describe();
+        for (described, partition) in group.partitions.iter_mut().zip(&self.partitions) {
+            partition.usage.annotate(described, &partition.observation);
+        }
         for member in group.partitions.iter_mut().flat_map(|partition| &mut partition.members) {
             if let Some(node) = self.state.nodes.iter().find(|node| node.name == member.node) {
                 let address = self.shared.settings.admin_address(node.ports.admin);
@@ -371,7 +389,8 @@ impl Group {
         let address = |(_, port)| self.shared.settings.address(port);
         group.atomix_2019_endpoints = self.state.atomix_2019_ports().map(address).collect();
         let statuses = self.nodes.iter().filter_map(|(name, node)| Some((name, node.view().status?)));
-        self.shared.observed.publish(&self.state, &view.partitions, statuses);
+        let usages = self.partitions.iter().map(|partition| partition.usage.clone()).collect();
+        self.shared.observed.publish(&self.state, &view.partitions, usages, statuses);
         self.shared.catalog.publish(group.clone());
         Ok(group)
     }

@@ -11,6 +11,7 @@ use synod_api::{
     BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoredFrom,
 };
 use synod_console::{Console, Source};
+use synod_controller::decide::usage::Usage;
 use synod_controller::membership::{Observation, Replica, Step, has_quorum};
 use synod_controller::service::{Access, GroupKey, PartitionView};
 use synod_controller::{backup, decide};
@@ -54,6 +55,7 @@ type Partitions = [(Observation, Step)];
 #[derive(Debug)]
 struct Details {
     partitions: Box<Partitions>,
+    usages: Vec<Usage>,
     backup: Option<(BackupStatus, Condition)>,
 }
 
@@ -67,6 +69,7 @@ impl Observed {
         &self,
         group: &GroupState,
         partitions: &[PartitionView<'_>],
+        usages: Vec<Usage>,
         nodes: impl Iterator<Item = (&'a String, StatusResponse)>,
     ) {
         let before = self.all().get(&group.key()).cloned();
@@ -74,7 +77,8 @@ impl Observed {
         let has_backup = group.manifest.spec.backup.is_some();
         let backup = has_backup.then(|| backup_status(group, partitions, &nodes.collect(), earlier));
         let partitions = partitions.iter().map(|view| (view.observation.clone(), view.step.clone()));
-        self.all().insert(group.key(), Arc::new(Details { partitions: partitions.collect(), backup }));
+        self.all()
+            .insert(group.key(), Arc::new(Details { partitions: partitions.collect(), usages, backup }));
     }
 
     pub(crate) fn remove(&self, key: &GroupKey) {
@@ -101,6 +105,7 @@ impl LocalGroups {
         let mut status = PartitionGroupStatus { partitions: partitions.collect(), ..Default::default() };
         status.count(state.manifest.spec.partitions);
         status.conditions = group_conditions(state, &group, &status.partitions, observed);
+        status.conditions.extend(storage_conditions(&details));
         let (backup, backed_up) = details.backup.clone().unzip();
         status.backup = backup;
         status.conditions.extend(backed_up);
@@ -213,6 +218,15 @@ fn group_conditions(
 fn state_pressure(observed: &Partitions) -> Condition {
     let (reason, message) = decide::status::state_pressure(observed.iter().map(|(it, _)| (it, None)));
     condition(conditions::STATE_PRESSURE, reason != reasons::RECONCILED, reason, &message)
+}
+
+fn storage_conditions(Details { partitions, usages, .. }: &Details) -> impl Iterator<Item = Condition> {
+    let (reason, message) = decide::status::storage_pressure(partitions.iter().map(|(it, _)| it).zip(usages));
+    let pressure = condition(conditions::STORAGE_PRESSURE, reason != reasons::RECONCILED, reason, &message);
+    let lost = decide::status::lost_data(usages.iter());
+    [pressure]
+        .into_iter()
+        .chain(lost.map(|lost| condition(conditions::DEGRADED, true, reasons::DATA_LOST, &lost)))
 }
 
 fn condition(name: &str, is_true: bool, reason: &str, message: &str) -> Condition {

@@ -1,7 +1,6 @@
 //! Changes of an existing group: its nodes, limits and feature level.
 
-use synod_controller::decide::limits;
-use synod_controller::membership::{Node, Observation, Replica, Step, with_limits};
+use synod_controller::membership::{Node, Observation, Replica, Step};
 use synod_types::{Error, ErrorCode, FeatureLevel, shortened};
 
 use crate::file::GroupFile;
@@ -12,8 +11,8 @@ use crate::{conflict, invalid};
 const START_IT: &str = "start it with an empty data directory, or put another node into the file";
 
 impl Machines {
-    /// Replaces the members on the nodes `lost` by members on the listed nodes without data. Changes neither the limits nor the
-    /// feature level. Returns whether there was anything to do.
+    /// Replaces the members on the nodes `lost` by members on the listed nodes without data. A member there whose disk is full
+    /// loses its data. Changes neither the limits nor the feature level. Returns whether there was anything to do.
     ///
     /// # Errors
     /// If a new node does not respond, the file lacks another member, or the group has no majority.
@@ -25,7 +24,21 @@ impl Machines {
             let message = format!("node \"{}\" is neither in the file nor a member", shortened(unknown));
             return Err(Error::new(ErrorCode::NotFound, message));
         }
-        self.converge(pace, |_, observation| step(observation, lost, Some(FeatureLevel::FIRST))).await
+        // Only the members whose disks are full now, so a disk that stays full causes no loop.
+        let intact = survey.partitions.iter().zip(&survey.usages).filter(|(_, usage)| usage.is_intact());
+        let named =
+            intact.flat_map(|(observation, _)| &observation.nodes).filter(|it| lost.contains(&it.name));
+        let full: Vec<_> = named.filter_map(|node| node.replica.with_full_disk()).collect();
+        let plan = |_: &Survey, observation: &Observation| {
+            let mut observation = observation.clone();
+            for Node { replica, .. } in &mut observation.nodes {
+                if replica.with_full_disk().is_some_and(|member| full.contains(&member)) {
+                    replica.allow_replacement();
+                }
+            }
+            step(&observation, lost, Some(FeatureLevel::FIRST))
+        };
+        self.converge(pace, plan).await
     }
 
     /// Makes the members, the limits and the feature level match a file. Of the nodes that it lacks, only those in `removed` can
@@ -45,11 +58,9 @@ impl Machines {
             let next = if stored == 0 { "remove it".to_owned() } else { format!("leave it at {stored}") };
             return Err(invalid(format!("protocol.acceptQuorum: the number cannot be changed: {next}")));
         }
-        let plan = |_: &Survey, observation: &Observation| {
-            let step = step(observation, removed, file.spec.feature_level_max())?;
-            Ok(with_limits(step, observation, &limits::of(&file.spec, observation, &[])))
-        };
-        self.converge(pace, plan).await
+        let level_max = file.spec.feature_level_max();
+        self.converge_with_limits(pace, &file.spec, |_, observation| step(observation, removed, level_max))
+            .await
     }
 }
 

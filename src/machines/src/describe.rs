@@ -33,6 +33,10 @@ impl Machines {
             partition.members.iter_mut().for_each(|member| complete(member, observation, &survey));
         }
         group.message = summarize("", &view.problems(&group.partitions));
+        let observed = survey.partitions.iter().zip(&survey.usages);
+        for (partition, (observation, usage)) in group.partitions.iter_mut().zip(observed) {
+            usage.annotate(partition, observation);
+        }
         group.ca_pem = self.tls.as_ref().map(|tls| tls.ca_pem.clone()).unwrap_or_default();
         Ok(group)
     }
@@ -60,6 +64,9 @@ fn complete(member: &mut Member, observation: &Observation, survey: &Survey) {
     };
     if let Some(why) = survey.silent.get(&node.name) {
         member.message.clone_from(why);
+    } else if node.replica.with_full_disk().is_some() && observation.leader().is_some() {
+        member.message =
+            format!("{}: free disk space, or run `synod member replace {}`", member.message, node.name);
     } else if is_replaced && observation.leader().is_some() {
         member.message = format!("data lost: run `synod member replace {}`", node.name);
     } else if is_replaced && survey.with_data().is_none() && survey.silent.is_empty() {

@@ -42,7 +42,9 @@ impl Machines {
         if survey.with_data().is_none() {
             self.check_backup_id_is_unused(file).await?;
         }
-        self.converge(pace, |survey, observation| step(survey, observation, file)).await.map(drop)
+        self.converge_with_limits(pace, &file.spec, |survey, observation| step(survey, observation, file))
+            .await
+            .map(drop)
     }
 }
 

@@ -109,7 +109,7 @@ impl Machines {
                 step => step,
             })
         };
-        let (_, survey) = self.converge_to_survey(pace, prepare).await?;
+        let (_, survey) = self.converge_to_survey(pace, None, prepare).await?;
         let configuration = |observation: &Observation| {
             let Step::Bootstrap { initial_members } = plan(observation, None) else {
                 return Err(conflict(format!("the nodes have changed: {START_OVER}")));
@@ -139,7 +139,10 @@ impl Machines {
         let level_max = file.spec.feature_level_max();
         let restoring = async {
             self.load(decision, pace).await?;
-            self.converge(pace, |_, observation| changes::step(observation, &[], level_max)).await
+            self.converge_with_limits(pace, &file.spec, |_, observation| {
+                changes::step(observation, &[], level_max)
+            })
+            .await
         };
         restoring.await.map_err(|error| Error::ambiguous(error.code(), error.message()))?;
         std::fs::remove_dir_all(dir(file)).map_err(|error| files::cannot("delete", &dir(file), &error))

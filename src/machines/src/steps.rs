@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use synod_api::PartitionGroupSpec;
+use synod_controller::decide::limits;
+use synod_controller::decide::limits::volume::{self, Target};
 use synod_controller::membership::{
-    BootstrapConfiguration, Observation, Step, carry_out, is_rejection, plan_up_to,
+    BootstrapConfiguration, Observation, Step, carry_out_with, is_rejection, plan_up_to,
 };
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId};
 use tokio::time::{Instant, sleep};
@@ -84,21 +87,43 @@ impl Machines {
         pace: Pace,
         plan: impl Fn(&Survey, &Observation) -> Result<Step, Error>,
     ) -> Result<bool, Error> {
-        self.converge_to_survey(pace, plan).await.map(|(has_acted, _)| has_acted)
+        self.converge_to_survey(pace, None, plan).await.map(|(has_acted, _)| has_acted)
+    }
+
+    /// As [`Self::converge`], and also sets the limits of a spec.
+    pub(crate) async fn converge_with_limits(
+        &mut self,
+        pace: Pace,
+        spec: &PartitionGroupSpec,
+        plan: impl Fn(&Survey, &Observation) -> Result<Step, Error>,
+    ) -> Result<bool, Error> {
+        self.converge_to_survey(pace, Some(spec), plan).await.map(|(has_acted, _)| has_acted)
     }
 
     /// As [`Self::converge`], and also returns the last survey.
     pub(crate) async fn converge_to_survey(
         &mut self,
         pace: Pace,
+        limits_of: Option<&PartitionGroupSpec>,
         plan: impl Fn(&Survey, &Observation) -> Result<Step, Error>,
     ) -> Result<(bool, Survey), Error> {
         let (begin, mut has_acted) = (Instant::now(), false);
         let (mut last_progress, mut reported) = (begin, vec![String::new(); self.partitions as usize]);
         loop {
             let survey = self.checked_survey().await?;
-            let steps = survey.partitions.iter().map(|observation| plan(&survey, observation));
-            let steps: Vec<_> = steps.collect::<Result<_, _>>()?;
+            let (mut steps, mut message_limits) = (Vec::new(), Vec::new());
+            for (observation, usage) in survey.partitions.iter().zip(&survey.usages) {
+                let step = plan(&survey, observation)?;
+                let target = limits_of.map(|spec| {
+                    let volumes = volume::shared(spec, observation, usage);
+                    Target::new(spec, limits::of(spec, observation, &[]), (observation, usage), &volumes)
+                });
+                message_limits.push(target.as_ref().map_or(0, |target| target.message_bytes));
+                steps.push(match target {
+                    Some(target) => target.plan(step, observation, usage),
+                    None => step,
+                });
+            }
             let Some(pending) = (0..).zip(&steps).find_map(|(id, step)| message(id, step)) else {
                 return Ok((has_acted, survey));
             };
@@ -109,7 +134,7 @@ impl Machines {
                 }
             }
             has_acted |= steps.iter().any(|step| matches!(step, Step::Act { .. }));
-            let (has_succeeded, error) = self.execute(&steps).await?;
+            let (has_succeeded, error) = self.execute(&steps, &message_limits).await?;
             let is_catching_up = survey.partitions.iter().zip(&steps).all(|(observation, step)| {
                 observation.leader().is_some() && !matches!(step, Step::Stuck { .. })
             });
@@ -133,10 +158,10 @@ impl Machines {
     }
 
     /// Returns whether an action has succeeded, and the error of one that can be tried again.
-    async fn execute(&self, steps: &[Step]) -> Result<(bool, Option<String>), Error> {
-        let actions = (0..).zip(steps).filter_map(|(id, step)| match step {
+    async fn execute(&self, steps: &[Step], message_limits: &[u64]) -> Result<(bool, Option<String>), Error> {
+        let actions = (0..).zip(steps).zip(message_limits).filter_map(|((id, step), limit)| match step {
             Step::Act { action, .. } => Some(async move {
-                let done = carry_out(action, &self.group, PartitionId(id), &self.nodes).await;
+                let done = carry_out_with(action, *limit, &self.group, PartitionId(id), &self.nodes).await;
                 done.map_err(|error| error.context(format!("partition {id}")))
             }),
             _ => None,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use synod_controller::channel::{ClientCertificate, NodeTls};
+use synod_controller::decide::usage::Usage;
 use synod_controller::membership::{AdminChannel, Member, Node, Nodes, Observation, Replica};
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Error, ErrorCode, MemberId, PartitionId};
@@ -58,6 +59,8 @@ pub struct Machines {
 pub(crate) struct Survey {
     /// Each has the listed nodes in the order of their names, then the nodes of other members.
     pub(crate) partitions: Vec<Observation>,
+    /// For each partition.
+    pub(crate) usages: Vec<Usage>,
     /// Why a listed node has not responded.
     pub(crate) silent: BTreeMap<String, String>,
     /// The number of partitions that each listed node is configured for.
@@ -149,7 +152,8 @@ impl Machines {
     /// Asks the listed nodes, then the nodes of members that are not listed.
     pub(crate) async fn survey(&mut self) -> Result<Survey, Error> {
         let partitions = (0..self.partitions).map(|_| Observation::default()).collect();
-        let mut survey = Survey { partitions, ..Survey::default() };
+        let usages = vec![Usage::default(); self.partitions as usize];
+        let mut survey = Survey { partitions, usages, ..Survey::default() };
         self.observe(&mut survey, self.listed.clone(), true).await?;
         let mut others = BTreeMap::new();
         for member in survey.partitions.iter().flat_map(members) {
@@ -185,7 +189,10 @@ impl Machines {
                 }
                 _ => {}
             }
-            for (id, observation) in (0..).zip(&mut survey.partitions) {
+            for ((id, observation), usage) in (0..).zip(&mut survey.partitions).zip(&mut survey.usages) {
+                if let Ok(status) = &status {
+                    usage.add(&name, status, &self.group, PartitionId(id));
+                }
                 let of_status = |status| Replica::of_status(status, &self.group, PartitionId(id));
                 observation.nodes.push(Node {
                     name: name.clone(),

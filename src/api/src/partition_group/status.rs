@@ -29,8 +29,8 @@ pub struct PartitionGroupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopted_from: Option<String>,
 
-    /// Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `CertificatesReady`,
-    /// `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition
+    /// Conditions of the group: `Ready`, `Progressing`, `Degraded`, `QuorumLost`, `StatePressure`, `StoragePressure`,
+    /// `CertificatesReady`, `AccessControlled`, `SpecRejected` and `Paused`, and with `spec.backup` also `BackedUp`. The message of a condition
     /// describes the problem and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]

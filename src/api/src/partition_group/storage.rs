@@ -17,7 +17,7 @@ use super::rules::{
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
     /// Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
-    /// class allows it. They cannot shrink. New volumes have this size.
+    /// class allows it. They cannot shrink. New volumes have this size. The default limits follow the smallest volume.
     #[serde(default = "default_size", deserialize_with = "crate::size::quantity")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = size_is_quantity(), validation = size_has_minimum())]

@@ -40,7 +40,7 @@ pub(super) struct Member {
     ready: bool,
     /// Number of log entries that the member is behind the leader.
     lag: u64,
-    /// The reason if it is not ready.
+    /// The reason if it is not ready, or a warning.
     #[serde(skip_serializing_if = "String::is_empty")]
     message: String,
 }
@@ -123,7 +123,7 @@ impl Row for PartitionRow<'_> {
         let ready = partition.members.iter().filter(|member| member.ready).count();
         let lag = partition.members.iter().map(|member| member.lag).max().unwrap_or_default();
         let has_message = |member: &&Member| !member.message.is_empty();
-        let unready = partition.members.iter().find(has_message);
+        let worst = partition.members.iter().filter(has_message).min_by_key(|member| member.ready);
         vec![
             format!("{}/{}", group.namespace, group.name),
             partition.id.to_string(),
@@ -131,7 +131,7 @@ impl Row for PartitionRow<'_> {
             partition.term.to_string(),
             format!("{ready}/{}", group.replicas),
             lag.to_string(),
-            unready.map(|member| format!("{}: {}", member.node, member.message)).unwrap_or_default(),
+            worst.map(|member| format!("{}: {}", member.node, member.message)).unwrap_or_default(),
         ]
     }
 }

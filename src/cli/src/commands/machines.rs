@@ -51,7 +51,8 @@ pub(super) enum GroupVerb {
 pub(super) enum MemberVerb {
     /// Replace a lost node of a group on plain machines, in all partitions.
     ///
-    /// First start the node again without data, or put another node in its place in the file and start that.
+    /// First start the node again without data, or put another node in its place in the file and start that. A replica that has
+    /// stopped with a full disk needs neither: it drops its data, and joins again.
     Replace {
         /// Name of the lost node.
         #[arg(value_name = "NODE", required = true)]

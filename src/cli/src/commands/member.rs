@@ -90,6 +90,19 @@ enum Verb {
         /// ID or node name of the member.
         member: String,
     },
+    /// Give up the messages, objects and past versions of which no member has an intact copy, and print their names.
+    ///
+    /// All members must respond, because each of them might have a copy.
+    DiscardLost {
+        #[command(flatten)]
+        partition: Partition,
+        /// Only print what is lost.
+        #[arg(long)]
+        dry_run: bool,
+        /// Confirm that the lost data is removed permanently.
+        #[arg(long, required_unless_present = "dry_run")]
+        accept_data_loss: bool,
+    },
     #[command(flatten)]
     OnMachines(MemberVerb),
 }
@@ -209,6 +222,27 @@ struct Snapshot {
     log_index: u64,
 }
 
+#[derive(Serialize)]
+struct Lost {
+    /// The names of the first values.
+    lost: Vec<String>,
+    count: u64,
+    discarded: bool,
+}
+
+impl Lost {
+    fn text(&self) -> String {
+        let Self { lost, count, discarded } = self;
+        let values = if *count == 1 { "1 lost value".to_owned() } else { format!("{count} lost values") };
+        let summary = match (count, discarded) {
+            (0, _) => "nothing is lost".to_owned(),
+            (_, true) => format!("discarded {values}"),
+            (_, false) => format!("would discard {values}"),
+        };
+        lost.iter().cloned().chain([summary]).collect::<Vec<_>>().join("\n")
+    }
+}
+
 impl Arguments {
     pub(crate) async fn run(self) -> Result<Exit, Failure> {
         let Self { target, printing, verb } = self;
@@ -270,6 +304,14 @@ async fn run(target: &Target, printing: Printing, verb: Verb) -> Result<(), Fail
                 Ok(leader.admin.remove(leader.name(), MemberId(leader.member(&member)?.id)).await?)
             };
             with_leader(target, partition, remove).await
+        }
+        Verb::DiscardLost { partition, dry_run, accept_data_loss: _ } => {
+            let discard = async |leader: &ReplicaAdmin<'_>| {
+                Ok(leader.admin.discard_lost(leader.name(), dry_run).await?)
+            };
+            let found = with_leader(target, partition, discard).await?;
+            let lost = Lost { discarded: !dry_run && found.count > 0, lost: found.lost, count: found.count };
+            printer.result(&lost, &lost.text())
         }
         Verb::OnMachines(verb) => verb.run(target, printing).await,
     }
@@ -441,6 +483,16 @@ mod tests {
         let failure = member(members, "node-3").unwrap_err();
         assert_eq!(failure.exit, Exit::NOT_FOUND);
         assert!(failure.message.contains("node-1 (1), node-2 (2)"), "{}", failure.message);
+    }
+
+    #[test]
+    fn text_of_lost_data_has_the_names_and_what_happened() {
+        let text = |names: &[&str], count, discarded| {
+            Lost { lost: names.iter().map(|name| (*name).to_owned()).collect(), count, discarded }.text()
+        };
+        assert_eq!(text(&[], 0, false), "nothing is lost");
+        assert_eq!(text(&["a"], 1, false), "a\nwould discard 1 lost value");
+        assert_eq!(text(&["a", "b"], 1_500, true), "a\nb\ndiscarded 1500 lost values");
     }
 
     #[tokio::test]

@@ -1,4 +1,6 @@
-//! The limits of a partition. Unless the spec limits the state, that limit follows the memory of the nodes.
+//! The limits of a partition. Those that the spec does not set follow the memory of the nodes, and their [volumes](volume).
+
+pub mod volume;
 
 use synod_api::PartitionGroupSpec;
 use synod_types::Limits;
@@ -15,7 +17,7 @@ pub struct Resources {
     pub memory: Option<u64>,
 }
 
-/// The limits of a partition. A running replica with less memory lowers the limit of the state at once. The limit rises
+/// The limits of a partition, whatever its volumes are. A running replica with less memory lowers the limit of the state at once. The limit rises
 /// only when all nodes have the memory. So a node that cannot run changes nothing for the others.
 ///
 /// `nodes` has the order of the observation, with `None` for a missing node. It is empty if the host limits no resources.

@@ -4,5 +4,7 @@
 pub mod bootstrap;
 pub mod limits;
 pub mod rotation;
+pub mod stalls;
 pub mod status;
+pub mod usage;
 pub mod verification;

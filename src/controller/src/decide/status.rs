@@ -5,6 +5,7 @@ use synod_api::{MemberRole, MemberStatus};
 use synod_proto::controller::v1 as wire;
 use synod_types::{REDUCE_STATE, StatePressure};
 
+use super::usage::Usage;
 use crate::membership::Observation;
 use crate::message::{Problem, summarize};
 
@@ -41,11 +42,33 @@ pub fn state_pressure<'a>(
         let next = advice.or_else(|| Some(REDUCE_STATE.to_owned()));
         problems.extend(warning.map(|problem| Problem { partition, problem, next }));
     }
-    let reason = match highest {
+    (reason(highest), summarize("", &problems))
+}
+
+/// The reason and the message of the condition `StoragePressure`. The reason is that of the fullest partition.
+pub fn storage_pressure<'a>(
+    partitions: impl Iterator<Item = (&'a Observation, &'a Usage)>,
+) -> (&'static str, String) {
+    let (mut highest, mut problems) = (StatePressure::Low, Vec::new());
+    for (partition, (observation, usage)) in (0..).zip(partitions) {
+        let Some(warning) = usage.warning(observation) else { continue };
+        highest = highest.max(warning.pressure);
+        problems.push(Problem { partition, problem: warning.problem, next: Some(warning.next.to_owned()) });
+    }
+    (reason(highest), summarize("", &problems))
+}
+
+/// The message about the data of which no member has an intact copy, if there is any.
+pub fn lost_data<'a>(partitions: impl Iterator<Item = &'a Usage>) -> Option<String> {
+    let lost: Vec<_> = (0..).zip(partitions).filter_map(|(partition, usage)| usage.lost(partition)).collect();
+    (!lost.is_empty()).then(|| summarize("", &lost))
+}
+
+const fn reason(pressure: StatePressure) -> &'static str {
+    match pressure {
         StatePressure::Low => reasons::RECONCILED,
         StatePressure::Above70Percent => reasons::ABOVE_70_PERCENT,
         StatePressure::Above85Percent => reasons::ABOVE_85_PERCENT,
         StatePressure::Full => reasons::FULL,
-    };
-    (reason, summarize("", &problems))
+    }
 }

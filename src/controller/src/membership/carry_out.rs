@@ -7,7 +7,8 @@ use synod_proto::admin::v1::{
     AddLearnerRequest, DiscardRequest, PrepareRequest, PromoteRequest, RaiseFeatureLevelRequest,
     RecoverRequest, RemoveRequest, SetLimitsRequest, StatusRequest, TransferLeadershipRequest,
 };
-use synod_types::{Error, ErrorCode, FeatureLevel, Limits, MemberId, PartitionId, Term};
+use synod_proto::types::v1::Limits as WireLimits;
+use synod_types::{Error, ErrorCode, FeatureLevel, MemberId, PartitionId, Term};
 
 use super::bootstrap_configuration::{BootstrapConfiguration, NewMember};
 use super::nodes::{Nodes, within};
@@ -37,6 +38,21 @@ pub async fn carry_out(
     partition: PartitionId,
     nodes: &Nodes,
 ) -> Result<(), Error> {
+    carry_out_with(action, 0, group, partition, nodes).await
+}
+
+/// Internal: as [`carry_out`], but a change of the limits also sets that of the messages.
+///
+/// # Errors
+/// As [`carry_out`].
+#[doc(hidden)]
+pub async fn carry_out_with(
+    action: &Action,
+    message_bytes: u64,
+    group: &str,
+    partition: PartitionId,
+    nodes: &Nodes,
+) -> Result<(), Error> {
     let target = Target { group: group.to_owned(), partition, nodes };
     match action {
         Action::Prepare { nodes } => all(nodes, |node| target.prepare(node)).await,
@@ -49,7 +65,9 @@ pub async fn carry_out(
         Action::Discard { leader, node, member, term } => target.discard(leader, node, *member, *term).await,
         Action::Recover { node, member } => target.recover(node, *member).await,
         Action::RaiseFeatureLevel { leader, level } => target.raise_feature_level(leader, *level).await,
-        Action::SetLimits { leader, limits } => target.set_limits(leader, limits).await,
+        Action::SetLimits { leader, limits } => {
+            target.set_limits(leader, WireLimits { message_bytes, ..(&**limits).into() }).await
+        }
         Action::TransferLeadership { leader, to } => target.transfer(leader, *to).await,
     }
 }
@@ -167,11 +185,11 @@ impl Target<'_> {
         within(REQUEST_TIMEOUT, self.nodes.client(leader)?.raise_feature_level(request)).await.map(drop)
     }
 
-    async fn set_limits(&self, leader: &str, limits: &Limits) -> Result<(), Error> {
+    async fn set_limits(&self, leader: &str, limits: WireLimits) -> Result<(), Error> {
         let request = SetLimitsRequest {
             group: self.group.clone(),
             partition: self.partition.get(),
-            limits: Some(limits.into()),
+            limits: Some(limits),
         };
         within(REQUEST_TIMEOUT, self.nodes.client(leader)?.set_limits(request)).await.map(drop)
     }

@@ -17,7 +17,7 @@
 //! - A replica that lost its data becomes a new member. The old member is removed first. Then the new one is added as
 //!   a learner and promoted when it has caught up.
 //! - A replica that is damaged beyond repair is replaced in the same way, but only while a majority is healthy. No message advises
-//!   deleting data.
+//!   deleting data. So is a replica whose disk stays full, if the host allows it and no other replica has stopped.
 //! - Members are changed one at a time. Each change must leave a quorum that has caught up (`quorum`).
 //! - If manual intervention is required, [`Step::Stuck`] names the exact next step. The planner never guesses.
 //!
@@ -39,6 +39,8 @@ pub(crate) mod scenario;
 mod tests;
 
 pub use bootstrap_configuration::{BootstrapConfiguration, NewMember};
+#[doc(hidden)]
+pub use carry_out::carry_out_with;
 pub use carry_out::{carry_out, is_rejection};
 pub(crate) use nodes::within;
 pub use nodes::{AdminChannel, Nodes};

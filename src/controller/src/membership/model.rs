@@ -1,6 +1,6 @@
 //! Random tests of the planner with a small model of a partition.
 //!
-//! Hosts crash, lose their data, and are scaled in any order. As long as a majority keeps its data, the planner must
+//! Hosts crash, lose their data, fill their disks, and are scaled in any order. As long as a majority keeps its data, the planner must
 //! restore the partition. It must bootstrap the partition only once, and every membership change must be committable at
 //! once.
 //!
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
-use super::observation::{Member, Node, Observation, Replica, Role, Running};
+use super::observation::{Member, Node, Observation, REPLACE_FULL, Replica, Role, Running};
 use super::plan::{Action, Step, can_decommission, plan};
 use super::scenario::majority_of;
 use super::{BootstrapConfiguration, CAUGHT_UP_ENTRIES};
@@ -31,6 +31,8 @@ enum Event {
     Crash(usize),
     Restart(usize),
     Wipe(usize),
+    /// The replica stops until its data is discarded, or the user frees space.
+    Fill(usize),
     Scale(usize),
     /// Commits a write on as few voters as possible, starting with this one.
     Write(usize),
@@ -52,6 +54,7 @@ fn event() -> impl Strategy<Value = Event> {
         2 => node.clone().prop_map(Event::Crash),
         3 => node.clone().prop_map(Event::Restart),
         2 => node.clone().prop_map(Event::Wipe),
+        2 => node.clone().prop_map(Event::Fill),
         1 => prop_oneof![Just(1), Just(3), Just(5)].prop_map(Event::Scale),
         3 => node.clone().prop_map(Event::Write),
         3 => node.clone().prop_map(Event::CatchUp),
@@ -72,8 +75,20 @@ enum Disk {
 #[derive(Debug)]
 struct Host {
     is_up: bool,
+    /// The member that has stopped because the disk is full.
+    filled: Option<MemberId>,
     desired: bool,
     disk: Disk,
+}
+
+impl Host {
+    fn is_full(&self) -> bool {
+        matches!(self.disk, Disk::Data { id, .. } if self.filled == Some(id))
+    }
+
+    fn works(&self) -> bool {
+        self.is_up && !self.is_full()
+    }
 }
 
 /// The membership from one log entry on.
@@ -113,7 +128,7 @@ impl Model {
         }
         for _ in desired..size {
             self.last_name += 1;
-            let host = Host { is_up: true, desired: true, disk: Disk::Uninitialized };
+            let host = Host { is_up: true, filled: None, desired: true, disk: Disk::Uninitialized };
             self.hosts.insert(format!("n{:04}", self.last_name), host);
         }
     }
@@ -140,7 +155,7 @@ impl Model {
 
     /// The members of a set that are running and have data.
     fn running_members(&self, members: &BTreeSet<MemberId>) -> Vec<MemberId> {
-        let works = |id: &&MemberId| self.applied(**id).is_some() && self.host_of(**id).unwrap().is_up;
+        let works = |id: &&MemberId| self.applied(**id).is_some() && self.host_of(**id).unwrap().works();
         members.iter().filter(works).copied().collect()
     }
 
@@ -206,6 +221,12 @@ impl Model {
                     }
                 }
             }
+            Event::Fill(number) => {
+                let host = self.pick(*number);
+                if let Disk::Data { id, .. } = host.disk {
+                    host.filled = Some(id);
+                }
+            }
             Event::Scale(size) => self.scale(*size),
             Event::Write(first) => {
                 if let Some(leader) = self.leader() {
@@ -228,7 +249,7 @@ impl Model {
         let Some(config) = self.configs.last().filter(|_| self.leader().is_some()) else { return };
         let host = &self.hosts[name];
         if let Disk::Waiting(id) | Disk::Data { id, .. } = host.disk
-            && host.is_up
+            && host.works()
             && (config.voters.contains(&id) || config.learners.contains(&id))
         {
             self.set_applied(id, self.commit);
@@ -254,6 +275,9 @@ impl Model {
                 _ if !host.is_up => Replica::Unreachable,
                 Disk::Uninitialized => Replica::Uninitialized,
                 Disk::Waiting(id) => Replica::Waiting { member: id, problem: String::new() },
+                Disk::Data { id, .. } if host.is_full() => {
+                    Replica::Stalled { member: Some(id), problem: String::new(), next: REPLACE_FULL }
+                }
                 Disk::Data { id, applied } => Replica::Running(self.running(id, applied, leader)),
             },
         });
@@ -268,7 +292,7 @@ impl Model {
             client_address: String::new(),
             votes: config.voters.contains(id),
             matched: LogIndex(self.applied(*id).unwrap_or(0)),
-            active: self.host_of(*id).is_some_and(|host| host.is_up),
+            active: self.host_of(*id).is_some_and(Host::works),
         };
         Running {
             member: id,
@@ -357,7 +381,7 @@ impl Model {
         };
         let Some(leader) = self.leader().filter(|id| self.node_names[id] == *node) else { return false };
         let config = &self.configs[self.configs.len() - 1];
-        let is_up = |id: &MemberId| self.host_of(*id).is_some_and(|host| host.is_up);
+        let is_up = |id: &MemberId| self.host_of(*id).is_some_and(Host::works);
         let has_caught_up = |id: &MemberId| {
             is_up(id) && self.applied(*id).is_some_and(|applied| applied + CAUGHT_UP_ENTRIES >= self.commit)
         };
@@ -406,9 +430,19 @@ impl Model {
         }
     }
 
+    /// The user frees space. One full disk next to a majority must not need that.
+    fn free_disks(&mut self, step: &Step) {
+        let full = self.hosts.values().filter(|host| host.is_full()).count();
+        assert!(
+            full != 1 || self.leader().is_none(),
+            "a full disk is a dead end, next step {step:?}: {self:#?}"
+        );
+        self.hosts.values_mut().for_each(|host| host.filled = None);
+    }
+
     /// Starts all hosts and runs the planner until there is nothing left to do.
     fn restore(&mut self) {
-        let mut steps = 0;
+        let (mut steps, mut waits) = (0, 0);
         loop {
             // Start all hosts first. A member cannot catch up before a majority is running.
             self.hosts.values_mut().for_each(|host| host.is_up = true);
@@ -419,6 +453,10 @@ impl Model {
             let step = plan(&self.observe(), self.bootstrap_configuration.as_ref());
             if step == Step::Nothing {
                 return;
+            }
+            waits = if matches!(step, Step::Wait(_) | Step::Stuck { .. }) { waits + 1 } else { 0 };
+            if waits > 2 {
+                self.free_disks(&step);
             }
             steps += 1;
             assert!(steps < 200, "the partition was not restored, next step {step:?}: {self:#?}");

@@ -10,6 +10,10 @@ use super::bootstrap_configuration::NewMember;
 pub(super) const FREE_DISK_SPACE: &str = "it restarts automatically when there is disk space: raise spec.storage.size if \
                                           the storage class supports volume expansion, or free disk space on the volume";
 
+/// What to do about a replica whose disk has been full for too long. The planner replaces a replica with this advice.
+pub(super) const REPLACE_FULL: &str = "a new member replaces it when the other replicas are healthy, or it restarts when there \
+                                       is disk space: raise spec.storage.size, or free disk space on the volume";
+
 /// What to do about a replica that rebuilds a damaged file.
 const AWAIT_REBUILD: &str = "it rebuilds the file from its log and restarts automatically";
 
@@ -147,7 +151,7 @@ pub struct Member {
     pub votes: bool,
     /// The last entry that is known to be durable on the member. Only the leader knows it.
     pub matched: LogIndex,
-    /// Whether the leader heard from the member recently. Only the leader knows it.
+    /// Whether the leader heard from the member recently, and the member needs no snapshot. Only the leader knows it.
     pub active: bool,
 }
 
@@ -221,6 +225,25 @@ impl Replica {
         status.replicas.iter().find(fits).map_or(Self::Uninitialized, Self::from)
     }
 
+    /// Internal: the member ID, if the replica has stopped because its disk is full.
+    #[doc(hidden)]
+    pub fn with_full_disk(&self) -> Option<MemberId> {
+        match self {
+            Self::Stalled { member, next: FREE_DISK_SPACE | REPLACE_FULL, .. } => *member,
+            _ => None,
+        }
+    }
+
+    /// Internal: lets the planner replace the replica, if it has stopped because its disk is full.
+    #[doc(hidden)]
+    pub fn allow_replacement(&mut self) {
+        if let Self::Stalled { next, .. } = self
+            && *next == FREE_DISK_SPACE
+        {
+            *next = REPLACE_FULL;
+        }
+    }
+
     /// Why the replica cannot save or receive a snapshot, if it is running or waiting.
     pub fn snapshot_problem(&self) -> Option<&str> {
         match self {
@@ -284,7 +307,7 @@ impl Running {
             commit: LogIndex(replica.commit_log_index),
             last: LogIndex(replica.last_log_index),
             last_term: Term(replica.last_log_term),
-            members: replica.members.iter().filter_map(Member::of).collect(),
+            members: replica.members.iter().filter_map(|status| Member::of(status, replica)).collect(),
             configuration: replica.configuration.clone().map(configuration),
             proposal: replica.proposal.clone().map(configuration),
             accept_quorum: replica.accept_quorum,
@@ -302,15 +325,18 @@ impl Running {
 }
 
 impl Member {
-    fn of(status: &wire::MemberStatus) -> Option<Self> {
+    fn of(status: &wire::MemberStatus, replica: &wire::Replica) -> Option<Self> {
         let member = status.member.as_ref()?;
+        // A few large entries are enough for that, so the number of missing entries does not show it.
+        let needs_snapshot = member.id != replica.member_id
+            && status.matched_log_index.saturating_add(1) < replica.first_log_index;
         Some(Self {
             id: MemberId(member.id),
             node: member.node.clone(),
             client_address: member.client_address.clone(),
             votes: member.role() != synod_proto::types::v1::MemberRole::Learner,
             matched: LogIndex(status.matched_log_index),
-            active: status.active,
+            active: status.active && !needs_snapshot,
         })
     }
 }

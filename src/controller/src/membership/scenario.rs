@@ -2,7 +2,7 @@
 //!
 //! A scenario is a line of nodes: `a=leader:1 b=follower:2 c=waiting:9 d-=uninitialized`. The number is the member
 //! ID. A dash after the name means that the node is not desired. `new` is a follower without entries since the
-//! bootstrap. `outdated` is a follower that still knows the removed member c3.
+//! bootstrap. `outdated` is a follower that still knows the removed member c3. `overdue` has been `stalled` for too long.
 //!
 //! Every running replica knows these members: `a1 b2 c3` are voters, `d4?` is a learner, and `~` marks a member that
 //! is far behind.
@@ -14,7 +14,7 @@
 use synod_api::Configuration;
 use synod_types::{Limits, LogIndex, MemberId, Term};
 
-use super::observation::{FREE_DISK_SPACE, Member, Node, Observation, Replica, Role, Running};
+use super::observation::{FREE_DISK_SPACE, Member, Node, Observation, REPLACE_FULL, Replica, Role, Running};
 use super::plan::{Action, Step};
 use super::{BootstrapConfiguration, NewMember};
 
@@ -69,8 +69,9 @@ fn replica(text: &str, members: &[Member]) -> Replica {
             let member = Some(id).filter(|id| id.get() != 0);
             return Replica::Failed { member, problem: "broken".into(), is_damaged: state == "damaged" };
         }
-        "stalled" => {
-            return Replica::Stalled { member: Some(id), problem: "full".into(), next: FREE_DISK_SPACE };
+        "stalled" | "overdue" => {
+            let next = if state == "stalled" { FREE_DISK_SPACE } else { REPLACE_FULL };
+            return Replica::Stalled { member: Some(id), problem: "full".into(), next };
         }
         "leader" => Running { role: Role::Leader, ..running },
         "primary" => Running { role: Role::Leader, configuration: configuration(&[id.get()]), ..running },

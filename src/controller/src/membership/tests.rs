@@ -460,6 +460,62 @@ fn failed_and_missing_members_are_reported() {
 }
 
 #[test]
+fn replica_with_a_full_disk_is_replaced_only_while_the_others_are_healthy() {
+    let (full, five, kept) = ("a1 b2 c3", "a1 b2 c3 d4 e5", "stuck: c has stopped: full");
+    check(&[
+        ("removed first", "a=leader:1 b=follower:2 c=overdue:3", full, full, "a: remove 3"),
+        ("a learner", "a=leader:1 b=follower:2 c=overdue:3", "a1 b2 c3?", full, "a: remove 3"),
+        ("then discarded", "a=leader:1 b=follower:2 c=overdue:3", "a1 b2", full, "c: discard c3"),
+        ("removal unknown", "a=leader:1 b=outdated:2 c=overdue:3", "a1 b2", full, "wait: c has stopped"),
+        ("another is down", "a=leader:1 b=down c=overdue:3", full, full, kept),
+        ("another is behind", "a=leader:1 b=follower:2 c=overdue:3", "a1 b2~ c3", full, kept),
+        ("another is full", "a=leader:1 b=follower:2 c=overdue:3 d=stalled:4 e=follower:5", five, five, kept),
+        ("the only backup", "a=head:1 c=overdue:3", "a1 c3", "a1 c3", kept),
+        ("the only copy", "c=overdue:3", "", "c3", "wait: no member responds"),
+    ]);
+}
+
+#[test]
+fn follower_that_needs_a_snapshot_is_not_ready_however_few_entries_it_lacks() {
+    use synod_proto::admin::v1 as admin;
+    for (first_log_index, is_ready) in [(941, true), (942, false)] {
+        let mut observation = observation("a=down b=down c=down", "");
+        let applied = |id| if id == 3 { 940 } else { 1_000 };
+        let members = (1..).zip(&observation.nodes).map(|(id, node)| admin::MemberStatus {
+            member: Some(node.new_member(MemberId(id)).to_wire()),
+            matched_log_index: applied(id),
+            active: true,
+        });
+        let members: Vec<_> = members.collect();
+        for (id, node) in (1..).zip(&mut observation.nodes) {
+            node.replica = Replica::from(&admin::Replica {
+                member_id: id,
+                phase: admin::Phase::Running as i32,
+                role: if id == 1 { admin::Role::Leader } else { admin::Role::Follower } as i32,
+                first_log_index,
+                commit_log_index: applied(id),
+                applied_log_index: applied(id),
+                members: members.clone(),
+                ..Default::default()
+            });
+        }
+        let step = plan(&observation, None);
+        let partitions = vec![crate::service::PartitionView { observation: &observation, step: &step }];
+        let protocol = String::new();
+        let view = crate::service::GroupView {
+            namespace: "",
+            name: "",
+            protocol,
+            replicas: 3,
+            slots: 1,
+            partitions,
+        };
+        assert_eq!(view.describe().ready, is_ready, "{step:?}");
+        assert_eq!(plan_restart(&observation, "b", |_| false) == Restart::Now, is_ready);
+    }
+}
+
+#[test]
 fn damaged_replica_is_replaced_only_while_a_majority_is_healthy() {
     let (full, kept) = ("a1 b2 c3", "stuck: c has failed: broken; keep its data");
     check(&[

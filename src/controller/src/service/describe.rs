@@ -89,6 +89,10 @@ impl PartitionView<'_> {
             _ => 0,
         };
         let snapshot_problem = || node.and_then(|node| node.replica.snapshot_problem()).map(str::to_owned);
+        // The leader cannot send it the entries that it lacks, however few they are.
+        let is_stuck = |leader: &Running| {
+            lag > 0 && !member.active && member.id != leader.member && !leader.excludes(member.id)
+        };
         let message = match node.map(|node| &node.replica) {
             None | Some(Replica::Unreachable) => "not responding".to_owned(),
             Some(Replica::Failed { problem, .. } | Replica::Stalled { problem, .. }) => problem.clone(),
@@ -96,7 +100,9 @@ impl PartitionView<'_> {
             _ if leader.is_some() && running.is_some_and(|running| running.role == Role::Candidate) => {
                 "looking for the leader".to_owned()
             }
-            _ if lag > CAUGHT_UP_ENTRIES => snapshot_problem().unwrap_or_else(|| "catching up".to_owned()),
+            _ if lag > CAUGHT_UP_ENTRIES || leader.is_some_and(is_stuck) => {
+                snapshot_problem().unwrap_or_else(|| "catching up".to_owned())
+            }
             _ if !member.votes => "not a voter yet".to_owned(),
             _ if leader.is_some_and(|leader| leader.excludes(member.id)) => "not a backup yet".to_owned(),
             _ => String::new(),

@@ -496,7 +496,8 @@ impl Worker {
         if now >= self.next_count {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
-            metrics.observe_counts(&status);
+            let message_limit = synod_primitives::message_limit(self.replica.machine().store());
+            metrics.observe_counts(&status, message_limit.ok().flatten());
             self.backups.measure(&mut self.replica);
             if !self.has_failed {
                 self.health.observe(&status, self.replica.machine(), self.context.dir.path());

@@ -145,6 +145,7 @@ of_each_replica! {
     state_bytes: IntGauge = IntGauge::default, "replica_state" (Bytes), "Size of the state of the partition";
     state_limit_bytes: IntGauge = IntGauge::default, "replica_state_limit" (Bytes), "Maximum size of the state of the partition; beyond it, writes that add data are rejected";
     object_bytes: IntGauge = IntGauge::default, "replica_object" (Bytes), "Size of the objects of the partition, which are on disk";
+    object_limit_bytes: IntGauge = IntGauge::default, "replica_object_limit" (Bytes), "Maximum size of these objects; beyond it, uploads are rejected";
     message_bytes: IntGauge = IntGauge::default, "replica_message" (Bytes), "Size of the messages of the streams and queues of the partition, which are on disk";
     message_limit_bytes: IntGauge = IntGauge::default, "replica_message_limit" (Bytes), "Maximum size of these messages; beyond it, new ones are rejected";
     watches: IntGauge = IntGauge::default, "replica_watches", "Watches served by this replica";
@@ -364,13 +365,15 @@ impl ReplicaMetrics {
     }
 
     /// Updates the counts that are expensive to compute.
-    pub(crate) fn observe_counts(&self, status: &Status) {
+    pub(crate) fn observe_counts(&self, status: &Status, message_limit: Option<u64>) {
         self.keys.set(number(status.keys));
         self.state_bytes.set(number(status.state_bytes));
         self.state_limit_bytes.set(number(status.limits.state_bytes));
         self.object_bytes.set(number(status.object_bytes));
         self.message_bytes.set(number(status.message_bytes));
-        self.message_limit_bytes.set(number(synod_primitives::message_bytes_max(&status.limits)));
+        self.object_limit_bytes.set(number(status.limits.object_bytes));
+        let shared_limit = || synod_primitives::message_bytes_max(&status.limits);
+        self.message_limit_bytes.set(number(message_limit.unwrap_or_else(shared_limit)));
         self.watches.set(number(status.watches));
         self.states_differ.set(i64::from(status.state_difference.is_some()));
     }
@@ -488,7 +491,7 @@ mod tests {
         let difference = Error::new(ErrorCode::Corrupt, "members 1 and 2 have different states");
         for (difference, value) in [(Some(difference), " 1"), (None, " 0")] {
             status.state_difference = difference;
-            replica.observe_counts(&status);
+            replica.observe_counts(&status, None);
             let page = metrics.page();
             let line = page.lines().find(|line| line.starts_with("synod_replica_states_differ{")).unwrap();
             assert!(line.ends_with(value), "{line}");

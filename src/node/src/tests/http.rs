@@ -45,6 +45,7 @@ const NAMES: [&str; 49] = [
     "synod_replica_message_bytes",
     "synod_replica_message_limit_bytes",
     "synod_replica_object_bytes",
+    "synod_replica_object_limit_bytes",
     "synod_replica_queue_length",
     "synod_replica_request_bytes",
     "synod_replica_requests",

@@ -314,6 +314,7 @@ impl Reconcilers<'_> {
             client: self.client.clone(),
             cache: self.cache.clone(),
             connections: group::Connections::default(),
+            stalls: group::GroupStalls::default(),
             events: group::EventCache::default(),
             verified: self.verified.clone(),
             restores: synod_controller::backup::Restores::default(),

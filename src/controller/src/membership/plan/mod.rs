@@ -149,7 +149,7 @@ pub fn plan_up_to(
     let checks = [
         WithLeader::prepare_uninitialized,
         WithLeader::remove_replaced,
-        WithLeader::replace_damaged,
+        WithLeader::replace_stopped,
         WithLeader::remove_undesired_learner,
         WithLeader::finish_learner,
         WithLeader::add_learner,

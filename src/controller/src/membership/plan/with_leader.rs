@@ -3,7 +3,7 @@
 use synod_types::{FeatureLevel, Term};
 
 use super::{Action, Step, act, all_failed, all_stalled, failed, names, stalled, wait, waiting};
-use crate::membership::observation::{Member, Node, Observation, Replica, Running};
+use crate::membership::observation::{Member, Node, Observation, REPLACE_FULL, Replica, Running};
 use crate::membership::quorum::{
     CAUGHT_UP_ENTRIES, can_have_healthy_majority, check_promotion, check_removal, has_caught_up,
     has_healthy_majority, is_known_to_be_removed, lag, was_removed,
@@ -69,17 +69,24 @@ impl WithLeader<'_> {
         })
     }
 
-    /// Replaces a replica that is damaged beyond repair: removes its member, then sets its data aside.
+    /// Replaces a replica that is damaged beyond repair, or whose disk stays full: removes its member, then discards its data.
     ///
-    /// The second step waits until a majority has applied the removal. That entry follows every write that the damaged member has
+    /// The second step waits until a majority has applied the removal. That entry follows every write that the member has
     /// acknowledged, so the majority has all of them.
-    pub(super) fn replace_damaged(&self) -> Option<Step> {
+    pub(super) fn replace_stopped(&self) -> Option<Step> {
         if !has_healthy_majority(self.observation, self.leader) {
             return None;
         }
         self.observation.nodes.iter().filter(|node| node.desired).find_map(|node| {
-            let Replica::Failed { member, problem, is_damaged: true } = &node.replica else { return None };
-            let failure = failed(&node.name, problem);
+            let (member, failure, disposal) = match &node.replica {
+                Replica::Failed { member, problem, is_damaged: true } => {
+                    (member, failed(&node.name, problem), "setting damaged data aside")
+                }
+                Replica::Stalled { member, problem, next: REPLACE_FULL } if self.can_do_without(node) => {
+                    (member, stalled(&node.name, problem), "freeing the disk for a new member")
+                }
+                _ => return None,
+            };
             if let Some(known) = self.member_on(node) {
                 return self
                     .remove(known, format!("replacing member {}: {failure}", known.id))
@@ -96,8 +103,16 @@ impl WithLeader<'_> {
             }
             let action =
                 Action::Discard { leader: self.node.name.clone(), node: node.name.clone(), member, term };
-            act(action, format!("setting damaged data aside: {failure}"))
+            act(action, format!("{disposal}: {failure}"))
         })
+    }
+
+    /// Whether the intact data of a node is of no use to the others: none of them has stopped, and their states agree.
+    fn can_do_without(&self, node: &Node) -> bool {
+        let has_stopped =
+            |other: &Node| matches!(other.replica, Replica::Failed { .. } | Replica::Stalled { .. });
+        let mut others = self.observation.nodes.iter().filter(|other| other.name != node.name);
+        self.leader.state_difference.is_empty() && !others.any(has_stopped)
     }
 
     /// Plans the removal of a member. Returns an error with the reason if the removal is not safe now.
@@ -151,6 +166,9 @@ impl WithLeader<'_> {
             }
             Some(Replica::Running(_)) if member.votes && self.leader.excludes(member.id) => {
                 format!("{name} is not a backup yet")
+            }
+            Some(Replica::Running(running)) if running.applied < self.leader.commit => {
+                format!("{name} is catching up")
             }
             Some(Replica::Running(_)) => format!("the leader has not heard from {name} recently"),
         }

@@ -17,7 +17,7 @@ use super::build::DesiredObjects;
 use super::lookup::{PartitionObjects, has_same_spec};
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
-use synod_controller::membership::{Action, Step, carry_out, is_rejection};
+use synod_controller::membership::{Action, Step, carry_out_with, is_rejection};
 
 /// Applies all objects that differ from the desired state, dependencies first. Returns whether any differed.
 ///
@@ -85,7 +85,9 @@ impl Task<'_> {
             acted = true;
             let (group, partition) = (scope.label(), self.objects.id);
             tracing::info!(group, %partition, reason, ?action, "executing membership action");
-            if let Err(error) = carry_out(action, &group, partition, &self.observed.nodes).await {
+            let done =
+                carry_out_with(action, self.plan.message_bytes, &group, partition, &self.observed.nodes);
+            if let Err(error) = done.await {
                 // The next reconciliation observes the result.
                 tracing::info!(group, %partition, %error, "membership action failed, will retry");
                 rejected =

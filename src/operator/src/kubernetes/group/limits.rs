@@ -1,23 +1,39 @@
-//! The memory that the pods have. Admission can change it, and during a rolling update it differs from the spec. Pure.
+//! The limits for the memory and the volumes that the pods have. These can differ from the spec, for example during an update. Pure.
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use synod_api::PartitionGroupSpec;
+use synod_controller::decide::limits::volume::{self, Target};
 use synod_controller::decide::limits::{self, Resources};
 use synod_types::Limits;
 
 use super::super::difference::thousandths;
-use super::CONTAINER;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
+use super::{CONTAINER, volumes};
 use synod_controller::membership::Observation;
 
-/// The limits of a partition with these pods.
+/// The limits with which a partition with these pods starts.
 pub(super) fn limits(
     spec: &PartitionGroupSpec,
     objects: &PartitionObjects,
     observation: &Observation,
 ) -> Limits {
     limits::of(spec, observation, &objects.replicas.iter().map(resources_of).collect::<Vec<_>>())
+}
+
+/// The limits of a running partition with these pods and volumes.
+pub(super) fn target(
+    spec: &PartitionGroupSpec,
+    objects: &PartitionObjects,
+    observed: &ObservedPartition,
+) -> Target {
+    let volumes: Vec<_> = objects.replicas.iter().map(volume_of).collect();
+    let ObservedPartition { observation, usage, .. } = observed;
+    Target::new(spec, limits(spec, objects, observation), (observation, usage), &volumes)
+}
+
+fn volume_of(replica: &ReplicaObjects) -> Option<u64> {
+    volumes::bytes(replica.claim.as_deref()?)
 }
 
 /// Why the memory limit in the spec must not replace that of the pods: it leaves no room for the current state.
@@ -44,10 +60,25 @@ pub(super) fn memory_problem(
     ))
 }
 
-/// What to do about a full partition, if the memory of its pods limits its state.
-pub(super) fn advice(spec: &PartitionGroupSpec, objects: &PartitionObjects) -> Option<String> {
-    let memory = objects.replicas.iter().filter_map(|replica| resources_of(replica)?.memory).min()?;
-    let memory = limits::for_memory(spec, memory).map(|_| mebibytes(memory))?;
+/// What to do about a full partition, if the memory or the volumes of its pods limit its state.
+pub(super) fn advice(
+    spec: &PartitionGroupSpec,
+    objects: &PartitionObjects,
+    observation: &Observation,
+) -> Option<String> {
+    let memory = objects.replicas.iter().filter_map(|replica| resources_of(replica)?.memory).min();
+    let for_memory = memory.and_then(|memory| limits::for_memory(spec, memory));
+    let limit = for_memory.unwrap_or_else(|| spec.limits().state_bytes);
+    if let Some(volume) = objects.replicas.iter().filter_map(volume_of).min()
+        && volume::limits_state(spec, volume, limit)
+        && limits::current(observation) < Some(limit)
+    {
+        let volume = mebibytes(volume);
+        return Some(format!(
+            "delete data, or raise spec.storage.size: this limit follows the {volume} of the volumes"
+        ));
+    }
+    let memory = for_memory.and(memory).map(mebibytes)?;
     Some(format!(
         "delete data, or raise spec.pod.resources.limits.memory: this limit follows the {memory} that the pods have"
     ))

@@ -8,8 +8,8 @@
 //!
 //! Invariants:
 //! - Decisions are pure functions. Each reconciliation takes at most one step per partition.
-//! - The only state between reconciliations are connections, events and failed restores. So another operator can continue
-//!   from the state of the cluster at any time.
+//! - The only state between reconciliations are connections, events, failed restores and the times of full disks. So another
+//!   operator can continue from the state of the cluster at any time.
 //! - The bootstrap configuration of a partition is stored before any replica receives it.
 //! - An invalid spec changes nothing: the group stays available with its previous configuration.
 
@@ -61,7 +61,7 @@ use self::certificates::Certificates;
 pub(super) use self::events::EventCache;
 use self::from_backup::FromBackup;
 use self::lookup::{PartitionObjects, find_objects};
-pub(super) use self::observe::Connections;
+pub(super) use self::observe::{Connections, GroupStalls};
 use self::observe::{ObservedPartition, observe};
 use self::plan::{Plan, PlanInputs, plan};
 use self::status::Report;
@@ -72,7 +72,7 @@ use super::backoff::jittered;
 use super::cache::Cache;
 use synod_controller::backup::Restores;
 use synod_controller::decide;
-use synod_controller::membership::{Step, register, with_limits};
+use synod_controller::membership::{Step, register};
 
 /// Name of the container that runs Synod. Admission can add others.
 const CONTAINER: &str = "synod";
@@ -102,6 +102,7 @@ pub(super) struct Context {
     pub(super) client: Client,
     pub(super) cache: Arc<Cache>,
     pub(super) connections: Connections,
+    pub(super) stalls: GroupStalls,
     pub(super) events: EventCache,
     pub(super) verified: Arc<registers::VerifiedGroups>,
     pub(super) restores: Restores,
@@ -177,6 +178,7 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
     if group.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes the objects of the group.
         context.connections.forget(&scope.namespace, &scope.name);
+        context.stalls.forget(&scope);
         return Ok(Next::await_change());
     }
     let adopted_from = adoption::adopted_from(&context.cache, &scope, &group);
@@ -369,8 +371,9 @@ fn plan_all(
         if has_unused_data && observed.observation.running().next().is_none() {
             return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
         }
-        let limits = limits::limits(&group.spec, objects, &observed.observation);
-        Plan { step: with_limits(plan.step, &observed.observation, &limits), ..plan }
+        let target = limits::target(&group.spec, objects, observed);
+        let step = target.plan(plan.step, &observed.observation, &observed.usage);
+        Plan { step, message_bytes: target.message_bytes, ..plan }
     };
     objects.iter().zip(observed).map(plan_one).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
@@ -15,6 +15,8 @@ use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::{ADMIN_PORT, CLIENT_PORT, Context, PEER_PORT, Scope};
 use synod_controller::channel::NodeTls;
+use synod_controller::decide::stalls::Stalls;
+use synod_controller::decide::usage::Usage;
 use synod_controller::membership::{AdminChannel, Node, Nodes, Observation, Replica};
 
 /// Timeout of a status request.
@@ -27,6 +29,7 @@ const CONCURRENT_REQUESTS: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct ObservedPartition {
     pub(super) observation: Observation,
+    pub(super) usage: Usage,
     /// Connections to the pods.
     pub(super) nodes: Nodes,
     /// The Synod version of each pod.
@@ -86,6 +89,28 @@ impl Connections {
     }
 }
 
+/// For each group, the replicas of each partition whose disks were full recently.
+#[derive(Debug, Default)]
+pub(in super::super) struct GroupStalls(Mutex<HashMap<String, Vec<Stalls>>>);
+
+impl GroupStalls {
+    fn update(&self, scope: &Scope, observed: &mut [ObservedPartition]) {
+        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let partitions = groups.entry(scope.label()).or_default();
+        partitions.resize_with(observed.len(), Stalls::default);
+        for (stalls, observed) in partitions.iter_mut().zip(observed) {
+            stalls.update(&mut observed.observation, &observed.usage, Instant::now());
+        }
+        if partitions.iter().all(Stalls::is_empty) {
+            groups.remove(&scope.label());
+        }
+    }
+
+    pub(super) fn forget(&self, scope: &Scope) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&scope.label());
+    }
+}
+
 /// Requests the status of all replicas of a group.
 pub(super) async fn observe(
     scope: &Scope,
@@ -115,6 +140,7 @@ pub(super) async fn observe(
         }
         observed.push(state);
     }
+    context.stalls.update(scope, &mut observed);
     observed
 }
 
@@ -199,6 +225,7 @@ impl ObservedPartition {
             self.nodes.insert(&name, channel);
         }
         if let Some(status) = status {
+            self.usage.add(&name, &status, &scope.label(), partition.id);
             self.backups
                 .extend(status.replicas.iter().find_map(|it| Some((name.clone(), it.backup.clone()?))));
             self.versions.insert(name, status.version);

@@ -140,8 +140,11 @@ impl Report<'_> {
                 })
                 .collect(),
         };
-        let group = view.describe();
+        let mut group = view.describe();
         let problems = view.problems(&group.partitions);
+        for (partition, observed) in group.partitions.iter_mut().zip(self.observed) {
+            observed.usage.annotate(partition, &observed.observation);
+        }
         (group, problems)
     }
 

@@ -123,6 +123,11 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<&str> {
     resources.requests.as_ref()?.get("storage").map(|size| size.0.as_str())
 }
 
+/// The size of the volume in bytes: what it has, not what it grows to. Before it exists, what the claim requests.
+pub(super) fn bytes(claim: &PersistentVolumeClaim) -> Option<u64> {
+    u64::try_from(thousandths(capacity(claim).or_else(|| requested(claim))?)? / 1_000).ok()
+}
+
 /// The size of the volume.
 fn capacity(claim: &PersistentVolumeClaim) -> Option<&str> {
     claim.status.as_ref()?.capacity.as_ref()?.get("storage").map(|size| size.0.as_str())
@@ -164,6 +169,13 @@ mod tests {
             let claim = claim(requested, capacity, "");
             assert_eq!(needs_request(&claim, size), expected, "{requested}, {capacity}: {size}");
         }
+    }
+
+    #[test]
+    fn volume_has_its_new_size_only_after_its_expansion() {
+        assert_eq!(bytes(&claim("20Gi", "10Gi", "Resizing")), Some(10 << 30));
+        let unbound = PersistentVolumeClaim { status: None, ..claim("20Gi", "10Gi", "") };
+        assert_eq!(bytes(&unbound), Some(20 << 30));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
 use super::super::{limits, placement};
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
-use synod_controller::decide::status::state_pressure;
+use synod_controller::decide::status::{lost_data, state_pressure, storage_pressure};
 use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::message::{Problem, join_names, summarize};
 
@@ -57,10 +57,11 @@ impl Report<'_> {
         let certificates_ready = self.certificates_ready();
         let access = access_controlled(&self.group.spec.security, self.group.spec.atomix_2019.is_some());
         let partitions_observed = self.objects.iter().zip(self.observed);
-        let (pressure, advice) = state_pressure(
-            partitions_observed
-                .map(|(objects, it)| (&it.observation, limits::advice(&self.group.spec, objects))),
-        );
+        let (pressure, advice) = state_pressure(partitions_observed.map(|(objects, it)| {
+            (&it.observation, limits::advice(&self.group.spec, objects, &it.observation))
+        }));
+        let (storage, warning) =
+            storage_pressure(self.observed.iter().map(|it| (&it.observation, &it.usage)));
         let progressing = self.progressing(partitions);
         vec![
             ready,
@@ -68,6 +69,7 @@ impl Report<'_> {
             degraded,
             quorum_lost,
             NewCondition::new(conditions::STATE_PRESSURE, pressure != reasons::RECONCILED, pressure, advice),
+            NewCondition::new(conditions::STORAGE_PRESSURE, storage != reasons::RECONCILED, storage, warning),
             certificates_ready,
             access,
             rejected,
@@ -113,6 +115,9 @@ impl Report<'_> {
                 reasons::STATES_DIFFER,
                 summarize("", &differences),
             ),
+            _ if let Some(lost) = lost_data(self.observed.iter().map(|it| &it.usage)) => {
+                NewCondition::new(conditions::DEGRADED, true, reasons::DATA_LOST, lost)
+            }
             _ if !is_ready && all_have_leaders(partitions) => {
                 NewCondition::new(conditions::DEGRADED, true, reason, message)
             }

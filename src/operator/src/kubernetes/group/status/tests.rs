@@ -79,7 +79,7 @@ fn objects(is_bootstrapped: bool) -> PartitionObjects {
 }
 
 fn plan(step: Step, rollout: Rollout) -> Plan {
-    Plan { step, rollout, pods: 3 }
+    Plan { step, rollout, pods: 3, message_bytes: 0 }
 }
 
 fn status_of(
@@ -194,6 +194,28 @@ fn condition_warns_before_a_partition_is_full() {
     let expected = "partition 0: the state has reached the limit of 2147483648 bytes: delete data, or raise \
                     spec.limits.stateBytes";
     assert_eq!(message(&status, "StatePressure"), expected);
+}
+
+#[test]
+fn ready_group_reports_a_filling_volume_and_lost_data() {
+    use synod_proto::admin::v1 as admin;
+    let mut observed = observed(&[0, 1, 2], true, 0);
+    let report = admin::Replica {
+        phase: admin::Phase::Running as i32,
+        volume: Some(admin::VolumeStatus { total_bytes: 1_200, free_bytes: 300, reserve_bytes: 200 }),
+        lost: vec!["object \"logo\"".to_owned()],
+        ..Default::default()
+    };
+    observed.usage.insert("default/sample-p0-2", report);
+    let settled = plan(Step::Nothing, Rollout::Nothing);
+    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled");
+    assert_eq!(status_and_reason(&status, "StoragePressure"), "True Above85Percent");
+    assert!(message(&status, "StoragePressure").contains("sample-p0-2 is more than 85 % full: delete data"));
+    assert_eq!(status_and_reason(&status, "Degraded"), "True DataLost");
+    for message in [message(&status, "Degraded"), status.partitions[0].members[0].message.clone().unwrap()] {
+        assert!(message.contains("object \"logo\"") && message.contains("member discard-lost"), "{message}");
+    }
 }
 
 #[test]

@@ -1,0 +1,271 @@
+//! The limits that follow the volumes, from the feature level on at which messages have a limit of their own.
+//!
+//! A partition starts without them, so a backup of any size can be restored. They then fall only as far as its data allows.
+
+use synod_api::PartitionGroupSpec;
+use synod_types::{Feature, Limits};
+
+use super::{STATE_BYTES_MIN, is_state_limited};
+use crate::decide::usage::{Usage, message_limit, shared_message_limit};
+use crate::membership::{Action, Observation, Step, with_limits};
+
+/// The percentage of a volume that its file system leaves for data.
+const USABLE_PERCENT: u64 = 95;
+
+/// The next two segments of the log.
+const SEGMENTS_BYTES: u64 = 128 << 20;
+
+/// The log, as a multiple of `snapshotLogBytes`.
+const LOG_INTERVALS: u64 = 3;
+
+/// The space of the state as a percentage of its size: two snapshots, with the event history and the longer log of a large state.
+const STATE_PERCENT: u64 = 250;
+
+/// The space of objects and messages as a percentage of their size.
+const FILES_PERCENT: u64 = 125;
+
+/// The maximum of `objectBytes`.
+const MESSAGE_BYTES_MAX: u64 = 1 << 40;
+
+/// The limits that a running partition should have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    /// All limits except for that of the messages.
+    pub limits: Limits,
+    /// 0 if the messages need no limit of their own.
+    pub message_bytes: u64,
+}
+
+/// The limits that fit into a volume together.
+#[derive(Clone, Copy, Debug)]
+struct Shares {
+    state: u64,
+    objects: u64,
+    messages: u64,
+}
+
+impl Shares {
+    /// A small volume lowers the defaults in proportion. The messages get the rest of a large one.
+    fn of(spec: &PartitionGroupSpec, volume: u64) -> Self {
+        let (default, usable) = (Limits::default(), usable(spec, volume));
+        let share = |limit: u64| {
+            let scaled = u128::from(limit) * u128::from(usable) / u128::from(needed_for_defaults());
+            rounded(u64::try_from(scaled).unwrap_or(limit).min(limit))
+        };
+        let (state, objects) = (share(default.state_bytes), share(default.object_bytes));
+        let largest_state = if is_state_limited(spec) { state.max(spec.limits().state_bytes) } else { state };
+        let rest = usable.saturating_sub(space(largest_state, objects)) / FILES_PERCENT * 100;
+        Self { state, objects, messages: rounded(rest).max(state).min(MESSAGE_BYTES_MAX) }
+    }
+}
+
+fn usable(spec: &PartitionGroupSpec, volume: u64) -> u64 {
+    let interval = spec.protocol.options().cloned().unwrap_or_default().snapshot_log_bytes;
+    (volume / 100 * USABLE_PERCENT)
+        .saturating_sub(SEGMENTS_BYTES)
+        .saturating_sub(interval.saturating_mul(LOG_INTERVALS))
+}
+
+const fn space(state: u64, files: u64) -> u64 {
+    state.saturating_mul(STATE_PERCENT).saturating_add(files.saturating_mul(FILES_PERCENT)) / 100
+}
+
+fn needed_for_defaults() -> u64 {
+    let default = Limits::default();
+    space(default.state_bytes, default.object_bytes + shared_message_limit(&default))
+}
+
+fn rounded(bytes: u64) -> u64 {
+    (bytes >> 20 << 20).max(STATE_BYTES_MIN)
+}
+
+/// The lowest limit for data of this size: it then stays below the first warning.
+const fn with_headroom(stored: u64) -> u64 {
+    (stored.saturating_add(stored / 2) / STATE_BYTES_MIN).saturating_add(1).saturating_mul(STATE_BYTES_MIN)
+}
+
+/// Whether this volume lowers the limit of the state below `limit`.
+pub fn limits_state(spec: &PartitionGroupSpec, volume: u64, limit: u64) -> bool {
+    !is_state_limited(spec) && Shares::of(spec, volume).state < limit
+}
+
+/// The `volumes` of [`Target::new`] for nodes on which all partitions share a disk. Empty if the defaults fit, because the rest of
+/// such a disk is not for messages.
+pub fn shared(spec: &PartitionGroupSpec, observation: &Observation, usage: &Usage) -> Vec<Option<u64>> {
+    let share = |name| usage.volume_bytes(name)?.checked_div(spec.partitions.into());
+    let volumes: Vec<_> = observation.nodes.iter().map(|node| share(&node.name)).collect();
+    let is_small = volumes.iter().flatten().any(|volume| usable(spec, *volume) < needed_for_defaults());
+    if is_small { volumes } else { Vec::new() }
+}
+
+impl Target {
+    /// Adapts the result of [`super::of`] to the smallest volume. A limit rises only when all volumes are known.
+    ///
+    /// `volumes` has the size for each node, or `None` if it is unknown. It is empty if the limits do not follow the volumes.
+    pub fn new(
+        spec: &PartitionGroupSpec,
+        limits: Limits,
+        (observation, usage): (&Observation, &Usage),
+        volumes: &[Option<u64>],
+    ) -> Self {
+        let leader =
+            observation.leader().filter(|(_, leader)| leader.feature_level.has(Feature::MessageLimit));
+        let Some(stored) = leader.and_then(|(node, _)| usage.of(&node.name)).filter(|_| !volumes.is_empty())
+        else {
+            return Self { limits, message_bytes: 0 };
+        };
+        let current = Limits::from(&stored.limits.unwrap_or_default());
+        let shares = volumes.iter().flatten().min().map(|volume| Shares::of(spec, *volume));
+        let follow = |share: Option<u64>, current: u64, stored| {
+            let highest = if volumes.contains(&None) { current } else { u64::MAX };
+            share.unwrap_or(current).min(highest).max(with_headroom(stored).min(current))
+        };
+        let (given, mut limits) = (spec.limits.clone().unwrap_or_default(), limits);
+        let state = follow(shares.map(|it| it.state), current.state_bytes, stored.state_bytes);
+        let objects = follow(shares.map(|it| it.objects), current.object_bytes, stored.object_bytes);
+        limits.state_bytes = given.state_bytes.unwrap_or(state.min(limits.state_bytes));
+        limits.object_bytes = given.object_bytes.unwrap_or(objects.min(limits.object_bytes));
+        let shared = shared_message_limit(&limits);
+        let messages = if given.object_bytes.is_some() {
+            // The lower limit of the state must not lower that of stored messages.
+            let kept = with_headroom(stored.message_bytes).min(message_limit(stored));
+            kept.min(shared_message_limit(&spec.limits())).max(shared)
+        } else {
+            let messages = follow(shares.map(|it| it.messages), message_limit(stored), stored.message_bytes);
+            messages.max(given.state_bytes.unwrap_or(0))
+        };
+        // Without `objectBytes`, the limit is always set: errors and warnings then name the volume as its cause.
+        Self {
+            limits,
+            message_bytes: if given.object_bytes.is_some() && messages == shared { 0 } else { messages },
+        }
+    }
+
+    /// As [`with_limits`], also for the limit of the messages. Execute the step with
+    /// [`carry_out_with`](crate::membership::carry_out_with).
+    pub fn plan(&self, step: Step, observation: &Observation, usage: &Usage) -> Step {
+        let leader = observation.leader().map(|(node, _)| &node.name);
+        let current = leader.and_then(|node| Some(usage.of(node)?.limits?.message_bytes));
+        match (with_limits(step, observation, &self.limits), leader) {
+            (Step::Nothing | Step::Wait(_) | Step::Stuck { .. }, Some(leader))
+                if current.is_some_and(|current| current != self.message_bytes) =>
+            {
+                let action =
+                    Action::SetLimits { leader: leader.clone(), limits: Box::new(self.limits.clone()) };
+                Step::Act { action, reason: "changing the limit of the messages".to_owned() }
+            }
+            (step, _) => step,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::{Value, json};
+    use synod_proto::admin::v1 as admin;
+    use synod_proto::types::v1::Limits as WireLimits;
+
+    use super::*;
+    use crate::membership::{Replica, scenario};
+
+    /// The limits of the state, the objects and the messages in MiB, or their sizes.
+    type Sizes = [u64; 3];
+
+    const DEFAULTS: Sizes = [2_048, 1_280, 0];
+
+    /// A partition with one member.
+    fn partition(level: u32, limits: Sizes, stored: Sizes) -> (Observation, Usage) {
+        let [state_bytes, object_bytes, message_bytes] = limits.map(|it| it << 20);
+        let limits =
+            Some(WireLimits { state_bytes, object_bytes, message_bytes, ..(&Limits::default()).into() });
+        let [state_bytes, object_bytes, message_bytes] = stored.map(|it| it << 20);
+        let report = admin::Replica {
+            phase: admin::Phase::Running as i32,
+            role: admin::Role::Leader as i32,
+            member_id: 1,
+            feature_level: level,
+            volume: Some(admin::VolumeStatus { total_bytes: 20 << 30, ..Default::default() }),
+            limits,
+            state_bytes,
+            object_bytes,
+            message_bytes,
+            ..Default::default()
+        };
+        let (mut observation, mut usage) = (scenario::observation("a=down", ""), Usage::default());
+        observation.nodes[0].replica = Replica::from(&report);
+        usage.insert("a", report);
+        (observation, usage)
+    }
+
+    /// The next limits, and whether a step sets them. A volume of 0 is unknown.
+    fn next(given: &Value, (observation, usage): &(Observation, Usage), volumes: &[u64]) -> (Sizes, bool) {
+        let spec: PartitionGroupSpec =
+            serde_json::from_value(json!({"partitions": 1, "limits": given})).unwrap();
+        let volumes: Vec<_> = volumes.iter().map(|it| Some(it << 20).filter(|it| *it > 0)).collect();
+        let target = Target::new(&spec, spec.limits(), (observation, usage), &volumes);
+        let sizes = [target.limits.state_bytes, target.limits.object_bytes, target.message_bytes];
+        (sizes.map(|it| it >> 20), target.plan(Step::Nothing, observation, usage) != Step::Nothing)
+    }
+
+    #[test]
+    fn defaults_follow_the_smallest_volume_and_rise_when_all_are_known() {
+        let small = [144, 90, 144];
+        for (volumes, current, expected) in [
+            (&[10_240][..], DEFAULTS, [2_048, 1_280, 2_150]),
+            (&[102_400], DEFAULTS, [2_048, 1_280, 72_191]),
+            (&[1_024, 10_240], DEFAULTS, small),
+            (&[1_024, 0], DEFAULTS, small),
+            (&[10_240, 0], small, small),
+            (&[0], small, small),
+            (&[10_240, 10_240], small, [2_048, 1_280, 2_150]),
+            (&[], small, DEFAULTS),
+        ] {
+            let found = next(&json!({}), &partition(3, current, [0; 3]), volumes);
+            assert_eq!(found, (expected, expected != current), "{volumes:?}");
+        }
+        assert_eq!(next(&json!({}), &partition(2, DEFAULTS, [0; 3]), &[1_024]), (DEFAULTS, false));
+    }
+
+    #[test]
+    fn limits_in_the_spec_keep_their_meaning() {
+        for (given, messages, expected) in [
+            (json!({"objectBytes": "11Gi"}), 0, [144, 11_264, 0]),
+            (json!({"stateBytes": "4Gi"}), 0, [4_096, 90, 4_096]),
+            (json!({"stateBytes": "16Mi", "objectBytes": "1Mi"}), 500, [16, 1, 0]),
+            (json!({"objectBytes": "1Mi"}), 500, [144, 1, 752]),
+        ] {
+            assert_eq!(
+                next(&given, &partition(3, DEFAULTS, [0, 0, messages]), &[1_024]).0,
+                expected,
+                "{given}"
+            );
+        }
+    }
+
+    #[test]
+    fn partitions_share_the_disk_of_a_machine_only_if_the_defaults_do_not_fit() {
+        let (observation, usage) = partition(3, DEFAULTS, [0; 3]);
+        for (partitions, expected) in [(2, vec![]), (4, vec![Some(5 << 30)])] {
+            let spec = serde_json::from_value(json!({"partitions": partitions})).unwrap();
+            assert_eq!(shared(&spec, &observation, &usage), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn defaults_fit_the_volume_unless_stored_data_needs_more(
+            volume in 1_024..20_000_u64,
+            stored in [0..2_048_u64, 0..1_280, 0..2_048],
+        ) {
+            let ([state, objects, messages], _) = next(&json!({}), &partition(3, DEFAULTS, [0; 3]), &[volume]);
+            prop_assert!(2 * state + (objects + messages) * 5 / 4 + 328 <= volume * 95 / 100);
+            let (limits, _) = next(&json!({}), &partition(3, DEFAULTS, stored), &[volume]);
+            for ((limit, stored), before) in limits.into_iter().zip(stored).zip([2_048, 1_280, 2_048]) {
+                prop_assert!(limit >= before.min(stored * 3 / 2), "{limits:?}");
+            }
+            // The limits do not grow with the data.
+            prop_assert_eq!(next(&json!({}), &partition(3, limits, limits), &[volume]), (limits, false));
+        }
+    }
+}

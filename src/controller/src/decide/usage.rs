@@ -1,0 +1,240 @@
+//! What the replicas of a partition report about their volumes, and the warnings that follow from it.
+
+use std::collections::BTreeMap;
+
+use synod_proto::admin::v1::{self as admin, StatusResponse};
+use synod_proto::controller::v1 as wire;
+use synod_types::{Limits, PartitionId, StatePressure};
+
+use crate::membership::Observation;
+use crate::message::{Problem, join_names, truncated};
+
+/// A volume gets no warning while more than 30 % of this is left. A large disk can be mostly full of other data.
+const WARNED_BYTES_MAX: u64 = 10 << 30;
+
+/// Maximum length of the names of lost data in a message, in bytes.
+const LOST_BYTES_MAX: usize = 400;
+
+const FREE_VOLUME: &str = "delete data, or raise spec.storage.size";
+const REDUCE_OBJECTS: &str = "delete objects, or raise spec.limits.objectBytes";
+const REDUCE_MESSAGES: &str = "consume or purge messages, or raise spec.limits.objectBytes";
+const REDUCE_MESSAGES_OF_VOLUME: &str = "consume or purge messages, or raise spec.storage.size";
+
+/// The reports of the running replicas of one partition, by node.
+#[derive(Clone, Debug, Default)]
+pub struct Usage(BTreeMap<String, admin::Replica>);
+
+/// Something on the volumes that is near its limit. Its text does not change with every write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// The node that reports it.
+    pub node: String,
+    /// How near it is.
+    pub pressure: StatePressure,
+    /// A description for users.
+    pub problem: String,
+    /// What the user must do.
+    pub next: &'static str,
+}
+
+impl Usage {
+    /// Adds what a node reports about a partition.
+    pub fn add(&mut self, node: &str, status: &StatusResponse, group: &str, partition: PartitionId) {
+        let fits = |it: &&admin::Replica| it.group == group && it.partition == partition.get();
+        if let Some(replica) = status.replicas.iter().find(fits) {
+            self.insert(node, replica.clone());
+        }
+    }
+
+    /// Adds the report of a replica, if it is running.
+    pub fn insert(&mut self, node: &str, replica: admin::Replica) {
+        if replica.phase() == admin::Phase::Running {
+            self.0.insert(node.to_owned(), replica);
+        }
+    }
+
+    pub(super) fn of(&self, node: &str) -> Option<&admin::Replica> {
+        self.0.get(node)
+    }
+
+    /// The size of the volume of a node, if it reports one.
+    pub fn volume_bytes(&self, node: &str) -> Option<u64> {
+        Some(self.of(node)?.volume?.total_bytes)
+    }
+
+    /// Whether no running replica needs data from another one.
+    pub fn is_intact(&self) -> bool {
+        self.0.values().all(|replica| replica.damaged_pieces == 0)
+    }
+
+    /// The data of which no member has an intact copy, if there is any.
+    pub fn lost(&self, partition: u32) -> Option<Problem> {
+        let lost = self.0.values().map(|replica| &replica.lost).find(|lost| !lost.is_empty())?;
+        Some(Problem {
+            partition,
+            problem: format!(
+                "no member has an intact copy of {}",
+                truncated(&join_names(lost), LOST_BYTES_MAX)
+            ),
+            next: Some(format!(
+                "restore a backup, or give this data up with `synod member discard-lost --partition {partition} \
+                 --accept-data-loss`"
+            )),
+        })
+    }
+
+    /// The most urgent warning.
+    pub fn warning(&self, observation: &Observation) -> Option<Warning> {
+        self.warnings(observation).max_by_key(|warning| warning.pressure)
+    }
+
+    fn warnings(&self, observation: &Observation) -> impl Iterator<Item = Warning> {
+        let leader = observation.leader().and_then(|(node, _)| self.0.get_key_value(&node.name));
+        let of_limits = leader.into_iter().flat_map(|(node, replica)| limit_warnings(node, replica));
+        of_limits
+            .chain(self.0.iter().rev().filter_map(|(node, replica)| volume_warning(node, replica.volume?)))
+    }
+
+    /// Adds the most urgent problem of each ready member to its message. Lost data concerns all of them.
+    pub fn annotate(&self, partition: &mut wire::Partition, observation: &Observation) {
+        let lost =
+            self.lost(partition.id).map(|it| format!("{}: {}", it.problem, it.next.unwrap_or_default()));
+        for member in partition.members.iter_mut().filter(|member| member.ready) {
+            if let Some(lost) = &lost {
+                member.message.clone_from(lost);
+            } else if member.message.is_empty() {
+                let own = self.warnings(observation).filter(|warning| warning.node == member.node);
+                let warning =
+                    own.max_by_key(|it| it.pressure).map(|it| format!("{}: {}", it.problem, it.next));
+                let is_damaged = self.of(&member.node).is_some_and(|replica| replica.damaged_pieces > 0);
+                let repair = is_damaged.then(|| "repairing damaged data from the other members".to_owned());
+                member.message = warning.or(repair).unwrap_or_default();
+            }
+        }
+    }
+}
+
+/// The limit of the messages that a replica enforces.
+pub(super) fn message_limit(replica: &admin::Replica) -> u64 {
+    let limits = replica.limits.unwrap_or_default();
+    if limits.message_bytes > 0 { limits.message_bytes } else { shared_message_limit(&Limits::from(&limits)) }
+}
+
+/// The limit of the messages if they have none of their own.
+pub(super) fn shared_message_limit(limits: &Limits) -> u64 {
+    limits.object_bytes.max(limits.state_bytes)
+}
+
+fn pressure(bytes: u64, limit: u64) -> StatePressure {
+    StatePressure::of(bytes, &Limits { state_bytes: limit, ..Limits::default() })
+}
+
+fn limit_warnings(node: &str, replica: &admin::Replica) -> impl Iterator<Item = Warning> {
+    let limits = replica.limits.unwrap_or_default();
+    let reduce_messages = if limits.message_bytes > 0 { REDUCE_MESSAGES_OF_VOLUME } else { REDUCE_MESSAGES };
+    let all = [
+        ("objects", replica.object_bytes, Limits::from(&limits).object_bytes, REDUCE_OBJECTS),
+        ("messages", replica.message_bytes, message_limit(replica), reduce_messages),
+    ];
+    all.into_iter().filter_map(move |(name, bytes, limit, next)| {
+        let pressure = pressure(bytes, limit);
+        let used = match pressure {
+            StatePressure::Low => return None,
+            StatePressure::Above70Percent => "use more than 70 % of",
+            StatePressure::Above85Percent => "use more than 85 % of",
+            StatePressure::Full => "have reached",
+        };
+        let problem = format!("the {name} {used} the limit of {limit} bytes");
+        Some(Warning { node: node.to_owned(), pressure, problem, next })
+    })
+}
+
+fn volume_warning(node: &str, volume: admin::VolumeStatus) -> Option<Warning> {
+    let usable = volume.total_bytes.saturating_sub(volume.reserve_bytes).min(WARNED_BYTES_MAX);
+    let pressure = volume.free_bytes.checked_sub(volume.reserve_bytes).map_or(StatePressure::Full, |left| {
+        pressure(usable.saturating_sub(left), usable).min(StatePressure::Above85Percent)
+    });
+    let used = match pressure {
+        StatePressure::Low => return None,
+        StatePressure::Above70Percent => "more than 70 % full",
+        StatePressure::Above85Percent => "more than 85 % full",
+        StatePressure::Full => "too full for more data",
+    };
+    let problem = format!("the volume of {node} is {used}");
+    Some(Warning { node: node.to_owned(), pressure, problem, next: FREE_VOLUME })
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_proto::types::v1::Limits as WireLimits;
+
+    use super::*;
+    use crate::membership::{Step, scenario};
+    use crate::service::{GroupView, PartitionView};
+
+    /// The messages of three ready members, if one of them has this report.
+    fn messages(node: &str, report: admin::Replica) -> Vec<String> {
+        let observation = scenario::observation("a=leader:1 b=follower:2 c=follower:3", "a1 b2 c3");
+        let partitions = vec![PartitionView { observation: &observation, step: &Step::Nothing }];
+        let view =
+            GroupView { namespace: "", name: "", protocol: String::new(), replicas: 3, slots: 1, partitions };
+        let (mut partition, mut usage) = (view.describe().partitions.remove(0), Usage::default());
+        usage.insert(node, admin::Replica { phase: admin::Phase::Running as i32, ..report });
+        usage.annotate(&mut partition, &observation);
+        assert!(partition.members.iter().all(|member| member.ready));
+        partition.members.into_iter().map(|member| member.message).collect()
+    }
+
+    #[test]
+    fn volume_of_any_member_gets_a_warning_before_its_reserve_is_reached() {
+        for (total, free, reserve, expected) in [
+            (1_200, 600, 200, ""),
+            (1_200, 490, 200, "more than 70 % full"),
+            (1_200, 340, 200, "more than 85 % full"),
+            (1_200, 200, 200, "more than 85 % full"),
+            (1_200, 199, 200, "too full for more data"),
+            (100, 100, 200, "too full for more data"),
+            (500_000, 20_000, 200, ""),
+            (500_000, 3_000, 200, "more than 70 % full"),
+        ] {
+            let [total_bytes, free_bytes, reserve_bytes] = [total, free, reserve].map(|it: u64| it << 20);
+            let volume = Some(admin::VolumeStatus { total_bytes, free_bytes, reserve_bytes });
+            let expected = match expected {
+                "" => String::new(),
+                used => format!("the volume of b is {used}: {FREE_VOLUME}"),
+            };
+            assert_eq!(messages("b", admin::Replica { volume, ..Default::default() }), ["", &expected, ""]);
+        }
+    }
+
+    #[test]
+    fn leader_warns_of_objects_and_messages_near_their_limits() {
+        for (object_bytes, message_bytes, own_limit, expected) in [
+            (699, 1_399, 0, ""),
+            (700, 0, 0, "the objects use more than 70 % of the limit of 1000 bytes: delete objects"),
+            (700, 2_000, 0, "the messages have reached the limit of 2000 bytes: consume or purge"),
+            (0, 450, 500, "the messages use more than 85 % of the limit of 500 bytes: consume or purge"),
+        ] {
+            let limits = Limits { object_bytes: 1_000, state_bytes: 2_000, ..Limits::default() };
+            let limits = Some(WireLimits { message_bytes: own_limit, ..(&limits).into() });
+            let found =
+                messages("a", admin::Replica { object_bytes, message_bytes, limits, ..Default::default() });
+            assert!(
+                found[0].starts_with(expected) && found[0].is_empty() == expected.is_empty(),
+                "{found:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn damage_leaves_members_ready_and_lost_data_is_named_with_its_command() {
+        let damaged = admin::Replica { damaged_pieces: 2, ..Default::default() };
+        assert_eq!(messages("c", damaged.clone()), ["", "", "repairing damaged data from the other members"]);
+        for message in messages("c", admin::Replica { lost: vec!["object \"x\"".to_owned()], ..damaged }) {
+            assert!(
+                message.contains("object \"x\"") && message.contains("discard-lost --partition 0"),
+                "{message}"
+            );
+        }
+    }
+}
