@@ -534,7 +534,8 @@ impl Worker {
         if now >= self.next_count {
             self.next_count = now + COUNT_INTERVAL;
             let status = self.replica.status();
-            metrics.observe_counts(&status);
+            let message_limit = synod_primitives::message_limit(self.replica.machine().store());
+            metrics.observe_counts(&status, message_limit.ok().flatten());
             self.backups.measure(&mut self.replica);
             let volume = self.writer.volume(self.replica.reserve_bytes());
             self.summary.send_if_modified(|summary| {
