@@ -8,7 +8,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 49] = [
+const NAMES: [&str; 50] = [
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
