@@ -8,7 +8,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 50] = [
+const NAMES: [&str; 53] = [
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
@@ -27,6 +27,7 @@ const NAMES: [&str; 50] = [
     "synod_replica_backlog_messages",
     "synod_replica_clients",
     "synod_replica_commit_seconds",
+    "synod_replica_damaged_pieces",
     "synod_replica_dead_letters",
     "synod_replica_disk_available_bytes",
     "synod_replica_disk_bytes",
@@ -40,6 +41,7 @@ const NAMES: [&str; 50] = [
     "synod_replica_leader",
     "synod_replica_log_bytes",
     "synod_replica_log_sync_seconds",
+    "synod_replica_lost_pieces",
     "synod_replica_mailbox_items",
     "synod_replica_member_ready",
     "synod_replica_message_bytes",
@@ -58,6 +60,7 @@ const NAMES: [&str; 50] = [
     "synod_replica_step_seconds",
     "synod_replica_term",
     "synod_replica_turn_seconds",
+    "synod_replica_volume_reserve_bytes",
     "synod_replica_watches",
 ];
 

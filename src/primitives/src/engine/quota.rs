@@ -18,6 +18,7 @@
 use prost::Message as _;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
+use synod_proto::primitive::v1::transfer_request::Step;
 use synod_storage::state::{Fault, StateRead, StateStore, Table};
 use synod_types::{Error, ErrorCode, Feature, Limits, PrimitiveKind, REDUCE_STATE, Reason, SessionId};
 
@@ -92,6 +93,7 @@ impl Quota {
                 }
                 u64::MAX
             }
+            Some(operation) if environment.has(Feature::ExactReturns) && ends_transfer(operation) => u64::MAX,
             Some(operation) if adds_data(operation) => limits.state_bytes,
             Some(operation) if ends_something(operation) => u64::MAX,
             _ => state_bytes_with_reserve(limits),
@@ -140,7 +142,11 @@ fn check_messages(store: &dyn StateRead, environment: &Environment<'_>, before: 
     if store.payload_bytes() <= max {
         return Ok(());
     }
-    let setting = if own.is_some() { "spec.storage.size" } else { "spec.limits.objectBytes" };
+    let setting = if own.is_some() {
+        "spec.storage.size or spec.limits.objectBytes"
+    } else {
+        "spec.limits.objectBytes"
+    };
     let message = format!(
         "its streams and queues have {before} bytes, and {} more exceed the limit of {max}: \
          consume or purge messages, or raise {setting}",
@@ -228,8 +234,16 @@ pub fn fills_volume(operation: &Operation) -> bool {
         (_, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
         | (Operation::KeyspaceGrantLease(_), _) => false,
         (Operation::MapPrepare(_), _) => true,
-        _ => adds_data(operation),
+        _ => adds_data(operation) && !ends_transfer(operation),
     }
+}
+
+/// Whether a command is one of the last steps of a move between partitions. The source has kept the place of its value.
+const fn ends_transfer(operation: &Operation) -> bool {
+    let (Operation::ListTransfer(request) | Operation::QueueTransfer(request)) = operation else {
+        return false;
+    };
+    matches!(request.step, Some(Step::Resolve(_) | Step::End(_)))
 }
 
 /// Internal: the rejection of a command for which the volume has no space.
