@@ -1,4 +1,4 @@
-//! While members fail, clients get the same statuses as from etcd.
+//! While members fail, the same calls fail as in etcd, with statuses that clients retry.
 
 use futures::{StreamExt as _, stream};
 use synod_harness::{eventually, soon};
@@ -19,18 +19,18 @@ fn get(serializable: bool) -> RangeRequest {
     RangeRequest { key: "a".into(), serializable, ..Default::default() }
 }
 
-/// Whether a call has succeeded. Clients retry only Unavailable.
-fn is_served<T>(result: Result<T, Status>) -> bool {
-    result.inspect_err(|status| assert_eq!(status.code(), Code::Unavailable, "{status}")).is_ok()
+/// Whether a call has succeeded. Otherwise, it must have one of these codes.
+fn has_succeeded<T>(result: Result<T, Status>, codes: &[Code]) -> bool {
+    result.inspect_err(|status| assert!(codes.contains(&status.code()), "{status}")).is_ok()
 }
 
 /// Checks the first of three members while `fail` stops the second, and then the third.
-async fn check(port: u16, mut fail: impl FnMut(usize)) {
+async fn check(port: u16, codes: &[Code], mut fail: impl FnMut(usize)) {
     let Clients { mut kv, mut watch, lease, .. } = Clients::connect(port).await;
-    eventually("a write succeeds", async || is_served(kv.put(put()).await)).await;
+    eventually("a write succeeds", async || has_succeeded(kv.put(put()).await, codes)).await;
     fail(1);
-    eventually("two members serve reads", async || is_served(kv.range(get(false)).await)).await;
-    eventually("two members serve writes", async || is_served(kv.put(put()).await)).await;
+    eventually("two members serve reads", async || has_succeeded(kv.range(get(false)).await, codes)).await;
+    eventually("two members serve writes", async || has_succeeded(kv.put(put()).await, codes)).await;
     let create = WatchCreateRequest { key: "b".into(), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let requests = with_leader(stream::iter([create]).chain(stream::pending()));
@@ -45,9 +45,11 @@ async fn check(port: u16, mut fail: impl FnMut(usize)) {
     assert_eq!(kv.range(get(true)).await.unwrap().into_inner().count, 1);
     let served = async {
         tokio::join!(
-            async { is_served(kv.clone().range(get(false)).await) },
-            async { is_served(kv.clone().put(put()).await) },
-            async { is_served(lease.clone().lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await) },
+            async { has_succeeded(kv.clone().range(get(false)).await, codes) },
+            async { has_succeeded(kv.clone().put(put()).await, codes) },
+            async {
+                has_succeeded(lease.clone().lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await, codes)
+            },
         )
     };
     assert_eq!(soon("the statuses", served).await, (false, false, false));
@@ -58,12 +60,13 @@ async fn statuses_with_failing_members_are_those_of_etcd() {
     let of_etcd = async {
         let Some(members) = Etcd::cluster() else { return };
         let (port, mut members) = (members[0].port, members.map(Some));
-        check(port, |number| members[number] = None).await;
+        // Some of its internal timeouts reach the client as they are.
+        check(port, &[Code::Unavailable, Code::DeadlineExceeded], |number| members[number] = None).await;
     };
     let of_synod = async {
         let (synod, mut paused) = (Synod::start(3).await, Vec::new());
         synod.dev.make_leader("node-1").await;
-        check(synod.ports()[0], |number| {
+        check(synod.ports()[0], &[Code::Unavailable], |number| {
             paused.push(synod.dev.pause_node("store", &format!("node-{number}")))
         })
         .await;
