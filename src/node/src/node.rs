@@ -170,11 +170,8 @@ impl Node {
         };
         // Half of the share of nodes is for replication, and half for the requests that they forward to the port for clients.
         let of_nodes = NODES_MAX.min(limit / PORTS / 2);
-        let from_clients = incoming(
-            accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes),
-            Port::Clients,
-            "clients",
-        );
+        let acceptor = accept(clients, "clients", CLIENTS_MAX).with_reserve(of_nodes);
+        let from_clients = incoming(acceptor, Port::Clients, "clients");
         within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
         let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
         serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
@@ -186,9 +183,7 @@ impl Node {
             servers.spawn(until_shutdown(tls.watch_files(), stopping));
         }
         servers.spawn(report_lost_nodes(host.clone(), lost_nodes));
-        servers.spawn(until_shutdown(host.clone().restart_stalled(), shutdown.subscribe()));
-        servers.spawn(until_shutdown(host.clone().repair(), shutdown.subscribe()));
-        servers.spawn(until_shutdown(host.clone().check_files(), shutdown.subscribe()));
+        maintain_replicas(&mut servers, &host, &shutdown);
         tracing::info!(node = host.config().name, clients = %client_address, peers = %peer_address, "node started");
         Ok(Self {
             host,
@@ -492,6 +487,13 @@ fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {
     let peer = PeerServer::new(PeerService { host: host.clone(), stopping })
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     Routes::new(peer)
+}
+
+/// Starts the tasks that restart, check and repair replicas.
+fn maintain_replicas(tasks: &mut JoinSet<()>, host: &Arc<Host>, shutdown: &watch::Sender<bool>) {
+    tasks.spawn(until_shutdown(host.clone().restart_stalled(), shutdown.subscribe()));
+    tasks.spawn(until_shutdown(host.clone().repair(), shutdown.subscribe()));
+    tasks.spawn(until_shutdown(host.clone().check_files(), shutdown.subscribe()));
 }
 
 /// Tells the replicas when the connection to another node was lost.

@@ -127,7 +127,10 @@ fn stored_foreign_primitive_can_only_be_read_and_deleted() {
     for_all_kinds(false, |kind, Placed { mut partition, foreign, .. }, random| {
         let (id, create) = named(kind, &foreign);
         partition.write_unchecked(encoded(id, None, Operation::Create(create.clone())));
-        for write in typical::writes_before_reads(kind, 1) {
+        // Only a session can own these.
+        let is_owned =
+            matches!(kind, PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election);
+        for write in typical::writes_before_reads(kind, 1).filter(|_| !is_owned) {
             partition.write_unchecked(encoded(id, None, write));
         }
         let before = partition.replica.commit();
