@@ -63,7 +63,7 @@ impl ReplicaDir {
         let sender = sender.ok_or_else(|| {
             Error::new(ErrorCode::Unavailable, "the sender is not a member in its snapshot")
         })?;
-        let read = &mut |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
+        let read = |pieces: &[Piece]| (catch_up.read)(&sender, pieces);
 
         let (target, hash) = (store.files().cloned().unwrap_or_default(), store.hash());
         let resumed = self.unfinished_transfer().take().map(|(_, tables)| tables);
@@ -94,7 +94,7 @@ fn complete(
     own: &mut FileTables,
     target: &FileTables,
     free_bytes: u64,
-    read: &mut dyn FnMut(&[Piece]) -> Result<Vec<Bytes>, Error>,
+    mut read: impl FnMut(&[Piece]) -> Result<Vec<Bytes>, Error>,
 ) -> Result<(), ReplicaDirError> {
     own.keep_common(target)?;
     if own
