@@ -31,7 +31,7 @@ impl Cluster {
         cluster.feature_level = level.map(FeatureLevel);
         cluster.settle().await;
         cluster.lead(NODES[0]).await;
-        cluster.publish(1..=MESSAGES).await;
+        cluster.add_messages(1..=MESSAGES).await;
         cluster.forget_logs(&NODES).await;
         cluster
     }
@@ -40,7 +40,7 @@ impl Cluster {
         StreamClient::new(self.channel(NODES[0]))
     }
 
-    async fn publish(&self, sequences: std::ops::RangeInclusive<u64>) {
+    async fn add_messages(&self, sequences: std::ops::RangeInclusive<u64>) {
         for sequence in sequences {
             let (message_id, payload) = (sequence.to_string(), payload(sequence).into());
             let messages =
@@ -162,7 +162,7 @@ async fn lost_message_fails_with_its_name_until_it_is_discarded() {
         .await;
         assert!(lost.message().contains("message 2") && lost.message().contains("discard-lost"), "{lost}");
         assert_eq!(cluster.get(3).await.unwrap(), payload(3));
-        cluster.publish(MESSAGES + 1..=MESSAGES + 1).await;
+        cluster.add_messages(MESSAGES + 1..=MESSAGES + 1).await;
         if level.is_some() {
             cluster.feature_level = None;
             cluster.settle().await;
@@ -193,7 +193,7 @@ async fn bug_returning_follower_keeps_its_files_although_the_leader_has_others()
     cluster.restart_all().await;
     cluster.stop(NODES[2]).await;
     let before = cluster.chunks(NODES[2]);
-    cluster.publish(MESSAGES + 1..=MESSAGES + 2).await;
+    cluster.add_messages(MESSAGES + 1..=MESSAGES + 2).await;
     cluster.forget_logs(&NODES[..2]).await;
     // The follower needs neither of these from the leader, and gets the second from the other one.
     cluster.damage(NODES[0], 1);

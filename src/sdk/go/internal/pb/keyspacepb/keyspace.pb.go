@@ -442,6 +442,7 @@ type ChangesRequest struct {
 	Key           []byte                          `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	RangeEnd      []byte                          `protobuf:"bytes,4,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
 	Identity      *Identity                       `protobuf:"bytes,5,opt,name=identity,proto3" json:"identity,omitempty"`
+	FirstChange   *uint32                         `protobuf:"varint,6,opt,name=first_change,json=firstChange,proto3,oneof" json:"first_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -511,6 +512,13 @@ func (x *ChangesRequest) GetIdentity() *Identity {
 	return nil
 }
 
+func (x *ChangesRequest) GetFirstChange() uint32 {
+	if x != nil && x.FirstChange != nil {
+		return *x.FirstChange
+	}
+	return 0
+}
+
 type ChangesResponse struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Changes           []*Revision            `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -519,6 +527,7 @@ type ChangesResponse struct {
 	CompactedRevision int64                  `protobuf:"varint,4,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"`
 	UsersIndex        uint64                 `protobuf:"varint,5,opt,name=users_index,json=usersIndex,proto3" json:"users_index,omitempty"`
 	FirstWriteIndex   uint64                 `protobuf:"varint,6,opt,name=first_write_index,json=firstWriteIndex,proto3" json:"first_write_index,omitempty"`
+	NextChange        uint32                 `protobuf:"varint,7,opt,name=next_change,json=nextChange,proto3" json:"next_change,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -591,6 +600,13 @@ func (x *ChangesResponse) GetUsersIndex() uint64 {
 func (x *ChangesResponse) GetFirstWriteIndex() uint64 {
 	if x != nil {
 		return x.FirstWriteIndex
+	}
+	return 0
+}
+
+func (x *ChangesResponse) GetNextChange() uint32 {
+	if x != nil {
+		return x.NextChange
 	}
 	return 0
 }
@@ -1555,13 +1571,15 @@ const file_synod_keyspace_v1_keyspace_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x127\n" +
 	"\bidentity\x18\x03 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\"-\n" +
 	"\x0fCompactResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x03R\brevision\"\xe5\x01\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\"\x9e\x02\n" +
 	"\x0eChangesRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12%\n" +
 	"\x0eafter_revision\x18\x02 \x01(\x03R\rafterRevision\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x04 \x01(\fR\brangeEnd\x127\n" +
-	"\bidentity\x18\x05 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\"\x8b\x02\n" +
+	"\bidentity\x18\x05 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\x12&\n" +
+	"\ffirst_change\x18\x06 \x01(\rH\x00R\vfirstChange\x88\x01\x01B\x0f\n" +
+	"\r_first_change\"\xac\x02\n" +
 	"\x0fChangesResponse\x125\n" +
 	"\achanges\x18\x01 \x03(\v2\x1b.synod.keyspace.v1.RevisionR\achanges\x12)\n" +
 	"\x10through_revision\x18\x02 \x01(\x03R\x0fthroughRevision\x12\x1a\n" +
@@ -1569,7 +1587,9 @@ const file_synod_keyspace_v1_keyspace_proto_rawDesc = "" +
 	"\x12compacted_revision\x18\x04 \x01(\x03R\x11compactedRevision\x12\x1f\n" +
 	"\vusers_index\x18\x05 \x01(\x04R\n" +
 	"usersIndex\x12*\n" +
-	"\x11first_write_index\x18\x06 \x01(\x04R\x0ffirstWriteIndex\"X\n" +
+	"\x11first_write_index\x18\x06 \x01(\x04R\x0ffirstWriteIndex\x12\x1f\n" +
+	"\vnext_change\x18\a \x01(\rR\n" +
+	"nextChange\"X\n" +
 	"\bRevision\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x120\n" +
 	"\x06events\x18\x02 \x03(\v2\x18.synod.etcd.mvccpb.EventR\x06events\"\x91\x01\n" +
@@ -1756,6 +1776,7 @@ func file_synod_keyspace_v1_keyspace_proto_init() {
 		return
 	}
 	file_synod_keyspace_v1_users_proto_init()
+	file_synod_keyspace_v1_keyspace_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

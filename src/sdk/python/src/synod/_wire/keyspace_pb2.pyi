@@ -80,34 +80,38 @@ class CompactResponse(_message.Message):
     def __init__(self, revision: _Optional[int] = ...) -> None: ...
 
 class ChangesRequest(_message.Message):
-    __slots__ = ("primitive", "after_revision", "key", "range_end", "identity")
+    __slots__ = ("primitive", "after_revision", "key", "range_end", "identity", "first_change")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     AFTER_REVISION_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     RANGE_END_FIELD_NUMBER: _ClassVar[int]
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    FIRST_CHANGE_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     after_revision: int
     key: bytes
     range_end: bytes
     identity: _users_pb2.Identity
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., after_revision: _Optional[int] = ..., key: _Optional[bytes] = ..., range_end: _Optional[bytes] = ..., identity: _Optional[_Union[_users_pb2.Identity, _Mapping]] = ...) -> None: ...
+    first_change: int
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., after_revision: _Optional[int] = ..., key: _Optional[bytes] = ..., range_end: _Optional[bytes] = ..., identity: _Optional[_Union[_users_pb2.Identity, _Mapping]] = ..., first_change: _Optional[int] = ...) -> None: ...
 
 class ChangesResponse(_message.Message):
-    __slots__ = ("changes", "through_revision", "revision", "compacted_revision", "users_index", "first_write_index")
+    __slots__ = ("changes", "through_revision", "revision", "compacted_revision", "users_index", "first_write_index", "next_change")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     THROUGH_REVISION_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     COMPACTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     USERS_INDEX_FIELD_NUMBER: _ClassVar[int]
     FIRST_WRITE_INDEX_FIELD_NUMBER: _ClassVar[int]
+    NEXT_CHANGE_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[Revision]
     through_revision: int
     revision: int
     compacted_revision: int
     users_index: int
     first_write_index: int
-    def __init__(self, changes: _Optional[_Iterable[_Union[Revision, _Mapping]]] = ..., through_revision: _Optional[int] = ..., revision: _Optional[int] = ..., compacted_revision: _Optional[int] = ..., users_index: _Optional[int] = ..., first_write_index: _Optional[int] = ...) -> None: ...
+    next_change: int
+    def __init__(self, changes: _Optional[_Iterable[_Union[Revision, _Mapping]]] = ..., through_revision: _Optional[int] = ..., revision: _Optional[int] = ..., compacted_revision: _Optional[int] = ..., users_index: _Optional[int] = ..., first_write_index: _Optional[int] = ..., next_change: _Optional[int] = ...) -> None: ...
 
 class Revision(_message.Message):
     __slots__ = ("revision", "events")
