@@ -261,9 +261,10 @@ async fn interrupted_init_continues_with_the_same_initial_state() {
     };
     let replicas = eventually("the replicas apply the same entries", agreed).await;
     assert!(replicas.iter().all(|it| it.state_hash == replicas[0].state_hash), "{replicas:?}");
+    // The limits of the file follow in the log.
     assert_eq!(
         (replicas[1].index >> 10, replicas[1].limits.as_ref().unwrap().waiters),
-        (1_700_000_000_123, 7)
+        (1_700_000_000_123, 10_000)
     );
 }
 

@@ -60,7 +60,18 @@ const BRIEF: Duration = Duration::from_secs(6);
 
 fn check(name: &str) {
     let unpacked = unpack(name);
+    if name.starts_with("feb2c603") {
+        omit_expired(unpacked.path());
+    }
     if name.ends_with("-backup") { restores(unpacked.path()) } else { opens(name, unpacked.path()) }
+}
+
+/// The entries `carol1` and `carol2` had a TTL of one day, and from level 2 on, the time since the recording counts.
+fn omit_expired(dir: &Path) {
+    let expected = std::fs::read_to_string(dir.join("expected.txt")).unwrap();
+    let (before, entries) = expected.split_once(",\n  {\"key\":\"carol1\"").unwrap();
+    let (_, after) = entries.split_once("\n]").unwrap();
+    std::fs::write(dir.join("expected.txt"), format!("{before}\n]{after}")).unwrap();
 }
 
 fn restores(dir: &Path) {
@@ -71,6 +82,10 @@ fn restores(dir: &Path) {
         let dev = start(dir);
         dev.wait_for_stdout("Press Ctrl-C to stop").await;
         stdout(dir, "synod backup restore copy --from sample.synod --replicas 1").await;
+        tokio::join!(
+            expires(dir, "map get users carol1 --group copy"),
+            expires(dir, "map get users carol2 --group copy")
+        );
         repeats_reads(dir).await;
         assert_eq!(stdout(dir, "synod counter increment hits --group copy").await, "43\n");
         dev.stop().await;

@@ -235,7 +235,7 @@ impl Lost {
         let Self { lost, count, discarded } = self;
         let values = if *count == 1 { "1 lost value".to_owned() } else { format!("{count} lost values") };
         let summary = match (count, discarded) {
-            (0, _) => "nothing is lost".to_owned(),
+            (0, _) => "no lost value was found so far".to_owned(),
             (_, true) => format!("discarded {values}"),
             (_, false) => format!("would discard {values}"),
         };
@@ -490,7 +490,7 @@ mod tests {
         let text = |names: &[&str], count, discarded| {
             Lost { lost: names.iter().map(|name| (*name).to_owned()).collect(), count, discarded }.text()
         };
-        assert_eq!(text(&[], 0, false), "nothing is lost");
+        assert_eq!(text(&[], 0, false), "no lost value was found so far");
         assert_eq!(text(&["a"], 1, false), "a\nwould discard 1 lost value");
         assert_eq!(text(&["a", "b"], 1_500, true), "a\nb\ndiscarded 1500 lost values");
     }

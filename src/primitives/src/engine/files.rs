@@ -27,6 +27,11 @@ pub(crate) trait WithFiles: Sync {
         Ok(())
     }
 
+    /// Whether the commands before this one decide which value it reads, so that reading ahead can miss it.
+    fn reads_any(&self, _: &Operation) -> bool {
+        false
+    }
+
     /// The number of the contents that have the values.
     fn contents(&self, view: &View<'_>) -> Outcome<u64>;
 
@@ -153,4 +158,18 @@ pub fn discard_lost(
         })
     }))?;
     stored.iter().try_for_each(|piece| store.delete(piece.table, &piece.key).map(drop))
+}
+
+/// Internal: one of these pieces that a command could need, depending on the commands that are logged before it.
+#[doc(hidden)]
+pub fn might_need<'a>(
+    store: &dyn StateRead,
+    environment: Environment<'_>,
+    command: &Command,
+    pieces: impl IntoIterator<Item = &'a PieceId>,
+) -> Option<&'a PieceId> {
+    let operation = command.operation.as_ref()?;
+    let files = state_machine(operation.kind()?).files().filter(|files| files.reads_any(operation))?;
+    let contents = files.contents(&View::new(store, environment, PrimitiveId(command.primitive))).ok()?;
+    pieces.into_iter().find(|piece| piece.key.starts_with(&contents.to_be_bytes()))
 }

@@ -16,6 +16,7 @@
 //! At the first feature level, only commands that add data are checked: before they run, and by the size of their request.
 
 use prost::Message as _;
+use synod_proto::map::v1::transact_request::operation::Operation as Part;
 use synod_proto::primitive::v1::Command;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::transfer_request::Step;
@@ -233,7 +234,10 @@ pub fn fills_volume(operation: &Operation) -> bool {
     match (operation, operation.kind()) {
         (_, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
         | (Operation::KeyspaceGrantLease(_), _) => false,
-        (Operation::MapPrepare(_), _) => true,
+        (Operation::MapPrepare(prepare), _) => prepare
+            .operations
+            .iter()
+            .any(|it| matches!(it.operation, Some(Part::Put(_) | Part::Insert(_) | Part::Update(_)))),
         _ => adds_data(operation) && !ends_transfer(operation),
     }
 }

@@ -106,17 +106,34 @@ impl Machine {
         Ok(())
     }
 
-    /// Reads the files that a command will need, unless it was executed already.
-    pub(crate) fn read_ahead(&self, proposal: &Proposal) -> Result<(), Fault> {
+    /// Reads the files that a command will need, unless it was executed already. It must not be able to need a `lost` piece, which
+    /// comes with the fault of its reads.
+    pub(crate) fn read_ahead(
+        &self,
+        proposal: &Proposal,
+        lost: &BTreeMap<String, (PieceId, String)>,
+    ) -> Result<(), Fault> {
         let Some(Body::Command(encoded)) = &proposal.body else { return Ok(()) };
         if !self.store.files().is_some_and(FileTables::has_files) {
             return Ok(());
         }
         let Ok(command) = Command::decode(encoded.clone()) else { return Ok(()) };
-        match primitives::read_ahead(&*self.store, self.query_environment(), &command) {
+        let (store, environment) = (&*self.store, self.query_environment());
+        let stored = lost.values().map(|(id, _)| id).filter(|id| self.has_piece(id));
+        let needed = primitives::might_need(store, environment, &command, stored);
+        let loss = needed.and_then(|needed| lost.iter().find(|(_, (id, _))| id == needed));
+        match loss.map_or_else(
+            || primitives::read_ahead(store, environment, &command),
+            |(fault, _)| Err(Fault(fault.clone())),
+        ) {
             Err(fault) if !self.has_result_of(proposal)? => Err(fault),
             _ => Ok(()),
         }
+    }
+
+    /// Whether the state has a piece.
+    pub(crate) fn has_piece(&self, id: &PieceId) -> bool {
+        self.store.piece(id.table, &id.key).is_ok_and(|own| own.is_some_and(|own| own.id() == id))
     }
 
     /// Whether the session of a proposal has its result.

@@ -37,7 +37,7 @@ pub(super) struct Repairs {
     /// The snapshot that the leader has sent because of that.
     pub(super) replacement: Option<ReceivedSnapshot>,
     /// The pieces of which no member has a copy, and their names, by the fault of their reads.
-    lost: BTreeMap<String, (PieceId, String)>,
+    pub(super) lost: BTreeMap<String, (PieceId, String)>,
     unrepaired: usize,
 }
 
@@ -142,11 +142,18 @@ impl Replica {
     /// Internal: the pieces of the state of which no member has a copy, with their names.
     #[doc(hidden)]
     pub fn lost_pieces(&self) -> impl Iterator<Item = &(PieceId, String)> {
-        let store = self.machine.store();
-        let is_stored = |id: &PieceId| {
-            store.piece(id.table, &id.key).is_ok_and(|own| own.is_some_and(|own| own.id() == id))
+        self.repairs.lost.values().filter(|(id, _)| self.machine.has_piece(id))
+    }
+
+    /// Rejects a request that would wait for an entry which needs a lost piece.
+    pub(super) fn check_not_stuck(&self) -> Result<(), Error> {
+        let Some(loss) = self.repairs.blocked.as_ref().and_then(|(fault, _)| self.repairs.loss(fault)) else {
+            return Ok(());
         };
-        self.repairs.lost.values().filter(move |(id, _)| is_stored(id))
+        Err(Error::new(
+            ErrorCode::Unavailable,
+            format!("the partition has stopped, because {}", loss.message()),
+        ))
     }
 
     /// Internal: why this replica applies no entries at present.
@@ -164,9 +171,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn discard_lost(&mut self, request: u64) {
         let lost = self.lost_pieces().map(|(id, _)| id.clone());
-        let is_stuck =
-            self.repairs.blocked.as_ref().is_some_and(|(fault, _)| self.repairs.loss(fault).is_some());
-        if !is_stuck || self.protocol.leadership().role != Role::Leader {
+        if self.check_not_stuck().is_ok() || self.protocol.leadership().role != Role::Leader {
             let (mut pieces, mut bytes) = (Vec::new(), 0);
             for piece in lost.map(|id| primitives::piece_to_wire(&id)) {
                 bytes += piece.encoded_len();

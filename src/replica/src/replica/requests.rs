@@ -178,9 +178,10 @@ impl Replica {
         self.options.features.check_for_log(&proposal, &self.machine, self.protocol.leadership().term)?;
         let proposal = self.callers.authorize(client, proposal, &self.machine)?;
         self.check_space(&proposal)?;
-        if let Err(fault) = self.machine.read_ahead(&proposal) {
-            // An earlier attempt of the request might still be in the log.
-            let has_session = proposal.session_id != 0 || proposal.chosen_session.is_some();
+        // An earlier attempt of the request might still be in the log.
+        let has_session = proposal.session_id != 0 || proposal.chosen_session.is_some();
+        self.check_not_stuck().map_err(|error| error.with_ambiguity(has_session))?;
+        if let Err(fault) = self.machine.read_ahead(&proposal, &self.repairs.lost) {
             return Err(self.repairs.error_for(fault)?.with_ambiguity(has_session));
         }
         self.proposals.push(proposal, waiter);
@@ -212,7 +213,10 @@ impl Replica {
             }
             Ok(Consistency::Sequential) => self.reads.push_sequential(seen, waiting),
             Ok(_) if self.protocol.leadership().role != Role::Leader => return Err(self.not_leader()),
-            Ok(_) => self.reads.push_linearizable(waiting),
+            Ok(_) => {
+                self.check_not_stuck()?;
+                self.reads.push_linearizable(waiting);
+            }
             Err(_) => {
                 let message =
                     format!("unknown consistency {consistency}: use linearizable (1) or sequential (2)");

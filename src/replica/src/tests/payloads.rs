@@ -1,11 +1,12 @@
 //! Messages in files: log entries refer to their payloads, and only replies and events read them.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
-use synod_storage::disk::{DiskErrorKind, Operation as DiskOperation, SimDisk};
-use synod_storage::state::{ChunkDir, FileThresholds, Piece};
+use synod_storage::disk::{Disk as _, DiskErrorKind, Operation as DiskOperation, SimDisk};
+use synod_storage::state::{ChunkDir, FileThresholds, KeyRange, Piece};
 
 use super::*;
 
@@ -106,6 +107,38 @@ fn retry_of_a_fetch_has_its_payloads_after_a_purge() {
     partition.propose(0, 0, 0, stream, Operation::StreamPurge(Default::default())).unwrap();
     assert_eq!(partition.propose(session, 1, 0, stream, fetch("c")), Ok(first.clone()));
     assert_eq!(payloads(first), [payload(0), payload(1)]);
+}
+
+/// A partition with one member has nobody to ask.
+struct Alone(Vec<Piece>);
+
+impl crate::RepairHost for Alone {
+    fn ask(&mut self, _: &Member, _: &[Piece], _: synod_types::LogIndex) -> Option<crate::Copies> {
+        None
+    }
+
+    fn rewrite(&mut self, pieces: Vec<Piece>) -> bool {
+        self.0.extend(pieces);
+        true
+    }
+}
+
+#[test]
+fn bug_move_that_could_reach_a_lost_message_is_not_logged() {
+    let (mut partition, disk, [_, queue]) = partition();
+    // The newest file has the last message of the queue.
+    let newest = disk.list("/chunks".as_ref()).unwrap().into_iter().max().unwrap();
+    disk.flip_bit(&Path::new("/chunks").join(newest), 1_000, 0).unwrap();
+    let store = partition.replica.machine().store();
+    assert_eq!(store.scan(Table::Payloads, KeyRange::all()).filter(Result::is_err).count(), 1);
+    let report = partition.replica.damage().repair(&mut Alone(Vec::new()));
+    partition.replica.repaired(&report);
+    let (_, name) = partition.replica.lost_pieces().next().unwrap();
+    assert!(name.contains("queue \"q\""), "{name}");
+
+    let first = Operation::QueueMove(Default::default());
+    assert_eq!(partition.propose(0, 0, 0, queue, first), Err(ErrorCode::Corrupt));
+    partition.propose(0, 0, 0, queue, Operation::QueuePop(Default::default())).unwrap();
 }
 
 #[test]

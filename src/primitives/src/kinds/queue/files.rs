@@ -28,12 +28,24 @@ impl WithFiles for Queue {
         }
     }
 
+    fn reads_any(&self, operation: &Operation) -> bool {
+        matches!(
+            operation,
+            Operation::QueueMove(_)
+                | Operation::QueueTransfer(TransferRequest { step: Some(Step::Take(_)), .. })
+        )
+    }
+
     fn contents(&self, view: &View<'_>) -> Outcome<u64> {
         Ok(Header::read(view)?.contents)
     }
 
     fn name(&self, _: &View<'_>, pieces: &[&PieceId]) -> Outcome<Vec<String>> {
-        Ok(pieces.iter().map(|piece| format!("a message of {} bytes", piece.bytes)).collect())
+        let number = |piece: &PieceId| keys::subkey_number(keys::subkey(&piece.key)).unwrap_or_default();
+        Ok(pieces
+            .iter()
+            .map(|piece| format!("payload {} with {} bytes", number(piece), piece.bytes))
+            .collect())
     }
 
     /// Passes all messages, because a payload does not know the place of its message.
