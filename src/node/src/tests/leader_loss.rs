@@ -123,8 +123,7 @@ async fn write_is_sent_again_on_the_same_stream_until_a_large_command_is_complet
     let mut counter = cluster.counter(1).await;
     let write = tokio::spawn(async move { increment(&mut counter, "c").await });
     let in_progress = reply::Body::Error(Reason::WriteInProgress.error("wait").into());
-    let result =
-        reply::Body::Result(IncrementResponse { value: 7, ..Default::default() }.encode_to_vec().into());
+    let result = reply::Body::Result(IncrementResponse { value: 7 }.encode_to_vec().into());
     for body in std::iter::repeat_n(in_progress, 5).chain([result]) {
         let tag = soon("a forwarded request", forwarded.recv()).await.unwrap().tag;
         answer.send(Reply { tag, index: 1, body: Some(body) }).unwrap();
