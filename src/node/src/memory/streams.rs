@@ -86,8 +86,8 @@ fn incomplete() -> Status {
 pub(crate) fn response<A: Message>(
     accepted: Result<Response<impl Stream<Item = Result<A, Status>> + Send + Unpin + 'static>, Status>,
 ) -> http::Response<Body> {
-    let answers = match accepted {
-        Ok(answers) => answers.into_inner(),
+    let (metadata, answers, _) = match accepted {
+        Ok(answers) => answers.into_parts(),
         Err(status) => return status.into_http(),
     };
     let frames = stream::unfold(Some(answers), |answers| async {
@@ -99,6 +99,7 @@ pub(crate) fn response<A: Message>(
         })
     });
     let mut response = http::Response::new(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>))));
+    *response.headers_mut() = metadata.into_headers();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     response
 }
