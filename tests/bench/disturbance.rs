@@ -83,7 +83,12 @@ fn large_values(binaries: &Binaries<'_>, servers: &Servers) -> anyhow::Result<Ch
     let mut command = Command::new(binaries.load(System::Synod));
     command.args(["bench", "--quiet", "--namespace", NAMESPACE, "--group", GROUP, "--clients", "1"]);
     command.args(["--connections", "1", "--keys", "16", "--value-bytes", "1048576", "--duration-s", "86400"]);
-    command.args(["--endpoints", &servers.endpoints().join(",")]);
+    command.args([
+        "--endpoints",
+        &servers.endpoints().join(","),
+        "--partitions",
+        &servers.partitions.to_string(),
+    ]);
     Ok(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
 }
 

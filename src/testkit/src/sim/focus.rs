@@ -22,6 +22,7 @@ pub enum Focus {
     /// Map transactions over 2 or 3 partitions, during random faults. [`Report::answers`] counts the acknowledged ones.
     Transactions,
     /// The usual workload, while values are damaged on all replicas at once. [`Report::answers`] counts those that another one sent.
+    #[doc(hidden)]
     DamagedValues,
 }
 
