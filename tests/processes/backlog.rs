@@ -113,7 +113,7 @@ async fn lock_latency(group: &Group, work: impl Future<Output = ()>) -> Duration
     samples.get(samples.len() * 99 / 100).copied().unwrap_or_default()
 }
 
-/// Fetches and acknowledges all messages. Every replica executes a fetch, so each reads and checks all its files.
+/// Fetches and acknowledges all messages.
 async fn consume(orders: &Stream, messages: u64) {
     let consumer = orders.consumer("all").acknowledgment(Acknowledgment::All).await.unwrap();
     let (begin, mut is_seen, mut sequence) = (Instant::now(), vec![false; messages as usize], 0);
