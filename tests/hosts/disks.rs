@@ -314,7 +314,9 @@ async fn use_up_log_segments(cluster: &HostCluster, node: usize) {
             let key = keys.find(|key| map.partition_of(key).get() == replica.partition);
             // The outcome can be unknown, because the leader can be the replica that stalls.
             let put = map.put(key.unwrap(), vec![1; 512 << 10]).await;
-            assert!(put.as_ref().err().is_none_or(|error| error.code() == ErrorCode::Timeout), "{put:?}");
+            // Until it has handed over, it rejects the put.
+            let is_expected = |code| matches!(code, ErrorCode::Timeout | ErrorCode::ResourceExhausted);
+            assert!(put.as_ref().err().is_none_or(|error| is_expected(error.code())), "{put:?}");
         }
     }
 }

@@ -228,12 +228,12 @@ pub(crate) fn ends_something(operation: &Operation) -> bool {
 }
 
 /// Internal: whether a full volume can reject a command. Locks, permits, candidates and leases are small and end by themselves,
-/// and programs need them to keep running.
+/// and programs need them to keep running. A consumer is needed to empty a stream.
 #[doc(hidden)]
 pub fn fills_volume(operation: &Operation) -> bool {
     match (operation, operation.kind()) {
         (_, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
-        | (Operation::KeyspaceGrantLease(_), _) => false,
+        | (Operation::KeyspaceGrantLease(_) | Operation::StreamCreateConsumer(_), _) => false,
         (Operation::MapPrepare(prepare), _) => prepare
             .operations
             .iter()

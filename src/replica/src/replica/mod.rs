@@ -56,6 +56,8 @@ pub struct Replica {
     repairs: Repairs,
     /// When to look for unused space in the files.
     next_reclaim: Monotonic,
+    /// When a leader with a full volume can next try to hand over.
+    next_hand_over: Monotonic,
     /// Whether the state was changed outside of the log since the last entry.
     has_diverged_from_log: bool,
     reads: Reads,
@@ -155,6 +157,7 @@ impl Replica {
             answers: Answers::default(),
             repairs: Repairs::default(),
             next_reclaim: now,
+            next_hand_over: now,
             has_diverged_from_log: false,
             reads: Reads::default(),
             callers: Callers::default(),
@@ -464,6 +467,7 @@ impl Replica {
         }
         let applied = self.machine.applied().log_index;
         self.disk.transfer_if_slow(self.now, &self.options, self.member, applied, &mut *self.protocol);
+        self.transfer_if_full();
         match self.leading {
             Some(_) => self.checks.start_round_if_due(
                 self.now,

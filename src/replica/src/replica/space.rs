@@ -10,6 +10,7 @@ use synod_storage::state::{Fault, FileTables};
 use synod_types::{Error, Feature, MemberId};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::admin::transfer_target;
 use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::snapshots::volume::Space;
@@ -20,6 +21,9 @@ const SMALL_COMMAND_BYTES: usize = 256;
 /// The time between two segments whose space is reclaimed, and until the next search if there was none.
 const RECLAIM_PAUSE: Duration = Duration::from_millis(10);
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two attempts of a leader with a full volume to hand over.
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Whether a full volume can reject a proposal.
 fn fills_volume(proposal: &Proposal, machine: &Machine) -> bool {
@@ -80,6 +84,20 @@ impl Replica {
             Err(primitives::volume_full())
         } else {
             Ok(())
+        }
+    }
+
+    /// Lets another voter lead if only the volume of this leader is full. The partition then accepts all writes again.
+    pub(super) fn transfer_if_full(&mut self) {
+        let is_due = self.leading.is_some()
+            && self.now >= self.next_hand_over
+            && self.machine.configuration().feature_level.has(Feature::VolumeGuard);
+        if is_due && self.is_volume_full() && !self.snapshots.volume.is_any_other_full() {
+            self.next_hand_over = self.now + HAND_OVER_INTERVAL;
+            if let Some(target) = transfer_target(&self.protocol.status(), self.member) {
+                // Another attempt follows if it fails.
+                let _ = self.protocol.transfer(target);
+            }
         }
     }
 

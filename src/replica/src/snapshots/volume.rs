@@ -59,6 +59,10 @@ impl Volume {
         };
     }
 
+    pub(crate) fn is_any_other_full(&self) -> bool {
+        !self.full.is_empty()
+    }
+
     /// Whether the volumes of so many other voters are full that the rest is no majority.
     pub(super) fn are_others_full(&self, machine: &Machine) -> bool {
         let voters = &machine.members().membership().voters;
