@@ -109,7 +109,7 @@ fn retry_of_a_fetch_has_its_payloads_after_a_purge() {
     assert_eq!(payloads(first), [payload(0), payload(1)]);
 }
 
-/// A partition with one member has nobody to ask.
+/// A partition with one member has no other one to ask.
 struct Alone(Vec<Piece>);
 
 impl crate::RepairHost for Alone {
