@@ -267,16 +267,17 @@ fn many_waiting_consumers_are_served_in_steps() {
 }
 
 #[test]
-fn messages_that_do_not_match_are_skipped_in_steps() {
+fn at_level_2_messages_that_do_not_match_are_skipped_in_steps() {
     let mut stream = Stream::new();
-    for _ in 0..1_000 {
+    stream.machine.level = synod_types::FeatureLevel(2);
+    for _ in 0..30 {
         stream.publish(&["x"; 100]).unwrap();
     }
     stream.publish(&["a"]).unwrap();
     stream.consumer("c", ConsumerOptions { filters: vec!["a".into()], ..options() }).unwrap();
     assert!(stream.request("c", 1, None).unwrap().waiting, "one command examines only some of them");
     stream.machine.advance_ms(0);
-    assert_eq!(stream.events(), [("r1".into(), vec![100_001])]);
+    assert_eq!(stream.events(), [("r1".into(), vec![3_001])]);
 }
 
 #[test]
