@@ -7,12 +7,11 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::SMALL;
 use crate::kubectl::{Namespace, condition, leader};
 use crate::shortage::{ClusterObjects, storage_class};
 use crate::workload::under_load;
+use crate::{SINGLE, SMALL};
 
-const CLASS: &str = "e2e-limited";
 const SIZE: &str = "1Gi";
 const MORE: &str = "2Gi";
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
@@ -31,17 +30,21 @@ fn kernel_size(size: &str) -> String {
 /// A tmpfs volume for each node of the local cluster of `tests/e2e/cluster`, and the expansion that a storage driver
 /// would do.
 struct Volumes {
+    class: &'static str,
     directory: PathBuf,
     _objects: ClusterObjects,
 }
 
 impl Volumes {
     /// Returns `None` if the cluster is not the local one.
-    fn create(namespace: &Namespace) -> Option<Self> {
-        let directory = PathBuf::from(std::env::var_os("CLUSTER")?).join(CLASS);
-        let mut class = storage_class(CLASS, "kubernetes.io/no-provisioner");
-        class["allowVolumeExpansion"] = json!(true);
-        let mut objects = vec![class];
+    fn create(namespace: &Namespace, class: &'static str) -> Option<Self> {
+        let Some(cluster) = std::env::var_os("CLUSTER") else {
+            println!("skipped: this test needs the local cluster of tests/e2e/cluster");
+            return None;
+        };
+        let directory = PathBuf::from(cluster).join(class);
+        let mut objects = vec![storage_class(class, "kubernetes.io/no-provisioner")];
+        objects[0]["allowVolumeExpansion"] = json!(true);
         for node in NODES {
             let path = directory.join(node);
             fs::create_dir_all(&path).ok()?;
@@ -50,19 +53,20 @@ impl Volumes {
             }
             let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
             objects.push(json!({
-                "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": Self::volume_name(node)},
+                "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": format!("{class}-{node}")},
                 "spec": {
-                    "capacity": {"storage": SIZE}, "accessModes": ["ReadWriteOnce"], "storageClassName": CLASS,
+                    "capacity": {"storage": SIZE}, "accessModes": ["ReadWriteOnce"], "storageClassName": class,
                     "persistentVolumeReclaimPolicy": "Retain", "local": {"path": path},
                     "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
                 },
             }));
         }
-        Some(Self { directory, _objects: ClusterObjects::apply(namespace, &objects) })
+        Some(Self { class, directory, _objects: ClusterObjects::apply(namespace, &objects) })
     }
 
-    fn volume_name(node: &str) -> String {
-        format!("{CLASS}-{node}")
+    /// The storage of a group with these volumes.
+    fn storage(&self) -> String {
+        format!("{{storageClassName: {}, size: {SIZE}}}", self.class)
     }
 
     /// Fills the volume of a node.
@@ -71,15 +75,21 @@ impl Volumes {
         while ballast.write_all(&[1; 4_096]).is_ok() {}
     }
 
-    /// Expands the volume of a claim to the requested size.
-    fn expand(&self, namespace: &Namespace, claim: &str, node: &str, size: &str) {
-        let options = format!("remount,size={}", kernel_size(size));
-        assert!(mount(&options, &self.directory.join(node)));
-        let capacity = json!({"capacity": {"storage": size}});
-        let volume = format!("persistentvolume/{}", Self::volume_name(node));
-        namespace.patch(&volume, &json!({ "spec": capacity }));
-        let status = json!({ "status": capacity }).to_string();
-        namespace.kubectl(&["patch", claim, "--subresource=status", "--type=merge", "--patch", &status]);
+    /// Raises the size in the spec of a group, and expands the volume of each claim when that requests it.
+    fn expand(&self, namespace: &Namespace, group: &str) {
+        namespace.patch(&format!("partitiongroup/{group}"), &json!({"spec": {"storage": {"size": MORE}}}));
+        for claim in namespace.names("persistentvolumeclaims") {
+            let claim = format!("persistentvolumeclaim/{claim}");
+            let took = namespace.wait(&claim, |it| it["spec"]["resources"]["requests"]["storage"] == MORE);
+            println!("{claim} requests more after {:.1} s", took.as_secs_f64());
+            let volume = namespace.get(&claim)["spec"]["volumeName"].as_str().unwrap().to_owned();
+            let node = NODES.into_iter().find(|node| volume.ends_with(node)).unwrap();
+            assert!(mount(&format!("remount,size={}", kernel_size(MORE)), &self.directory.join(node)));
+            let capacity = json!({"capacity": {"storage": MORE}});
+            namespace.patch(&format!("persistentvolume/{volume}"), &json!({ "spec": capacity }));
+            let status = json!({ "status": capacity }).to_string();
+            namespace.kubectl(&["patch", &claim, "--subresource=status", "--type=merge", "--patch", &status]);
+        }
     }
 }
 
@@ -96,12 +106,8 @@ impl Drop for Volumes {
 #[test]
 fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
     let namespace = Namespace::new("full");
-    let Some(volumes) = Volumes::create(&namespace) else {
-        println!("skipped: this test needs the local cluster of tests/e2e/cluster");
-        return;
-    };
-    let storage = format!("{{storageClassName: {CLASS}, size: {SIZE}}}");
-    namespace.apply(&SMALL.replace("{whenDeleted: Retain}", &storage));
+    let Some(volumes) = Volumes::create(&namespace, "e2e-limited") else { return };
+    namespace.apply(&SMALL.replace("{whenDeleted: Retain}", &volumes.storage()));
     namespace.wait_ready("small");
     let group = namespace.get("partitiongroup/small");
     let pod = ["small-p0-0", "small-p0-1"].into_iter().find(|pod| leader(&group, 0).as_deref() != Some(*pod));
@@ -117,19 +123,35 @@ fn full_volume_is_reported_and_the_member_recovers_after_its_expansion() {
         namespace.kubectl(&["delete", "pod/load", "--wait=false"]);
         let group = namespace.get("partitiongroup/small");
         assert_eq!(condition(&group, "QuorumLost").0, "False", "the other members have a quorum");
-        namespace.patch("partitiongroup/small", &json!({"spec": {"storage": {"size": MORE}}}));
-        for claim in namespace.names("persistentvolumeclaims") {
-            let claim = format!("persistentvolumeclaim/{claim}");
-            let requests_more =
-                |claim: &Value| claim["spec"]["resources"]["requests"]["storage"].as_str() == Some(MORE);
-            let took = namespace.wait(&claim, requests_more);
-            let volume = namespace.get(&claim)["spec"]["volumeName"].as_str().unwrap().to_owned();
-            println!("{claim} requests more after {:.1} s", took.as_secs_f64());
-            let node = NODES.into_iter().find(|node| Volumes::volume_name(node) == volume).unwrap();
-            volumes.expand(&namespace, &claim, node, MORE);
-        }
+        volumes.expand(&namespace, "small");
         let recovered = namespace.wait_ready("small");
         println!("recovered after {:.1} s", recovered.as_secs_f64());
         namespace.wait("partitiongroup/small", |group| condition(group, "Degraded").0 == "False");
     });
+}
+
+#[test]
+fn bug_default_limits_follow_a_small_volume_and_rise_with_it() {
+    let namespace = Namespace::new("limits");
+    let Some(volumes) = Volumes::create(&namespace, "e2e-small") else { return };
+    namespace.apply(&format!("{SINGLE}  storage: {}\n", volumes.storage()));
+    namespace.wait_ready("single");
+    let image = namespace.get("pod/single-p0-0")["spec"]["containers"][0]["image"].clone();
+    for seed in 1..=3 {
+        let load = "bench --fill --keys=3000 --value-bytes=100000 --clients=4 --duration-s=1 --rate=1";
+        let (pod, load) = (format!("load-{seed}"), format!("{load} --seed={seed}"));
+        namespace.start_pod(&pod, image.as_str().unwrap(), &load.split(' ').collect::<Vec<_>>());
+        namespace.wait(&format!("pod/{pod}"), |pod| pod["status"]["phase"] == "Failed");
+        let log = namespace.kubectl(&["logs", &pod]);
+        assert!(log.contains("limit"), "{log}");
+    }
+    namespace.wait_for_message("single", "StatePressure", "True", "raise spec.storage.size");
+    let entries = || namespace.synod(&["map", "len", "bench", "--application=synod-bench"]);
+    assert!(entries().trim().parse::<u64>().unwrap() > 1_000);
+
+    volumes.expand(&namespace, "single");
+    namespace.wait("partitiongroup/single", |group| condition(group, "StatePressure").0 == "False");
+    namespace.synod(&["map", "put", "more", "key", &"x".repeat(100_000)]);
+    namespace.synod(&["map", "clear", "bench", "--application=synod-bench"]);
+    assert_eq!(entries().trim(), "0");
 }

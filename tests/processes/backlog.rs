@@ -7,9 +7,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
-use synod_client::admin::{Phase, Role};
+use rustix::process::{Signal, kill_process};
+use synod_client::admin::{Phase, ReplicaName, Role};
 use synod_client::stream::{Acknowledgment, NewMessage, Stream};
 use synod_client::{ErrorCode, Group};
+use synod_harness::eventually;
+use synod_tests::workload::view::GROUP;
+use synod_types::{FeatureLevel, PartitionId};
 
 use super::cluster::{Cluster, peak_memory_kb};
 
@@ -95,6 +99,43 @@ async fn caught_up(cluster: &Cluster, gone: u64, timeout: Duration) {
     }
 }
 
+/// The bytes that all processes of the host have sent over loopback, in KiB.
+fn loopback_kib() -> u64 {
+    let devices = std::fs::read_to_string("/proc/net/dev").unwrap();
+    let line = devices.lines().find_map(|line| line.trim().strip_prefix("lo:")).unwrap();
+    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10
+}
+
+/// Lets a follower miss some batches, and the leader drop them from its log. Prints the traffic of its return.
+async fn miss(cluster: &Cluster, orders: &Stream, batches: Range<u64>, timeout: Duration) {
+    let leader = cluster.view.leader(0).await;
+    let follower = [cluster.view.nodes().find(|node| *node != leader).unwrap()];
+    let missed_kib = ((batches.end - batches.start) * BATCH * MESSAGE_BYTES) >> 10;
+    kill_process(cluster.pid(&follower[0]).unwrap(), Signal::STOP).unwrap();
+    publish(orders, batches).await;
+    let (_, admin) = cluster.view.admins().into_iter().find(|(node, _)| *node == leader).unwrap();
+    for _ in 0..2 {
+        orders.consumer("all").acknowledgment(Acknowledgment::All).await.unwrap();
+        admin.snapshot(ReplicaName { group: GROUP, partition: PartitionId(0) }).await.unwrap();
+    }
+    let before = loopback_kib();
+    cluster.kill(&follower).await;
+    caught_up(cluster, 0, timeout).await;
+    println!("a follower that missed {missed_kib} KiB has caught up with {} KiB", loopback_kib() - before);
+}
+
+/// Changes one byte in the oldest file of the leader. Prints the traffic of its repair.
+async fn damage(cluster: &Cluster, orders: &Stream) {
+    let chunks = cluster.node_dir(&cluster.view.leader(0).await).join("replicas/default/sample/0/chunks");
+    let oldest = std::fs::read_dir(chunks).unwrap().map(|entry| entry.unwrap().path()).min().unwrap();
+    let (mut bytes, before) = (std::fs::read(&oldest).unwrap(), loopback_kib());
+    // In the first message.
+    bytes[1_000] ^= 1;
+    std::fs::write(&oldest, bytes).unwrap();
+    eventually("the repair", async || orders.get(1).await.is_ok()).await;
+    println!("a damaged byte was repaired with {} KiB", loopback_kib() - before);
+}
+
 /// Acquires and releases a lock until `work` has ended. Returns the 99th percentile of that time.
 async fn lock_latency(group: &Group, work: impl Future<Output = ()>) -> Duration {
     let (lock, mut samples) = (group.lock("lock"), Vec::new());
@@ -143,7 +184,7 @@ async fn backlog_on_disk_survives_a_killed_leader_and_a_replaced_member() {
     cluster
         .view
         .wait_for("the feature level is raised", |seen| {
-            seen.iter().any(|seen| seen.replica.feature_level > 1).then_some(())
+            seen.iter().any(|seen| seen.replica.feature_level == FeatureLevel::LATEST.get()).then_some(())
         })
         .await;
     let (client, group) = cluster.view.client().await;
@@ -169,8 +210,10 @@ async fn backlog_on_disk_survives_a_killed_leader_and_a_replaced_member() {
         caught_up(&cluster, lost.replica.member_id, timeout).await;
         println!("the new member has caught up after {:.1?}", begin.elapsed());
     };
-    tokio::join!(replace, publish(&orders, 9 * tenth + 8..batches));
+    tokio::join!(replace, publish(&orders, 9 * tenth + 8..batches - tenth / 10));
     caught_up(&cluster, lost.replica.member_id, timeout).await;
+    miss(&cluster, &orders, batches - tenth / 10..batches, timeout).await;
+    damage(&cluster, &orders).await;
 
     let messages = batches * BATCH;
     assert_eq!(orders.info().await.unwrap().messages, messages);

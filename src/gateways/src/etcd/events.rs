@@ -5,7 +5,6 @@ use prost::Message as _;
 use synod_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use synod_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use synod_proto::etcd::mvccpb::{self, event::EventType};
-
 use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 

@@ -4,18 +4,17 @@
 //!   impossible if all snapshots refer to its file.
 //! - A replica whose data is beyond repair stays stopped. When the controller has removed its member, the directory is set aside.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use synod_storage::state::{ChunkId, Piece};
+use synod_storage::state::Piece;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;
 use crate::disk::replica_dir::ReplicaDirError;
-
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, State};
 
 /// A replica restarts at most this often in a period. After that, it waits for the other members or for the next period.
@@ -30,8 +29,6 @@ pub(super) const SET_ASIDE: &str = ".damaged";
 pub(super) struct Rebuilds {
     started: Mutex<VecDeque<Instant>>,
     is_running: AtomicBool,
-    /// The damaged files at the last restart. One that is still in use was not rebuilt.
-    tried: Mutex<BTreeSet<ChunkId>>,
     /// The size of the data that was set aside, once it was measured.
     aside_bytes: Mutex<Option<u64>>,
 }
@@ -70,16 +67,11 @@ impl Host {
 
     /// Restarts a replica if that can rebuild some of these damaged pieces. Returns whether it can, now or later.
     pub(super) fn rebuild(self: &Arc<Self>, handle: &Arc<ReplicaHandle>, pieces: &[Piece]) -> bool {
-        let files = handle.dir().rebuildable(pieces);
-        let mut tried = handle.rebuilds.tried.lock().unwrap_or_else(PoisonError::into_inner);
-        if files.is_subset(&tried) {
-            return false;
-        }
-        if handle.rebuilds.is_allowed() {
-            *tried = files;
+        let is_possible = handle.dir().can_rebuild(pieces);
+        if is_possible && handle.rebuilds.is_allowed() {
             self.restart(handle);
         }
-        true
+        is_possible
     }
 
     fn restart(self: &Arc<Self>, handle: &Arc<ReplicaHandle>) {

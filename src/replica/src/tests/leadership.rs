@@ -94,14 +94,58 @@ fn write_is_rejected_if_leadership_is_won_and_lost_in_one_turn() {
     assert!(!errors[0].may_have_happened);
 }
 
-/// Delays a leader's disk by 900 ms, while the members in `faster` have its entries after `sync`. Returns the target of the
-/// leadership transfer and the time until it, or `None` if no transfer took place.
-fn transfer_with_slow_disk(faster: &[u64], sync: Duration) -> Option<(MemberId, Duration)> {
+/// The leader of a group of three.
+fn elected() -> Replica {
     let mut replica = one_of_three();
     let term = run_until_sent(&mut replica, PRE_VOTE);
     replica.handle(replica.now(), message(2, reply_to(PRE_VOTE), term));
     let term = run_until_sent(&mut replica, VOTE);
     replica.handle(replica.now(), message(2, reply_to(VOTE), term));
+    replica
+}
+
+/// Lets a follower answer a message of the leader.
+fn follow(leader: &mut Replica, to: MemberId, message: Message, is_durable: bool) {
+    let Some(peer::message::Body::Raft(sent)) = message_to_wire(message).body else { return };
+    if [APPEND, HEARTBEAT].contains(&sent.kind) {
+        let index = if is_durable { sent.index + sent.entries.len() as u64 } else { 0 };
+        let (kind, term, context) = (reply_to(sent.kind), sent.term, sent.context);
+        let answer = peer::Replication { kind, term, index, context, ..peer::Replication::default() };
+        leader.handle(leader.now(), raft_message(to.get(), answer));
+    }
+}
+
+/// Runs a leader of healthy followers for a second. Returns whether it transfers leadership.
+fn hands_over(leader: &mut Replica) -> bool {
+    let began = leader.now();
+    while leader.now().since(began) < ms(1_000) {
+        for effect in leader.flush(leader.deadline()) {
+            match effect {
+                Effect::Send(_, message) if term_of(message.clone(), TAKE_OVER).is_some() => return true,
+                Effect::Send(to, message) => follow(leader, to, message, true),
+                Effect::Persist(persist) => leader.handle(leader.now(), Input::Persisted(persist.token)),
+                _ => {}
+            }
+        }
+    }
+    false
+}
+
+#[test]
+fn leader_hands_over_if_only_its_volume_is_full() {
+    for is_other_full in [false, true] {
+        let mut leader = elected();
+        assert!(!hands_over(&mut leader));
+        leader.set_free_bytes(0);
+        leader.set_volume_full(MemberId(2), is_other_full);
+        assert_eq!(hands_over(&mut leader), !is_other_full);
+    }
+}
+
+/// Delays a leader's disk by 900 ms, while the members in `faster` have its entries after `sync`. Returns the target of the
+/// leadership transfer and the time until it, or `None` if no transfer took place.
+fn transfer_with_slow_disk(faster: &[u64], sync: Duration) -> Option<(MemberId, Duration)> {
+    let mut replica = elected();
     let began = replica.now();
     while replica.now().since(began) < ms(900) {
         for effect in replica.flush(replica.deadline()) {
@@ -109,20 +153,8 @@ fn transfer_with_slow_disk(faster: &[u64], sync: Duration) -> Option<(MemberId, 
             if term_of(message.clone(), TAKE_OVER).is_some() {
                 return Some((to, replica.now().since(began)));
             }
-            let Some(peer::message::Body::Raft(sent)) = message_to_wire(message).body else { continue };
-            if [APPEND, HEARTBEAT].contains(&sent.kind) {
-                let is_durable = faster.contains(&to.get()) && replica.now().since(began) >= sync;
-                let has = if is_durable { sent.index + sent.entries.len() as u64 } else { 0 };
-                let kind = reply_to(sent.kind);
-                let answer = peer::Replication {
-                    kind,
-                    term,
-                    index: has,
-                    context: sent.context,
-                    ..peer::Replication::default()
-                };
-                replica.handle(replica.now(), raft_message(to.get(), answer));
-            }
+            let is_durable = faster.contains(&to.get()) && replica.now().since(began) >= sync;
+            follow(&mut replica, to, message, is_durable);
         }
     }
     None

@@ -19,7 +19,12 @@ fn payload(number: u8) -> Bytes {
 
 /// A partition with a stream that has the consumer `c`, and a queue. Both have messages in files.
 fn partition() -> (Partition, SimDisk, [PrimitiveId; 2]) {
-    let (disk, configuration) = (SimDisk::new(1), bootstrap_configuration(Limits::default()));
+    partition_at(FeatureLevel::LATEST)
+}
+
+fn partition_at(level: FeatureLevel) -> (Partition, SimDisk, [PrimitiveId; 2]) {
+    let (disk, mut configuration) = (SimDisk::new(1), bootstrap_configuration(Limits::default()));
+    configuration.configuration.feature_level = level;
     let dir = ChunkDir::new(Arc::new(disk.clone()), "/chunks".into(), FileThresholds::SMALLEST);
     let mut store = MemoryStore::with_chunks_in(dir);
     configuration.write(&mut store).unwrap();
@@ -139,6 +144,31 @@ fn bug_move_that_could_reach_a_lost_message_is_not_logged() {
     let first = Operation::QueueMove(Default::default());
     assert_eq!(partition.propose(0, 0, 0, queue, first), Err(ErrorCode::Corrupt));
     partition.propose(0, 0, 0, queue, Operation::QueuePop(Default::default())).unwrap();
+}
+
+#[test]
+fn entry_that_needs_a_lost_message_of_level_2_stops_the_partition_until_it_is_discarded() {
+    let (mut partition, disk, [stream, _]) = partition_at(FeatureLevel(2));
+    let map = partition.create(PrimitiveKind::Map, "m");
+    partition.input(Input::Admin(1, Admin::RaiseFeatureLevel(FeatureLevel::LATEST)));
+    // The oldest file has the first message of the stream.
+    let oldest = disk.list("/chunks".as_ref()).unwrap().into_iter().min().unwrap();
+    disk.flip_bit(&Path::new("/chunks").join(oldest), 1_000, 0).unwrap();
+    let propose = Propose { command: command(stream, fetch("c")), ..Default::default() };
+    let tag = partition.send(request::Body::Propose(propose));
+    let report = partition.replica.damage().repair(&mut Alone(Vec::new()));
+    partition.replica.repaired(&report);
+    partition.run(ms(500));
+    assert_eq!(partition.reply(tag), None);
+    let cause = partition.replica.blocked().unwrap();
+    assert!(cause.message().contains("message 1 in stream \"s\""), "{cause}");
+    assert_eq!(partition.propose(0, 0, 0, map, put("k", "v")), Err(ErrorCode::Unavailable));
+
+    partition.replica.discard_lost(2);
+    partition.run(ms(500));
+    let Some(Ok(reply::Body::Result(result))) = partition.reply(tag) else { panic!("no result") };
+    assert_eq!(payloads(result), [payload(1), payload(2)]);
+    partition.put(map, "k", "v");
 }
 
 #[test]

@@ -44,12 +44,11 @@ impl World {
         }
     }
 
-    /// Damages a value on all nodes at once, except on the one that its hash selects. Each node has intact values that the others need.
-    pub(super) fn damage_value(&mut self) {
+    /// Damages a value of this node on all nodes at once, except on the one that its hash selects. Each node has intact values that the others need.
+    pub(super) fn damage_value(&mut self, node: usize) {
         if !self.plan.damages_values || self.faults_ended {
             return;
         }
-        let node = self.random.below(self.nodes.len() as u64) as usize;
         let stored: Vec<_> =
             self.stored_values(node).into_iter().filter(|piece| piece.location().is_some()).collect();
         if stored.is_empty() {

@@ -416,8 +416,8 @@ impl World {
 
     /// Does the work of the environment: restarts failed processes and replaces damaged volumes.
     pub(super) fn maintain_nodes(&mut self) -> Check {
-        self.damage_value();
         for node in 0..self.nodes.len() {
+            self.damage_value(node);
             self.damage_chunk(node);
             self.check_files(node);
             self.repair(node)?;

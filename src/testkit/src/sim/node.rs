@@ -9,7 +9,7 @@ use synod_protocol::Message;
 use synod_replica::{Admin, ClientId, Damage, Features, Input, Replica, SnapshotJob};
 use synod_storage::disk::SimDisk;
 use synod_storage::identity::Identity;
-use synod_storage::state::{ChunkId, Piece};
+use synod_storage::state::Piece;
 use synod_types::{MemberId, Monotonic};
 
 use super::clock::NodeClock;
@@ -56,8 +56,6 @@ pub(super) struct Node {
     pub(super) is_damaged: bool,
     /// Whether files of the state were damaged, which the node must repair.
     pub(super) has_damaged_values: bool,
-    /// The damaged files for which the replica has last restarted.
-    pub(super) rebuilt_files: BTreeSet<ChunkId>,
     /// Whether the log was sealed when the last process ended.
     pub(super) was_sealed: bool,
     /// Whether the disk has returned an error. A start can then fail legitimately.
@@ -161,7 +159,7 @@ impl Node {
             data_of: None,
             is_damaged: false,
             has_damaged_values: false,
-            rebuilt_files: BTreeSet::new(),
+
             was_sealed: false,
             has_disk_error: false,
         }
@@ -179,7 +177,7 @@ impl Node {
         self.data_of = None;
         self.is_damaged = false;
         self.has_damaged_values = false;
-        self.rebuilt_files.clear();
+
         self.has_disk_error = false;
         self.reopen_replica_dir();
     }

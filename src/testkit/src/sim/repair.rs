@@ -44,9 +44,7 @@ impl World {
         self.repaired += report.repaired;
         self.note(node, format_args!("repairs: {report:?}"));
         let state = &mut self.nodes[node];
-        let files = state.replica_dir.rebuildable(&report.unrepaired);
-        if report.ahead.is_none() && !files.is_subset(&state.rebuilt_files) {
-            state.rebuilt_files = files;
+        if report.ahead.is_none() && state.replica_dir.can_rebuild(&report.unrepaired) {
             self.kill(node, "to rebuild its files");
             return Ok(());
         }

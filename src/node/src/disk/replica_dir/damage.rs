@@ -24,6 +24,8 @@ pub(super) struct Findings {
     is_log_damaged: bool,
     /// The damaged snapshots.
     pub(super) snapshots: BTreeSet<SnapshotId>,
+    /// The files that were damaged when the replica was opened, so that it could not rebuild them.
+    pub(super) unrebuilt: BTreeSet<ChunkId>,
 }
 
 impl ReplicaDir {
@@ -45,17 +47,15 @@ impl ReplicaDir {
         self.chunks.damage()
     }
 
-    /// Internal: the files of these pieces that [`ReplicaDir::open`] might rebuild, because a snapshot does not refer to them.
+    /// Internal: whether [`ReplicaDir::open`] might rebuild a file of these pieces, because a snapshot does not refer to it.
     #[doc(hidden)]
-    pub fn rebuildable(&self, pieces: &[Piece]) -> BTreeSet<ChunkId> {
-        let files: BTreeSet<_> = pieces.iter().filter_map(|piece| Some(piece.location()?.0)).collect();
-        let Some(store) = self.snapshots().ok().filter(|_| !files.is_empty()) else { return BTreeSet::new() };
-        let readers: Vec<_> =
-            store.list().into_iter().flatten().filter_map(|id| store.reader(id).ok()).collect();
-        files
-            .into_iter()
-            .filter(|file| readers.iter().any(|it| it.file_ids().binary_search(file).is_err()))
-            .collect()
+    pub fn can_rebuild(&self, pieces: &[Piece]) -> bool {
+        let untried = &self.chunks.damaged_files() - &self.findings().unrebuilt;
+        let files = pieces.iter().filter_map(|piece| Some(piece.location()?.0));
+        let files: BTreeSet<_> = files.filter(|file| untried.contains(file)).collect();
+        let Some(store) = self.snapshots().ok().filter(|_| !files.is_empty()) else { return false };
+        let mut readers = store.list().into_iter().flatten().filter_map(|id| store.reader(id).ok());
+        readers.any(|reader| files.iter().any(|file| reader.file_ids().binary_search(file).is_err()))
     }
 
     /// Internal: reads values for another member: each from the first of its copies that is intact. It is empty if none is.

@@ -362,6 +362,7 @@ impl ReplicaDir {
             opened => opened?,
         };
         self.findings().log = Some(opened.wal.checker());
+        self.findings().unrebuilt = self.chunks.damaged_files();
         Ok(opened)
     }
 

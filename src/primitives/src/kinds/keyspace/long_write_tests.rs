@@ -18,15 +18,15 @@ const KEYS: i64 = 24_000;
 const LEASE: i64 = 7;
 
 /// A keyspace with many keys of one lease.
-fn large() -> Keyspace {
+fn large(keys: i64) -> Keyspace {
     let mut keyspace = Keyspace::new();
     keyspace.machine.limits.transaction_operations = 1_000;
     keyspace.grant(LEASE, 60_000).unwrap();
     let leased = |number| {
-        let key = format!("k{number:05}").into();
+        let key = format!("k{number:07}").into();
         Request::RequestPut(PutRequest { key, value: "v".into(), lease: LEASE, ..Default::default() })
     };
-    for first in (0..KEYS).step_by(1_000) {
+    for first in (0..keys).step_by(1_000) {
         keyspace.run((first..first + 1_000).map(leased).collect()).unwrap();
     }
     keyspace
@@ -83,7 +83,7 @@ impl Keyspace {
 
 #[test]
 fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
-    let mut full = large();
+    let mut full = large(KEYS);
     let (revision, _) = full.count();
     let revoke = Operation::KeyspaceRevokeLease(RevokeLeaseRequest { id: LEASE, ..Default::default() });
     for operation in [Some(transact(vec![delete_all()])), Some(revoke), None] {
@@ -114,9 +114,30 @@ fn bug_deletion_of_many_keys_has_one_revision_and_its_steps_are_invisible() {
     }
 }
 
+/// `SYNOD_DELETED_KEYS` sets the larger number of keys. The test prints the figures of `docs/performance.md`.
+#[test]
+#[expect(clippy::disallowed_types, clippy::disallowed_methods, clippy::print_stdout, reason = "the report")]
+fn work_of_a_deletion_is_linear_in_its_keys() {
+    let keys = std::env::var("SYNOD_DELETED_KEYS").map_or(100_000, |keys| keys.parse().unwrap());
+    let [tenth, whole] = [keys / 10, keys].map(|keys| {
+        let mut keyspace = large(keys);
+        let (work, begin) = (keyspace.machine.meter.total(), std::time::Instant::now());
+        keyspace.begin_command(transact(vec![delete_all()]));
+        let mut steps = vec![begin.elapsed()];
+        while keyspace.machine.fire_timer(keyspace.machine.now) {
+            steps.push(begin.elapsed().saturating_sub(steps.iter().sum()));
+        }
+        let (work, longest) = (keyspace.machine.meter.since(work), steps.iter().max().unwrap());
+        println!("{keys} keys: {:.2?} in {} steps, the longest {longest:.1?}", begin.elapsed(), steps.len());
+        assert_eq!(keyspace.count().1, 0);
+        work
+    });
+    assert!(whole < 11 * tenth, "{whole} and {tenth}");
+}
+
 #[test]
 fn long_transaction_has_the_response_of_the_first_level_or_changes_nothing() {
-    let full = large();
+    let full = large(KEYS);
     let count = Request::RequestRange(RangeRequest { count_only: true, ..everything() });
     let operation = transact(vec![put("a", "1"), delete_all(), count, put("z", "2")]);
     let [first, latest] = [FeatureLevel::FIRST, FeatureLevel::LATEST].map(|level| {

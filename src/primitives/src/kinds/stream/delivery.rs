@@ -242,7 +242,6 @@ impl Transition<'_, '_> {
                 if is_full {
                     break;
                 }
-
                 let sequence = message.sequence;
                 examined += 1;
                 if !subject::is_selected(self.meter(), &consumer.options.filters, &message.subject) {

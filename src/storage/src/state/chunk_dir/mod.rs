@@ -122,6 +122,13 @@ impl ChunkDir {
         files.suspects.iter().find(|(id, _)| files.is_in_state(id)).map(|(_, fault)| fault.clone())
     }
 
+    /// Internal: all files of the state with [damage](ChunkDir::damage).
+    #[doc(hidden)]
+    pub fn damaged_files(&self) -> BTreeSet<ChunkId> {
+        let files = self.files();
+        files.suspects.keys().filter(|id| files.is_in_state(id)).copied().collect()
+    }
+
     /// Reads and checks all files of the state, to find [damage](ChunkDir::damage). Calls `pause` with the size of each.
     pub fn check(&self, pause: &mut dyn FnMut(u64)) {
         self.check_from(0, pause);

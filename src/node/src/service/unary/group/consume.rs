@@ -9,7 +9,6 @@ use synod_types::PrimitiveKind;
 use tonic::{Request, Status, Streaming};
 
 use super::{Answers, Whole as _, invalid, until_interrupted};
-
 use crate::service::unary::waiting::new_request_id;
 use crate::service::unary::{RequestId, Target, UnaryService};
 

@@ -34,7 +34,6 @@ pub(super) async fn follow(
         .await?;
     // Before the first read, so that no revision is missed.
     let (_, events) = watch::start(&target, 0, Filter::none()).await?;
-
     let (service, request, client) = (service.clone(), request.into_inner(), target.client.clone());
     let mut follower = Follower { service, target, request, events, has_caught_up: false };
     let first = follower.next().await?;

@@ -5,7 +5,6 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use synod_proto::group::v1::{Cursor, WatchRequest, WatchResponse};
 use synod_proto::primitive::v1::Event;
 use synod_proto::session::v1::{Reply, reply};
-
 use synod_types::{Error, ErrorCode};
 use tonic::{Request, Status};
 
@@ -47,7 +46,6 @@ pub(super) async fn watch(
     }
     let (positions, feeds): (Vec<_>, Vec<_>) = try_join_all(starts).await?.into_iter().unzip();
     let cursor = Cursor { positions: parts.iter().map(|part| part.partition).zip(positions).collect() };
-
     let first = WatchResponse { cursor: Some(cursor), ..WatchResponse::default() };
     Ok(stream::iter([Ok(first)]).chain(until_interrupted(&target.client, stream::select_all(feeds))).boxed())
 }

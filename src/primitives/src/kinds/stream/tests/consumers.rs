@@ -281,6 +281,23 @@ fn at_level_2_messages_that_do_not_match_are_skipped_in_steps() {
 }
 
 #[test]
+fn fetch_that_has_done_its_share_of_work_continues_in_timers() {
+    let mut stream = Stream::new();
+    // Each token is compared with the filter.
+    let [other, wanted] = ["x", "a"].map(|last| "t.".repeat(120) + last);
+    for _ in 0..300 {
+        stream.publish(&[other.as_str(); 100]).unwrap();
+    }
+    stream.publish(&[&wanted]).unwrap();
+    stream.consumer("c", ConsumerOptions { filters: vec![wanted], ..options() }).unwrap();
+    let start = stream.machine.meter.total();
+    assert!(stream.request("c", 1, None).unwrap().waiting);
+    assert!(stream.machine.meter.since(start) < crate::Meter::BUDGET / 2);
+    stream.machine.advance_ms(0);
+    assert_eq!(stream.events(), [("r1".into(), vec![30_001])]);
+}
+
+#[test]
 fn consumer_with_too_many_pending_messages_gets_no_new_ones() {
     let mut stream = Stream::new();
     stream.publish(&["a", "b", "c"]).unwrap();
