@@ -291,7 +291,7 @@ impl World {
         let (replica_dir, of) = (state.replica_dir.clone(), (GROUP, self.plan.partition));
         let own = state.working().and_then(|process| process.replica.machine().store().files().cloned());
         let read = &mut |_: &str, pieces: &[Piece]| {
-            self.damage_value();
+            self.damage_value(node);
             let copies = self.read_pieces((node, message.to), (from, message.from), pieces, LogIndex(0));
             copies.map(|copies| copies.values).ok_or_else(|| Error::new(ErrorCode::Unavailable, "no answer"))
         };
