@@ -312,7 +312,7 @@ spec:
                 description: The API of etcd v3, for existing programs. Disabled by default.
                 properties:
                   allowedOrigins:
-                    description: Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`.
+                    description: Origins of the web pages that can use the JSON gateway and its WebSockets, for example `https://shop.example`. `*` allows all, and an empty list none. At most 32. Replicas restart when this changes. Defaults to `*`, and in `synod dev` to none.
                     items:
                       maxLength: 300
                       type: string
