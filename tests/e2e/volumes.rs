@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::kubectl::{Namespace, condition, leader};
 use crate::shortage::{ClusterObjects, storage_class};
