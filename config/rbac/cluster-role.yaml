@@ -1,17 +1,14 @@
 # Permissions of the operator for all groups. The operator creates and changes the objects of a group. Kubernetes
 # deletes them through their owner references. So the operator can delete only what it replaces, and the volume
-# claims of removed members.
+# claims of removed members and deleted groups.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: synod-operator
 rules:
-# Custom resources are read-only, except for their status and the finalizer of a Primitive.
+# Custom resources are read-only, except for their status and their finalizers.
 - apiGroups: [synod.dev]
-  resources: [partitiongroups]
-  verbs: [get, list, watch]
-- apiGroups: [synod.dev]
-  resources: [primitives]
+  resources: [partitiongroups, primitives]
   verbs: [get, list, watch, patch]
 - apiGroups: [synod.dev]
   resources: [partitiongroups/status, primitives/status]
@@ -27,7 +24,7 @@ rules:
 - apiGroups: [""]
   resources: [services, serviceaccounts]
   verbs: [get, list, watch, create, patch]
-# A StatefulSet is replaced, without its pods, when the size of its volumes changes.
+# A StatefulSet is replaced, without its pods, when the size or class of its volumes changes.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]

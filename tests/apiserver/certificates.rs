@@ -113,3 +113,24 @@ fn etcd_clients_get_a_certificate_of_their_own_that_is_renewed() {
         serde_json::json!({"own": "YWJj"})
     );
 }
+
+#[test]
+fn bug_new_secret_of_the_replicas_trusts_the_certificate_of_the_operator() {
+    let plane = ControlPlane::from_pool();
+    let _operator = plane.start_operator_with("first", &["--controller-tls=none"]);
+    plane.apply(GROUP);
+    plane.wait("partitiongroup/sample", |group| group["status"]["caPem"].is_string());
+    // In the order of `kubectl delete secret --selector`, with an operator that is faster.
+    for secret in ["secret/sample-admin-tls", "secret/sample-ca", "secret/sample-p0-tls"] {
+        let uid = plane.find(secret).unwrap()["metadata"]["uid"].clone();
+        plane.kubectl(&["delete", secret, "--wait=false"]);
+        plane.wait(secret, |new| new["metadata"]["uid"] != uid);
+    }
+    let read = |secret, key| {
+        format!(r"kubectl get secret sample-{secret} -o 'jsonpath={{.data.{key}\.crt}}' | base64 -d")
+    };
+    let trusted = tempfile::NamedTempFile::new().unwrap();
+    let (trusted, ca, certificate) =
+        (trusted.path().display(), read("p0-tls", "ca"), read("admin-tls", "tls"));
+    plane.shell(&format!("{ca} >{trusted} && {certificate} | openssl verify -CAfile {trusted}")).unwrap();
+}

@@ -43,14 +43,65 @@ fn bug_volumes_go_with_their_group_and_never_with_a_stateful_set() {
     let set = cluster.plane.find("statefulset/sample-p0").unwrap();
     let policy = &set["spec"]["persistentVolumeClaimRetentionPolicy"];
     assert_eq!(policy, &json!({"whenDeleted": "Retain", "whenScaled": "Retain"}));
-    eventually_blocking("the group owns all claims, also those that were retained", || {
-        owners_of_claims(&cluster) == [["PartitionGroup"]; 5]
-    });
+    eventually_blocking("no claim has an owner", || owners_of_claims(&cluster) == [[""; 0]; 5]);
     cluster.assert_no_writes();
 
-    // A paused group must not lose its data if the user has changed the policy before deleting it.
-    cluster.patch_group(json!({"spec": {"paused": true, "storage": {"whenDeleted": "Retain"}}}));
-    eventually_blocking("no claim has an owner", || owners_of_claims(&cluster) == [[""; 0]; 5]);
+    cluster.plane.kubectl(&["delete", "partitiongroup/sample"]);
+    assert!(owners_of_claims(&cluster).is_empty(), "also the claims that were retained are deleted");
+}
+
+/// The operator sees the deletion only afterward.
+fn delete_while_the_operator_is_cut_off(cluster: &TestCluster, before: &Value, arguments: &[&str]) {
+    cluster.create_group_with(json!({"storage": {"whenDeleted": "Delete"}}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    cluster.proxy.decide(|_| Decision::Fail(StatusCode::SERVICE_UNAVAILABLE));
+    cluster.plane.kubectl(&[
+        "patch",
+        "partitiongroup/sample",
+        "--type=merge",
+        "--patch",
+        &before.to_string(),
+    ]);
+    cluster.plane.kubectl(&[&["delete", "partitiongroup/sample", "--wait=false"], arguments].concat());
+    cluster.proxy.decide(|_| Decision::Forward);
+    eventually_blocking("the operator has finalized the group", || {
+        cluster
+            .plane
+            .find("partitiongroup/sample")
+            .is_none_or(|it| !it["metadata"]["finalizers"].to_string().contains("synod"))
+    });
+}
+
+#[test]
+fn bug_policy_at_the_time_of_the_deletion_decides() {
+    let cluster = TestCluster::start();
+    delete_while_the_operator_is_cut_off(
+        &cluster,
+        &json!({"spec": {"storage": {"whenDeleted": "Retain"}}}),
+        &[],
+    );
+    assert_eq!(owners_of_claims(&cluster), [[""; 0]; 3]);
+}
+
+#[test]
+fn deletion_that_orphans_the_objects_keeps_the_volumes() {
+    let cluster = TestCluster::start();
+    delete_while_the_operator_is_cut_off(&cluster, &json!({}), &["--cascade=orphan"]);
+    assert_eq!(owners_of_claims(&cluster), [[""; 0]; 3]);
+}
+
+#[test]
+fn bug_deleted_claim_is_reported_at_once_and_an_update_keeps_its_pod() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"replicas": 1}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    let pods = cluster.each("pods", "/metadata/uid");
+    cluster.plane.kubectl(&["delete", "pvc/data-sample-p0-0", "--wait=false"]);
+    cluster.wait_for("Degraded", "VolumesDeleted", "set the reclaim policy of the volume to Retain");
+    cluster.patch_group(json!({"spec": {"pod": {"logLevel": "Warn"}}}));
+    cluster.wait_for("Progressing", "Rolling", "its volume would be deleted");
+    cluster.assert_no_writes();
+    assert_eq!(cluster.each("pods", "/metadata/uid"), pods);
 }
 
 #[test]

@@ -70,3 +70,21 @@ fn bug_edit_of_the_stateful_set_is_reverted_without_an_eviction() {
     eventually_blocking("the group is ready again", || cluster.is_group_ready_with(3));
     assert_eq!(pods(&cluster), before, "no pod is replaced");
 }
+
+#[test]
+fn bug_eviction_that_the_api_server_refuses_is_named() {
+    let cluster = TestCluster::start();
+    cluster.create_group();
+    cluster.wait_for("Ready", "Reconciled", "");
+    cluster.plane.kubectl(&[
+        "create",
+        "pdb",
+        "team",
+        "--selector=synod.dev/group=sample",
+        "--max-unavailable=1",
+    ]);
+    cluster.patch_group(json!({"spec": {"pod": {"logLevel": "Warn"}}}));
+    cluster.wait_for("Ready", "NotApplied", "more than one PodDisruptionBudget");
+    cluster.plane.kubectl(&["delete", "pdb/team"]);
+    cluster.wait_for("Ready", "Reconciled", "");
+}

@@ -92,15 +92,11 @@ fn back_up(cluster: &TestCluster) -> Value {
 #[test]
 fn bug_group_that_is_restored_with_its_objects_continues_with_its_data() {
     let cluster = TestCluster::start();
-    let spec = json!({"pod": {"annotations": {"old": "yes"}}, "storage": {"whenDeleted": "Delete"}});
+    let spec = json!({"pod": {"annotations": {"old": "yes"}}, "storage": {"whenDeleted": "Retain"}});
     cluster.create_group_with(spec.clone());
     cluster.wait_for("Ready", "Reconciled", "");
     let (uid, before, backup) = (json!(cluster.group().metadata.uid), members(&cluster), back_up(&cluster));
     delete_group(&cluster);
-    cluster
-        .plane
-        .shell("kubectl patch $(kubectl get pvc -o name) -p '{\"metadata\": {\"ownerReferences\": null}}'")
-        .unwrap();
 
     // Backup tools can restore the group before its StatefulSets.
     cluster.create_group_with(spec);
@@ -117,7 +113,7 @@ fn bug_group_that_is_restored_with_its_objects_continues_with_its_data() {
     assert_eq!(members(&cluster), before, "the members have their data");
     assert_uses_data_of(&cluster, &uid);
     let owner = json!(cluster.group().metadata.uid);
-    for kind in ["statefulsets", "configmaps", "persistentvolumeclaims"] {
+    for kind in ["statefulsets", "configmaps"] {
         let owners = cluster.each(kind, "/metadata/ownerReferences/0/uid");
         assert!(!owners.is_empty() && owners.iter().all(|it| *it == owner), "{kind}: {owners:?}");
     }
@@ -133,6 +129,14 @@ fn bug_group_that_is_restored_with_its_objects_continues_with_its_data() {
     cluster.wait_for("Ready", "Reconciled", "");
     assert_uses_data_of(&cluster, &uid);
     cluster.assert_no_writes();
+    cluster.patch_group(json!({"spec": {"storage": {"whenDeleted": "Delete"}}}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    delete_group(&cluster);
+    assert!(deletion_times(&cluster).iter().all(Value::is_string), "the claims were those of the group");
+}
+
+fn deletion_times(cluster: &TestCluster) -> Vec<Value> {
+    cluster.each("persistentvolumeclaims", "/metadata/deletionTimestamp")
 }
 
 #[test]
@@ -155,5 +159,6 @@ fn bug_group_does_not_start_empty_on_volumes_with_other_data() {
     members.store_other_data("default/sample-p0-1", UID, "earlier/sample");
     create_group(&cluster, &json!({"restoreFrom": UID, "whenDeleted": "Delete"}));
     cluster.wait_for("Ready", "VolumesKept", "has the data of group \"sample\" in namespace \"earlier\"");
-    assert_eq!(cluster.each("persistentvolumeclaims", "/metadata/ownerReferences"), vec![Value::Null; 3]);
+    delete_group(&cluster);
+    assert_eq!(deletion_times(&cluster), vec![Value::Null; 3]);
 }

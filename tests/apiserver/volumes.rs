@@ -77,3 +77,50 @@ fn volumes_that_cannot_grow_do_not_affect_the_rest_of_the_group() {
     assert_eq!(requested_sizes(&cluster), ["10Gi", "10Gi", "10Gi", "20Gi", "20Gi"]);
     cluster.assert_no_writes();
 }
+
+fn classes(cluster: &TestCluster) -> Vec<Value> {
+    cluster.each("persistentvolumeclaims", "/spec/storageClassName")
+}
+
+/// Changes the class. The times of objects have whole seconds, so this waits until the claims are from an earlier one.
+fn set_class(cluster: &TestCluster, class: &str) {
+    eventually_blocking("the claims are from an earlier second", || {
+        let now = json!(format!("{:.0}", k8s_openapi::jiff::Timestamp::now()));
+        let created = cluster.each("persistentvolumeclaims", "/metadata/creationTimestamp");
+        created.len() == 3 && created.iter().all(|created| created.as_str() < now.as_str())
+    });
+    cluster.patch_group(json!({"spec": {"storage": {"storageClassName": class}}}));
+}
+
+#[test]
+fn bug_mistyped_class_is_corrected_in_place_and_a_running_group_moves_to_another() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"storage": {"storageClassName": "missing"}}));
+    set_class(&cluster, "slow");
+    cluster.wait_for("Ready", "Reconciled", "");
+    assert_eq!(classes(&cluster), ["slow"; 3]);
+
+    set_class(&cluster, "fast");
+    cluster.wait_for("Degraded", "VolumesNotMoved", "delete --wait=false pvc/data-sample-p0-0");
+    assert_eq!(classes(&cluster), ["slow"; 3], "the policy keeps volumes");
+    cluster.patch_group(json!({"spec": {"storage": {"whenScaled": "Delete"}}}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    assert_eq!(classes(&cluster), ["fast"; 3]);
+    assert_eq!(cluster.simulation.members.bootstrap_variants("default/sample", 0), 1);
+}
+
+#[test]
+fn bug_claims_that_never_had_a_volume_do_not_block_a_new_group() {
+    let cluster = TestCluster::start();
+    cluster.create_group_with(json!({"storage": {"storageClassName": "missing"}}));
+    eventually_blocking("the claims exist", || classes(&cluster) == ["missing"; 3]);
+    crate::restore::delete_group(&cluster);
+    // Kubernetes does not protect a claim without a pod.
+    cluster
+        .plane
+        .shell("kubectl patch $(kubectl get pvc -o name) -p '{\"metadata\": {\"finalizers\": null}}'")
+        .unwrap();
+    cluster.create_group_with(json!({"storage": {"storageClassName": "fast"}}));
+    cluster.wait_for("Ready", "Reconciled", "");
+    assert_eq!(classes(&cluster), ["fast"; 3]);
+}

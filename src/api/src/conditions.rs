@@ -112,6 +112,10 @@ pub mod reasons {
     pub const SNAPSHOTS_FAILED: &str = "SnapshotsFailed";
     /// A volume cannot be expanded to `spec.storage.size`. The message has the cause.
     pub const VOLUMES_NOT_EXPANDED: &str = "VolumesNotExpanded";
+    /// A volume has another class than `spec.storage.storageClassName`. The message says how to move it.
+    pub const VOLUMES_NOT_MOVED: &str = "VolumesNotMoved";
+    /// The volume claim of a running replica was deleted, so its data goes with its pod. The message says how to save it.
+    pub const VOLUMES_DELETED: &str = "VolumesDeleted";
     /// The volumes have the data of another group. The message lists the options.
     pub const VOLUMES_KEPT: &str = "VolumesKept";
     /// Members of a partition have different states, and no majority agrees. The message names them.

@@ -219,24 +219,6 @@
       path: spec.storage.restoreFrom
       message: "restoreFrom applies only to new groups: leave it as it was, or delete the group and create it again"
 
-- rule: the storage class is immutable
-  accepts:
-    - {old: {partitions: 1}, spec: {partitions: 1, storage: {size: 11Gi}}}
-    - {old: {partitions: 1, storage: {storageClassName: a}}, spec: {partitions: 1, storage: {storageClassName: a}}}
-  rejects:
-    - old: {partitions: 1, storage: {storageClassName: a}}
-      spec: {partitions: 1, storage: {storageClassName: b}}
-      path: spec.storage.storageClassName
-      message: "the storage class cannot be changed: leave it as it was, or create another group"
-    - old: {partitions: 1}
-      spec: {partitions: 1, storage: {storageClassName: a}}
-      path: spec.storage.storageClassName
-      message: "the storage class cannot be changed: leave it as it was, or create another group"
-    - old: {partitions: 1, storage: {storageClassName: a}}
-      spec: {partitions: 1}
-      path: spec.storage.storageClassName
-      message: "the storage class cannot be changed: leave it as it was, or create another group"
-
 - rule: a request can contain the longest key and value
   accepts:
     - {spec: {partitions: 1, limits: {}}}

@@ -40,6 +40,8 @@ const REMEDIES = {
   VerificationFailed: "Do not rely on this backup. Fix the cause in the message, create a new backup, and verify it.",
   VolumesKept:
     "To bring the data back, create the group again with the values in the message. To start empty, use another name.",
+  VolumesDeleted: "Keep the pod until the data is safe, and follow the message.",
+  VolumesNotMoved: "Replace the members one at a time, as the message says.",
   VolumesNotExpanded: "Set spec.storage.size back to the current size, or fix the cause in the message.",
   MembersMissing: WAIT,
   NoLeader: WAIT,

@@ -153,7 +153,7 @@ impl Members {
     pub(crate) fn lose_volumes(&self, nodes: &[&str]) {
         let mut state = self.state();
         for node in nodes {
-            let Volume { id, partition } = state.volumes.remove(*node).unwrap();
+            let Some(Volume { id, partition }) = state.volumes.remove(*node) else { continue };
             state.partitions.get_mut(&partition).unwrap().lose(id);
         }
     }

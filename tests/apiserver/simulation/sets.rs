@@ -1,5 +1,5 @@
 //! Simulated StatefulSet controller, disruption controller, scheduler and kubelets. Pods start and terminate immediately,
-//! except that an image with the tag `broken` never starts.
+//! except that an image with the tag `broken` never starts, and a claim of the class `missing` gets no volume.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,6 +71,22 @@ impl Reconciler<'_> {
         Api::namespaced(self.context.client.clone(), &self.namespace)
     }
 
+    fn claims(&self) -> Api<PersistentVolumeClaim> {
+        Api::namespaced(self.context.client.clone(), &self.namespace)
+    }
+
+    /// Whether the claim of a pod that does not exist has a volume. `None` if the claim was deleted, which then ends.
+    async fn has_volume(&self, ordinal: i32) -> Result<Option<bool>, kube::Error> {
+        let claim = self.claims().get(&format!("data-{}", self.name(ordinal))).await?;
+        if claim.metadata.deletion_timestamp.is_none() {
+            return Ok(Some(claim.spec.is_some_and(|spec| spec.volume_name.is_some())));
+        }
+        self.context.members.lose_volumes(&[&format!("{}/{}", self.namespace, self.name(ordinal))]);
+        let patch = Patch::Merge(json!({"metadata": {"finalizers": null}}));
+        self.claims().patch(&claim.name_any(), &PatchParams::default(), &patch).await?;
+        self.claim(ordinal).await.map(|()| None)
+    }
+
     fn name(&self, ordinal: i32) -> String {
         format!("{}-{ordinal}", self.set.name_any())
     }
@@ -92,9 +108,12 @@ impl Reconciler<'_> {
             ..ObjectMeta::default()
         };
         claim.status = None;
-        let claims: Api<PersistentVolumeClaim> =
-            Api::namespaced(self.context.client.clone(), &self.namespace);
-        match claims.create(&PostParams::default(), &claim).await {
+        if let Some(spec) =
+            claim.spec.as_mut().filter(|spec| spec.storage_class_name.as_deref() != Some("missing"))
+        {
+            spec.volume_name = claim.metadata.name.clone();
+        }
+        match self.claims().create(&PostParams::default(), &claim).await {
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
             done => done.map(drop),
         }
@@ -110,7 +129,14 @@ impl Reconciler<'_> {
                 return self.delete_pod(ordinal).await.map(|_| false);
             }
             Some(pod) => pod,
-            None => self.pods().create(&PostParams::default(), &self.template(ordinal)).await?,
+            None => loop {
+                let Some(has_volume) = self.has_volume(ordinal).await? else { continue };
+                let mut pod = self.template(ordinal);
+                pod.spec
+                    .iter_mut()
+                    .for_each(|spec| spec.node_name = spec.node_name.take().filter(|_| has_volume));
+                break self.pods().create(&PostParams::default(), &pod).await?;
+            },
         };
         if pod.owner_references().is_empty() {
             self.adopt(&name).await?;
@@ -119,7 +145,8 @@ impl Reconciler<'_> {
             return Ok(true);
         }
         let images = pod.spec.iter().flat_map(|spec| &spec.containers).filter_map(|it| it.image.as_ref());
-        if images.into_iter().any(|image| image.ends_with(":broken")) {
+        let is_scheduled = pod.spec.as_ref().is_some_and(|spec| spec.node_name.is_some());
+        if !is_scheduled || images.into_iter().any(|image| image.ends_with(":broken")) {
             return Ok(false);
         }
         let address = self.context.members.start(&node).to_string();

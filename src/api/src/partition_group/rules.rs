@@ -180,15 +180,6 @@ pub(super) fn resources_are_quantities(field: &str) -> Rule {
     .field_path(format!(".{field}"))
 }
 
-pub(super) fn storage_class_is_immutable() -> Rule {
-    rule(
-        "has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || \
-         self.storageClassName == oldSelf.storageClassName)",
-        "the storage class cannot be changed: leave it as it was, or create another group",
-    )
-    .field_path(".storageClassName")
-}
-
 pub(super) fn restored_group_is_immutable() -> Rule {
     rule(
         "has(self.restoreFrom) == has(oldSelf.restoreFrom) && (!has(self.restoreFrom) || self.restoreFrom == \

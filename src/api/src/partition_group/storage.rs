@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::{
     annotations_are_not_reserved, labels_are_not_reserved, restored_group_is_immutable,
-    restored_group_is_uid, size_has_minimum, size_is_quantity, storage_class_is_immutable,
+    restored_group_is_uid, size_has_minimum, size_is_quantity,
 };
 
 /// Volumes of the replicas.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = storage_class_is_immutable(), validation = restored_group_is_immutable())]
+#[x_kube( validation = restored_group_is_immutable())]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
     /// Size of each replica's volume, for example `10Gi` or `20GB`. At least 1Gi. Defaults to 10Gi. Volumes grow if the storage
@@ -23,7 +23,8 @@ pub struct StorageSpec {
     #[x_kube(validation = size_is_quantity(), validation = size_has_minimum())]
     pub size: String,
 
-    /// StorageClass of the volumes. Defaults to the cluster's default StorageClass. Immutable.
+    /// StorageClass of the volumes. Defaults to the cluster's default StorageClass. A change applies to new volumes. With
+    /// `whenScaled: Delete`, the operator also moves the existing members to new volumes, one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
@@ -43,7 +44,7 @@ pub struct StorageSpec {
     pub annotations: BTreeMap<String, String>,
 
     /// Whether to keep the volumes when the group is deleted. `Retain`: keep them with all data. `Delete`: delete them.
-    /// Defaults to Retain.
+    /// The value at the time of the deletion decides. With `Delete`, the deletion waits for the operator. Defaults to Retain.
     #[serde(default)]
     pub when_deleted: VolumePolicy,
 

@@ -49,4 +49,6 @@ pub use plan::{
     Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart, plan_up_to,
     snapshot_problems, state_difference, with_limits,
 };
+#[doc(hidden)]
+pub use quorum::copies;
 pub use quorum::{CAUGHT_UP_ENTRIES, has_quorum, tolerated_failures};

@@ -77,6 +77,19 @@ pub fn tolerated_failures(observation: &Observation) -> Option<usize> {
     Some(ready.saturating_sub(quorums(leader, voters.count()).election))
 }
 
+/// Internal: how many voters on the nodes that `counts` selects have caught up, and how many the partition needs to continue
+/// without the others. `None` without a leader.
+#[doc(hidden)]
+pub fn copies(observation: &Observation, counts: impl Fn(&str) -> bool) -> Option<(usize, usize)> {
+    let (_, leader) = observation.leader()?;
+    let voters = leader.members.iter().filter(|member| member.votes);
+    let Quorums { write, election } = quorums(leader, voters.clone().count());
+    let has_copy = |voter: &&Member| {
+        counts(&voter.node) && !leader.excludes(voter.id) && has_caught_up(observation, leader, voter)
+    };
+    Some((voters.filter(has_copy).count(), write.max(election)))
+}
+
 /// The number of committed entries that a member is not known to have.
 pub(super) fn lag(leader: &Running, member: &Member) -> u64 {
     if member.id == leader.member {

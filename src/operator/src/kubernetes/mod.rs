@@ -24,6 +24,7 @@ mod controller_tls;
 mod create_or_replace;
 mod difference;
 mod directory;
+mod finalizer;
 mod group;
 mod group_changes;
 mod group_metrics;

@@ -21,6 +21,8 @@ use synod_types::{Error, ErrorCode};
 use super::backoff::jittered;
 use super::condition::{NewCondition, merge};
 use super::directory::ClusterDirectory;
+use super::finalizer;
+use super::group::guard::{Destruction, permit};
 use synod_controller::service::{GroupKey, PrimitiveKey, create_primitive, delete_primitive, options_of};
 
 /// Finalizer that keeps the object until its primitive is deleted.
@@ -72,8 +74,7 @@ pub(super) async fn reconcile(
         return delete(&context, &primitive, &key).await;
     }
     let deletes = primitive.spec.deletion_policy == DeletionPolicy::Delete;
-    let has_finalizer = primitive.finalizers().iter().any(|finalizer| finalizer == FINALIZER);
-    if deletes != has_finalizer {
+    if deletes != finalizer::has(&*primitive, FINALIZER) {
         return set_finalizer(&context, &primitive, deletes).await;
     }
     let problems: Vec<_> = primitive.validate().iter().map(ToString::to_string).collect();
@@ -139,12 +140,17 @@ fn reason(error: &Error) -> &'static str {
 /// Deletes the primitive if the deletion policy says so, then removes the finalizer. If the group is gone, so is the
 /// primitive.
 async fn delete(context: &Context, primitive: &Primitive, key: &GroupKey) -> Result<Next, PrimitiveError> {
-    if !primitive.finalizers().iter().any(|finalizer| finalizer == FINALIZER) {
+    if !finalizer::has(primitive, FINALIZER) {
         return Ok(Next::await_change());
     }
-    if primitive.spec.deletion_policy == DeletionPolicy::Delete
-        && !is_declared_by_another(context, primitive).await?
-    {
+    // The cache might have an earlier policy.
+    let current =
+        api(context, primitive).get_opt(&primitive.name_any()).await.map_err(PrimitiveError::List)?;
+    let Some(primitive) = &current.filter(|current| current.uid() == primitive.uid()) else {
+        return Ok(Next::await_change());
+    };
+    let is_declared_by_another = is_declared_by_another(context, primitive).await?;
+    if permit(Destruction::Primitive { primitive, is_declared_by_another }).is_ok() {
         let deleted = delete_primitive(&*context.directory, key, &PrimitiveKey::from(primitive)).await;
         match deleted {
             Ok(()) => {}
@@ -175,21 +181,10 @@ async fn set_finalizer(
     primitive: &Primitive,
     is_present: bool,
 ) -> Result<Next, PrimitiveError> {
-    let mut finalizers = primitive.finalizers().to_vec();
-    finalizers.retain(|finalizer| finalizer != FINALIZER);
-    if is_present {
-        finalizers.push(FINALIZER.to_owned());
-    }
-    // A merge patch replaces the whole list, so it must apply to the version that was read.
-    let metadata = json!({"finalizers": finalizers, "resourceVersion": primitive.resource_version()});
-    let patch = Patch::Merge(json!({"metadata": metadata}));
-    let api = api(context, primitive);
-    match api.patch(&primitive.name_any(), &parameters(), &patch).await {
-        Ok(_) => Ok(Next::requeue(Duration::ZERO)),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(Next::await_change()),
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(Next::requeue(jittered(RETRY_INTERVAL))),
-        Err(error) => Err(PrimitiveError::Finalizer(error)),
-    }
+    let names = (names::PRIMITIVE_FIELD_MANAGER, FINALIZER);
+    let is_set = finalizer::set(&api(context, primitive), primitive, names, is_present).await;
+    let is_set = is_set.map_err(PrimitiveError::Finalizer)?;
+    Ok(Next::requeue(if is_set { Duration::ZERO } else { jittered(RETRY_INTERVAL) }))
 }
 
 /// Writes the status if it has changed. Returns false, without writing, if the primitive was changed or deleted since

@@ -20,7 +20,6 @@ use kube::api::ObjectMeta;
 pub(super) use self::ca::CertificateAuthority;
 pub(super) use self::ca_bundle::CaBundle;
 pub(super) use self::credentials::TlsCredentials;
-#[cfg(test)]
 pub(super) use self::source::PROPAGATION_SECONDS;
 pub(super) use self::source::Source;
 

@@ -1,21 +1,13 @@
 //! Stage 6: writes the Kubernetes objects and executes the planned steps.
 
 use futures::future::join_all;
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::api::policy::v1::Eviction;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions, ObjectMeta};
-use kube::api::{DeleteParams, PostParams, Preconditions};
-use kube::{Api, Client, ResourceExt as _};
-use serde_json::Value;
 use synod_types::PartitionId;
 
-use super::super::apply::{ApplyError, Writer};
+use super::super::apply::{ApplyError, Writer, api_message};
 use super::super::cache::Cache;
-use super::Scope;
 use super::build::DesiredObjects;
-use super::lookup::{PartitionObjects, has_same_spec};
-use super::observe::ObservedPartition;
+use super::destroy::Destroyer;
+use super::guard::Partition;
 use super::plan::{Plan, Rollout};
 use synod_controller::membership::{Action, Step, carry_out_with, is_rejection};
 
@@ -50,8 +42,7 @@ pub(super) async fn apply(
 
 /// A partition with its observed state and its plan.
 pub(super) struct Task<'a> {
-    pub(super) objects: &'a PartitionObjects,
-    pub(super) observed: &'a ObservedPartition,
+    pub(super) partition: Partition<'a>,
     pub(super) plan: &'a Plan,
 }
 
@@ -69,84 +60,53 @@ impl Task<'_> {
         }
     }
 
-    /// Whether the StatefulSet is known to have the spec that the plan is based on. The operator might just have reverted an edit
-    /// of its template: then the pods are not outdated.
-    async fn is_set_unchanged(&self, client: &Client, scope: &Scope) -> bool {
-        let Some(observed) = self.objects.set.as_deref() else { return false };
-        let api: Api<StatefulSet> = Api::namespaced(client.clone(), &scope.namespace);
-        let current = api.get(&observed.name_any()).await;
-        current.is_ok_and(|current| has_same_spec(&current, observed))
-    }
-
     /// Executes the plan. Returns whether a step was taken, so that the next one can follow soon.
-    async fn act(&self, client: &Client, scope: &Scope) -> Result<bool, Rejected> {
+    async fn act(&self, destroyer: Destroyer<'_>) -> Result<bool, Rejected> {
+        let Partition { scope, objects, observed, .. } = self.partition;
+        let (group, partition) = (scope.label(), objects.id);
         let (mut acted, mut rejected) = (false, None);
-        if let Some((action, reason)) = self.action() {
+        if let Some((action, reason)) = self.action()
+            // Without the API server, the permission for the cached objects stands.
+            && destroyer.permits(self.partition, action).await.unwrap_or(true)
+        {
             acted = true;
-            let (group, partition) = (scope.label(), self.objects.id);
             tracing::info!(group, %partition, reason, ?action, "executing membership action");
-            let done =
-                carry_out_with(action, self.plan.message_bytes, &group, partition, &self.observed.nodes);
+            let done = carry_out_with(action, self.plan.message_bytes, &group, partition, &observed.nodes);
             if let Err(error) = done.await {
                 // The next reconciliation observes the result.
                 tracing::info!(group, %partition, %error, "membership action failed, will retry");
-                rejected =
-                    is_rejection(&error).then(|| Rejected { partition, reason: reason.to_owned(), error });
+                rejected = is_rejection(&error).then(|| (reason.to_owned(), error.to_string()));
             }
         }
-        if let Rollout::Replace { ordinal, is_running, reason } = &self.plan.rollout
-            && let Some(pod) = self.objects.replicas.iter().find(|replica| replica.ordinal == *ordinal)
-            && let Some(pod) = pod.pod.as_deref()
-            && self.is_set_unchanged(client, scope).await
-        {
-            let (group, partition) = (scope.label(), self.objects.id);
-            match replace(client, scope, pod, *is_running).await {
-                Ok(()) => {
+        if let Rollout::Replace { ordinal, is_running, reason } = &self.plan.rollout {
+            let pod = scope.node(partition, *ordinal);
+            match destroyer.replace_pod(self.partition, *ordinal, *is_running).await {
+                Ok(true) => {
                     acted = true;
-                    tracing::info!(group, %partition, pod = pod.name_any(), reason, "replacing pod");
+                    tracing::info!(group, %partition, pod, reason, "replacing pod");
                 }
+                Ok(false) => {}
                 Err(error) => {
-                    tracing::info!(group, %partition, pod = pod.name_any(), %error, "cannot replace pod yet, will retry");
+                    tracing::info!(group, %partition, pod, %error, "cannot replace pod yet, will retry");
+                    // The others are about a changed object, or about a budget that is used up.
+                    if matches!(&error, kube::Error::Api(status) if !matches!(status.code, 404 | 409 | 429)) {
+                        rejected.get_or_insert_with(|| (format!("replacing {pod}"), api_message(&error)));
+                    }
                 }
             }
         }
-        rejected.map_or(Ok(acted), Err)
+        rejected.map_or(Ok(acted), |(step, error)| Err(Rejected { partition, step, error }))
     }
 }
 
-/// A replica rejected an action for a reason that does not end by itself.
+/// A replica or the API server rejected a step for a reason that does not end by itself.
 #[derive(Debug, thiserror::Error)]
-#[error("partition {partition}: {reason} was rejected: {error}")]
+#[error("partition {partition}: {step} was rejected: {error}")]
 pub(in super::super) struct Rejected {
     partition: PartitionId,
-    /// What the action does, for users.
-    reason: String,
-    error: synod_types::Error,
-}
-
-/// Removes a pod if it has not changed since it was observed. Its StatefulSet creates a new one.
-///
-/// A running pod is evicted: the API server counts this eviction and those of other users together, and rejects it if
-/// the PodDisruptionBudget allows no more. A pod that is not running is deleted, because its replacement interrupts
-/// nothing, and the budget would keep a partition without ready pods as it is.
-async fn replace(client: &Client, scope: &Scope, pod: &Pod, is_running: bool) -> Result<(), kube::Error> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), &scope.namespace);
-    let (name, uid, resource_version) = (pod.name_any(), pod.uid(), pod.resource_version());
-    if !is_running {
-        let preconditions = Some(Preconditions { uid, resource_version });
-        let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
-        return api.delete(&name, &parameters).await.map(drop);
-    }
-    // `Api::evict` sends preconditions under a name that the API server ignores.
-    let eviction = Eviction {
-        metadata: ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() },
-        delete_options: Some(DeleteOptions {
-            preconditions: Some(meta::Preconditions { uid, resource_version }),
-            ..DeleteOptions::default()
-        }),
-    };
-    let created = api.create_subresource("eviction", &name, &PostParams::default(), &eviction).await;
-    created.map(|_: Value| ())
+    /// What the step does, for users.
+    step: String,
+    error: String,
 }
 
 /// Executes the plans of all partitions concurrently, because partitions are independent. Returns whether a step
@@ -154,7 +114,7 @@ async fn replace(client: &Client, scope: &Scope, pod: &Pod, is_running: bool) ->
 ///
 /// # Errors
 /// The first action that was rejected. The others were executed.
-pub(super) async fn act(client: &Client, scope: &Scope, tasks: &[Task<'_>]) -> Result<bool, Rejected> {
-    let outcomes = join_all(tasks.iter().map(|task| task.act(client, scope))).await;
+pub(super) async fn act(destroyer: Destroyer<'_>, tasks: &[Task<'_>]) -> Result<bool, Rejected> {
+    let outcomes = join_all(tasks.iter().map(|task| task.act(destroyer))).await;
     Ok(outcomes.into_iter().collect::<Result<Vec<_>, _>>()?.contains(&true))
 }

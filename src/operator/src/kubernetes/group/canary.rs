@@ -6,7 +6,7 @@
 //! Invariants:
 //! - A group replaces no pod as the canary before its status records that. So a failure never selects another canary, also not
 //!   after a restart of the operator.
-//! - Pods that do not run are replaced without waiting: that interrupts nothing, and can be their fix.
+//! - Pods that do not run are not held here, because their replacement can be their fix. The [guard](super::guard) decides.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use synod_api::{CanaryStatus, PartitionGroup, UpdateType, conditions, labels, na
 use synod_types::PartitionId;
 
 use super::lookup::PartitionObjects;
-use super::plan::{Plan, Rollout, pod_state};
+use super::plan::{Plan, Rollout};
+use super::pod_state::{pod_state, ready};
 use super::{Context, Scope};
 
 /// How long all pods of the first partition must have been ready. A replica that crashes soon after its start fails this.
@@ -33,11 +34,7 @@ pub(super) fn order_updates(
     plans: &mut [Plan],
 ) -> Option<CanaryStatus> {
     let (first, image) = (objects.first()?, context.image.as_str());
-    let obstacle = obstacle(scope, first, Timestamp::now());
-    let is_updated = obstacle.is_none();
-    if let Some((obstacle, others)) = obstacle.zip(plans.get_mut(1..)) {
-        hold(others, &Rollout::Wait(format!("waiting until partition 0 is updated: {obstacle}")));
-    }
+    let is_updated = hold_for_first(scope, first, plans, Timestamp::now());
     if let Some(canary) = record(group, image) {
         let has_image = first.replicas.iter().all(|it| it.pod.as_deref().is_some_and(|pod| runs(pod, image)));
         return Some(CanaryStatus::new(image, canary.passed || (is_updated && has_image)));
@@ -58,6 +55,20 @@ pub(super) fn order_updates(
         &Rollout::Held(format!("waiting until partition 0 of the group {name} is ready with {image}")),
     );
     None
+}
+
+/// Holds back the other partitions until the first one is updated. Returns whether it is.
+pub(super) fn hold_for_first(
+    scope: &Scope,
+    first: &PartitionObjects,
+    plans: &mut [Plan],
+    now: Timestamp,
+) -> bool {
+    let obstacle = obstacle(scope, first, now);
+    if let Some((obstacle, others)) = obstacle.as_ref().zip(plans.get_mut(1..)) {
+        hold(others, &Rollout::Wait(format!("waiting until partition 0 is updated: {obstacle}")));
+    }
+    obstacle.is_none()
 }
 
 /// Why the other partitions must wait for this one.
@@ -86,9 +97,7 @@ fn obstacle(scope: &Scope, objects: &PartitionObjects, now: Timestamp) -> Option
 }
 
 fn ready_since(pod: &Pod) -> Option<i64> {
-    let ready =
-        pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == "Ready")?;
-    Some(ready.last_transition_time.as_ref()?.0.as_second())
+    Some(ready(pod)?.last_transition_time.as_ref()?.0.as_second())
 }
 
 /// Replaces the steps of these plans that would interrupt a running pod.
@@ -231,6 +240,7 @@ mod tests {
                 set: Some(Arc::new(serde_json::from_value(set).unwrap())),
                 replicas: vec![ReplicaObjects { ordinal: 0, pod, claim: None, desired: true, warning: None }],
                 bootstrap_configuration: Ok(None),
+                moves_volumes: false,
             };
             obstacle(&scope, &objects, Timestamp::from_second(start.as_second() + seconds).unwrap())
         };

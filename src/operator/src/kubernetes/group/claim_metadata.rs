@@ -27,10 +27,9 @@ pub(super) async fn apply(
 ) -> Result<bool, ApplyError> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &scope.namespace);
     let mut differed = false;
-    for task in tasks {
-        for replica in &task.objects.replicas {
-            let claim =
-                replica.claim.as_deref().filter(|it| task.objects.set.is_some() && has_data_of(it, scope));
+    for objects in tasks.iter().map(|task| task.partition.objects) {
+        for replica in &objects.replicas {
+            let claim = replica.claim.as_deref().filter(|it| objects.set.is_some() && has_data_of(it, scope));
             let Some((claim, patch)) = claim.and_then(|claim| Some((claim, patch(claim, storage)?))) else {
                 continue;
             };

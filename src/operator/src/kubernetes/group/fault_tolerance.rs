@@ -2,6 +2,7 @@
 
 use synod_api::{Configuration, ProtocolType};
 
+use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::placement::{Domain, Sharing};
 use synod_controller::membership::tolerated_failures;
@@ -10,9 +11,14 @@ use synod_controller::membership::tolerated_failures;
 pub(super) fn describe(
     protocol: ProtocolType,
     stored: &[Configuration],
+    objects: &[PartitionObjects],
     observed: &[ObservedPartition],
 ) -> String {
-    let tolerated = observed.iter().map(|partition| tolerated_failures(&partition.observation));
+    // A replica whose claim was deleted does not survive a restart.
+    let tolerated = objects.iter().zip(observed).map(|(objects, observed)| {
+        let deleted = objects.replicas.iter().filter(|it| it.desired && it.is_claim_deleted()).count();
+        Some(tolerated_failures(&observed.observation)?.saturating_sub(deleted))
+    });
     let replicas = describe_minimum(protocol, stored, tolerated);
     if replicas.starts_with("none") {
         return replicas;

@@ -10,7 +10,8 @@ use synod_types::PartitionId;
 
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
-use super::plan::{Plan, Rollout, pod_state};
+use super::plan::{Plan, Rollout};
+use super::pod_state::pod_state;
 use super::{Context, Scope};
 
 /// The stored decision.

@@ -8,7 +8,7 @@ use synod_api::{PartitionGroup, UpdateType, conditions};
 
 use super::Scope;
 use super::act::Task;
-use super::plan::pod_state;
+use super::pod_state::pod_state;
 use synod_controller::membership::Step;
 
 /// Whether the status says that the current generation was applied. Earlier releases say so only with `Ready`.
@@ -25,7 +25,8 @@ pub(super) fn was_applied(group: &PartitionGroup) -> bool {
 /// The next thing that must happen until the members and pods match the objects of the group.
 pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>]) -> Option<String> {
     let is_rolling = group.spec.update_policy.update_type == UpdateType::Rolling;
-    tasks.iter().find_map(|Task { objects, plan, .. }| {
+    tasks.iter().find_map(|Task { partition, plan }| {
+        let objects = partition.objects;
         if let Step::Act { reason, .. } = &plan.step {
             return Some(format!("partition {}: {reason}", objects.id));
         }

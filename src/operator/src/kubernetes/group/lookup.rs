@@ -6,7 +6,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt as _};
-use synod_api::{PartitionGroup, REPLICAS_MAX, names};
+use synod_api::{PartitionGroup, REPLICAS_MAX, VolumePolicy, names};
 use synod_types::PartitionId;
 
 use super::super::cache::Cache;
@@ -14,6 +14,7 @@ use super::bootstrap::read_configuration;
 use synod_controller::membership::BootstrapConfiguration;
 
 /// The Kubernetes objects of one partition.
+#[derive(Clone)]
 pub(super) struct PartitionObjects {
     pub(super) id: PartitionId,
     pub(super) set: Option<Arc<StatefulSet>>,
@@ -21,9 +22,18 @@ pub(super) struct PartitionObjects {
     pub(super) replicas: Vec<ReplicaObjects>,
     /// The bootstrap configuration, `None` before the bootstrap, or why it cannot be read.
     pub(super) bootstrap_configuration: Result<Option<BootstrapConfiguration>, String>,
+    /// Whether the spec allows the operator to replace volumes of another storage class.
+    pub(super) moves_volumes: bool,
+}
+
+impl PartitionObjects {
+    pub(super) fn replica(&self, ordinal: u32) -> Option<&ReplicaObjects> {
+        self.replicas.iter().find(|replica| replica.ordinal == ordinal)
+    }
 }
 
 /// The Kubernetes objects of one replica.
+#[derive(Clone)]
 pub(super) struct ReplicaObjects {
     pub(super) ordinal: u32,
     pub(super) pod: Option<Arc<Pod>>,
@@ -41,7 +51,12 @@ impl ReplicaObjects {
             pod.spec.as_ref().is_none_or(|spec| spec.node_name.is_none())
                 && pod.metadata.deletion_timestamp.is_none()
         });
-        never_ran && (self.claim.is_none() || self.claim_in("Pending").is_some())
+        never_ran && self.claim.as_deref().is_none_or(was_never_bound)
+    }
+
+    /// Whether its volume claim was deleted. It exists only as long as the pod.
+    pub(super) fn is_claim_deleted(&self) -> bool {
+        self.claim.as_ref().is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())
     }
 
     /// The volume claim, if it is in this phase.
@@ -51,6 +66,17 @@ impl ReplicaObjects {
         };
         self.claim.as_deref().filter(is_in)
     }
+}
+
+/// Whether a claim has no volume, and would get an empty one.
+pub(super) fn was_never_bound(claim: &PersistentVolumeClaim) -> bool {
+    let names_data = claim.spec.as_ref().is_some_and(|spec| {
+        spec.volume_name.is_some()
+            || spec.selector.is_some()
+            || spec.data_source.is_some()
+            || spec.data_source_ref.is_some()
+    });
+    !names_data && claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Pending"))
 }
 
 /// Finds the objects of each partition, in the order of the partition IDs. Ignores objects of an earlier group with the
@@ -86,6 +112,7 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
             replicas,
             bootstrap_configuration: config_map.map(|config_map| read_configuration(&config_map)).transpose(),
             set,
+            moves_volumes: group.spec.storage.when_scaled == VolumePolicy::Delete,
         }
     };
     (0..group.spec.partitions).map(PartitionId).map(find).collect()

@@ -11,6 +11,7 @@
 //! - The only state between reconciliations are connections, events, failed restores and the times of full disks. So another
 //!   operator can continue from the state of the cluster at any time.
 //! - The bootstrap configuration of a partition is stored before any replica receives it.
+//! - Every step that removes a pod or destroys data passes the [guard].
 //! - An invalid spec changes nothing: the group stays available with its previous configuration.
 
 mod access;
@@ -22,21 +23,27 @@ mod build;
 mod canary;
 mod certificates;
 mod claim_metadata;
+mod destroy;
 mod events;
 mod fault_tolerance;
 mod from_backup;
 mod generation;
+pub(super) mod guard;
 mod limits;
 mod lookup;
 mod observe;
 mod placement;
 mod plan;
 mod pod_problem;
+mod pod_state;
 pub(super) mod registers;
 mod replacement;
 mod restore;
 mod retention;
+#[cfg(test)]
+mod simulation;
 mod status;
+mod storage_class;
 mod verification;
 mod volumes;
 mod write;
@@ -52,7 +59,7 @@ use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{self, reasons};
-use synod_api::{PartitionGroup, PartitionGroupStatus, names};
+use synod_api::{PartitionGroup, PartitionGroupSpec, PartitionGroupStatus, names};
 use synod_types::{FeatureLevel, MemberId, PartitionId};
 
 use self::act::{Rejected, Task};
@@ -60,6 +67,7 @@ use self::bootstrap::{BootstrapError, BootstrapStore};
 use self::certificates::Certificates;
 pub(super) use self::events::EventCache;
 use self::from_backup::FromBackup;
+use self::guard::Partition;
 use self::lookup::{PartitionObjects, find_objects};
 pub(super) use self::observe::{Connections, GroupStalls};
 use self::observe::{ObservedPartition, observe};
@@ -132,6 +140,9 @@ pub(super) enum GroupError {
     /// A volume claim could not be changed or deleted.
     #[error("cannot apply spec.storage.whenDeleted and whenScaled to a volume claim: {0}")]
     Claim(#[source] kube::Error),
+    /// The finalizer could not be written.
+    #[error("cannot write the finalizer for spec.storage.whenDeleted: {0}")]
+    Finalizer(#[source] kube::Error),
     /// The status could not be written.
     #[error("cannot write the status: {0}")]
     Status(#[source] kube::Error),
@@ -176,60 +187,76 @@ impl Scope {
 pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>) -> Result<Next, GroupError> {
     let scope = Scope::of(&group);
     if group.metadata.deletion_timestamp.is_some() {
-        // Kubernetes deletes the objects of the group.
+        // Kubernetes deletes the other objects of the group.
         context.connections.forget(&scope.namespace, &scope.name);
         context.stalls.forget(&scope);
-        return Ok(Next::await_change());
+        let is_done = retention::finalize(&context, &scope, &group).await.map_err(GroupError::Claim)?;
+        return Ok(if is_done { Next::await_change() } else { Next::requeue(AFTER_STEP) });
     }
-    let adopted_from = adoption::adopted_from(&context.cache, &scope, &group);
+    match retention::follow_policy(&context, &group).await {
+        Ok(true) => Ok(Next::requeue(AFTER_STEP)),
+        followed => {
+            reconcile_objects(scope, &group, &context, followed.err().map(GroupError::Finalizer)).await
+        }
+    }
+}
+
+/// Reconciles a group that is not being deleted. The status also gets `earlier_error`.
+async fn reconcile_objects(
+    scope: Scope,
+    group: &PartitionGroup,
+    context: &Context,
+    earlier_error: Option<GroupError>,
+) -> Result<Next, GroupError> {
+    let adopted_from = adoption::adopted_from(&context.cache, &scope, group);
     let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
-    let mut objects = find_objects(&context.cache, &group);
-    let invalid = spec_problem(&group, &objects);
+    let mut objects = find_objects(&context.cache, group);
+    let invalid = spec_problem(group, &objects);
     let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
         .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
     let mut error = None;
     if kept_volumes.is_none() && invalid.is_none() {
-        match adoption::adopt(&context, &scope, &group).await {
+        match adoption::adopt(context, &scope, group).await {
             Ok(true) => return Ok(Next::requeue(AFTER_STEP)),
             adopted => error = adopted.err().map(GroupError::from),
         }
     }
     events::add_warnings(&context.client, &context.events, &scope, &mut objects).await;
-    let mut certificates = renew_certificates(&context, &scope, &group, invalid.is_some()).await;
+    let mut certificates = renew_certificates(context, &scope, group, invalid.is_some()).await;
     let certificate_error = certificates.error.take().map(GroupError::from);
-    let mut observed = observe(&scope, &context, &objects, &certificates).await;
-    forget_lost_configurations(&context, &group, &mut observed);
+    let mut observed = observe(&scope, context, &objects, &certificates).await;
+    forget_lost_configurations(context, group, &mut observed);
     let rejected = invalid.or_else(|| limits::memory_problem(&group.spec, &objects, &observed));
     let is_read_only = group.spec.paused || rejected.is_some();
     let can_create_sets = kept_volumes.is_none();
     let kept_volumes = kept_volumes.or_else(|| unused_data(&scope, &objects, &observed));
     if !is_read_only && error.is_none() {
-        error = bootstrap(&context, &scope, &group, &mut objects, &observed).await.err();
+        error = bootstrap(context, &scope, group, &mut objects, &observed).await.err();
     }
-    let mut plans = plan_all(&scope, &group, &objects, &observed);
-    FromBackup::new(&context, &scope, &group).advance(&objects, &observed, &mut plans, is_read_only).await;
-    let canary = canary::order_updates(&context, &scope, &group, &objects, &mut plans);
-    let tasks = tasks(&objects, &observed, &plans);
-    let writes = Writes {
-        context: &context,
-        scope: &scope,
-        group: &group,
-        tasks: &tasks,
-        certificates: &certificates,
-        can_create_sets,
-    };
+    let mut plans = plan_all(&scope, group, &objects, &observed);
+    FromBackup::new(context, &scope, group).advance(&objects, &observed, &mut plans, is_read_only).await;
+    let canary = canary::order_updates(context, &scope, group, &objects, &mut plans);
+    let failing = guard::failing_node(&scope, &objects, &observed);
+    let tasks = guarded_tasks((&scope, &group.spec, failing.as_deref()), &objects, &observed, &mut plans);
+    let writes =
+        Writes { context, scope: &scope, group, tasks: &tasks, certificates: &certificates, can_create_sets };
     let mut changes = match error {
         Some(error) => Changes { error: Some(error), ..Changes::default() },
         None => change(&writes, is_read_only).await,
     };
-    let owned =
-        retention::set_owners(&context, &scope, &group, &tasks, is_read_only, kept_volumes.is_some()).await;
-    let error = changes.error.take().or(certificate_error).or(owned.err().map(GroupError::Claim));
+    let released = async {
+        if !is_read_only {
+            retention::delete_leftovers(writes.destroyer(), &scope, &objects).await?;
+        }
+        retention::release_claims(context, &scope, &objects, is_read_only, kept_volumes.is_some()).await
+    };
+    let claim_error = released.await.err().map(GroupError::Claim);
+    let error = changes.error.take().or(certificate_error).or(earlier_error).or(claim_error);
     let resize = volumes::resize(&context.client, &scope, &objects, &observed, &group.spec.storage.size);
     let volume_problem = if is_read_only { None } else { resize.await };
     let report = Report {
         scope: &scope,
-        group: &group,
+        group,
         objects: &objects,
         observed: &observed,
         plans: &plans,
@@ -241,8 +268,8 @@ pub(super) async fn reconcile(group: Arc<PartitionGroup>, context: Arc<Context>)
         pending: changes.pending,
         now: Timestamp::now(),
     };
-    let status = PartitionGroupStatus { canary, ..backup::status(&context, &report).await };
-    let is_written = write_status(&context, &group, status).await?;
+    let status = PartitionGroupStatus { canary, ..backup::status(context, &report).await };
+    let is_written = write_status(context, group, status).await?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
     let delay = if is_written { delay(changes.acted, &plans) } else { jittered(UNSETTLED) };
     error.map_or(Ok(Next::requeue(delay)), Err)
@@ -284,13 +311,13 @@ struct Changes {
 
 /// Writes the objects that differ, then executes the planned steps. If `is_read_only`, it only finds out what is pending.
 async fn change(writes: &Writes<'_>, is_read_only: bool) -> Changes {
-    let Writes { context, scope, group, tasks, .. } = *writes;
+    let Writes { scope, group, tasks, .. } = *writes;
     let (differed, acted) = if is_read_only {
         // An object that cannot be compared does not match.
         (Ok(!generation::was_applied(group) && writes.compare().await.unwrap_or(true)), Ok(false))
     } else {
         // Execute the plans even if an object could not be written.
-        (writes.write().await, act::act(&context.client, scope, tasks).await)
+        (writes.write().await, act::act(writes.destroyer(), tasks).await)
     };
     let pending = match differed {
         Ok(false) => generation::pending(scope, group, tasks),
@@ -303,13 +330,20 @@ async fn change(writes: &Writes<'_>, is_read_only: bool) -> Changes {
     }
 }
 
-fn tasks<'a>(
+/// The tasks of the partitions, without the steps that the guard refuses.
+fn guarded_tasks<'a>(
+    (scope, spec, failing): (&'a Scope, &'a PartitionGroupSpec, Option<&'a str>),
     objects: &'a [PartitionObjects],
     observed: &'a [ObservedPartition],
-    plans: &'a [Plan],
+    plans: &'a mut [Plan],
 ) -> Vec<Task<'a>> {
     let partitions = objects.iter().zip(observed).zip(plans);
-    partitions.map(|((objects, observed), plan)| Task { objects, observed, plan }).collect()
+    let tasks = partitions.map(|((objects, observed), plan)| {
+        let partition = Partition { scope, spec, objects, observed, failing };
+        guard::restrict(partition, plan);
+        Task { partition, plan }
+    });
+    tasks.collect()
 }
 
 /// Why the first partition whose volumes have other data must not start.
@@ -357,7 +391,7 @@ fn plan_all(
     let known = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
     // A rollback stays possible until all partitions have the new pods.
     let is_updating = objects.iter().any(|objects| {
-        objects.replicas.iter().any(|replica| plan::pod_state(scope, objects, replica).is_outdated)
+        objects.replicas.iter().any(|replica| pod_state::pod_state(scope, objects, replica).is_outdated)
     });
     let level_max = if is_updating { Some(FeatureLevel::FIRST) } else { group.spec.feature_level_max() };
     let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {

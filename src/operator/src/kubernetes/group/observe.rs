@@ -38,6 +38,8 @@ pub(super) struct ObservedPartition {
     pub(super) locations: BTreeMap<String, Location>,
     /// The replicas that pods have found on their volumes, with the ordinal of the pod.
     pub(super) stored: Vec<(u32, StoredReplica)>,
+    /// Why a TLS handshake with a pod has failed.
+    pub(super) tls_error: Option<String>,
     /// The size of the largest state of a replica.
     pub(super) state_bytes: u64,
     /// The state of the backup, by the nodes that report one.
@@ -130,7 +132,8 @@ pub(super) async fn observe(
     for partition in objects {
         let mut state = ObservedPartition::default();
         for replica in &partition.replicas {
-            let (channel, status) = responses.next().await.unwrap_or_default();
+            let (channel, status, tls_error) = responses.next().await.unwrap_or_default();
+            state.tls_error = state.tls_error.or(tls_error);
             state.add(scope, partition, replica, channel, status);
             if let Some(node) = replica.pod.as_ref().and_then(|pod| pod.spec.as_ref()?.node_name.clone()) {
                 let location =
@@ -144,17 +147,20 @@ pub(super) async fn observe(
     observed
 }
 
-/// Requests the status of a pod.
+/// Requests the status of a pod. The last result is why TLS has failed.
 async fn request_status(
     channel: Option<AdminChannel>,
     name: String,
-) -> (Option<AdminChannel>, Option<StatusResponse>) {
-    let status = match &channel {
-        Some(channel) => channel.status(STATUS_TIMEOUT).await.ok(),
-        None => None,
-    };
-    // Another pod might have this IP address by now.
-    (channel, status.filter(|status| status.node == name))
+) -> (Option<AdminChannel>, Option<StatusResponse>, Option<String>) {
+    let Some(admin) = &channel else { return (None, None, None) };
+    match admin.status(STATUS_TIMEOUT).await {
+        // Another pod might have this IP address by now.
+        Ok(status) => (channel, Some(status).filter(|status| status.node == name), None),
+        Err(error) => {
+            let is_of_tls = ["certificate", "fatal alert"].iter().any(|text| error.message().contains(text));
+            (channel, None, is_of_tls.then(|| format!("{name}: {}", error.message())))
+        }
+    }
 }
 
 /// The connections to the running pods of a partition.
@@ -203,6 +209,10 @@ fn host(scope: &Scope, partition: PartitionId, ordinal: u32) -> String {
 }
 
 impl ObservedPartition {
+    /// The error of TLS, if no pod responds.
+    pub(super) fn rejected_certificate(&self) -> Option<&str> {
+        self.tls_error.as_deref().filter(|_| self.versions.is_empty())
+    }
     fn add(
         &mut self,
         scope: &Scope,

@@ -2,21 +2,16 @@
 //!
 //! Membership changes take precedence: until they are complete, only pods that are not running are replaced.
 
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt as _;
 use synod_api::UpdateType;
 use synod_types::{FeatureLevel, MemberId};
 
 use super::Scope;
 use super::lookup::{PartitionObjects, ReplicaObjects};
+use super::pod_state::{PodState, pod_state};
 use synod_controller::membership::{
     Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
     most_up_to_date, plan_recovery, plan_restart, plan_up_to,
 };
-
-/// Label of a pod with the revision of the StatefulSet from which it was created.
-const REVISION: &str = "controller-revision-hash";
 
 /// The plan for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,17 +58,6 @@ impl Rollout {
     pub(super) const fn is_idle(&self) -> bool {
         matches!(self, Self::Nothing | Self::Held(_))
     }
-}
-
-/// State of a pod for a rolling update.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct PodState {
-    pub(super) ordinal: u32,
-    /// Name of its Synod node.
-    pub(super) node: String,
-    pub(super) exists: bool,
-    pub(super) is_ready: bool,
-    pub(super) is_outdated: bool,
 }
 
 /// Inputs from the spec and the previous status.
@@ -200,31 +184,6 @@ fn pods_needed(
     objects.replicas.iter().rev().find(is_needed).map_or(0, |replica| replica.ordinal + 1)
 }
 
-pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &ReplicaObjects) -> PodState {
-    let pod = replica.pod.as_deref().filter(|pod| pod.metadata.deletion_timestamp.is_none());
-    PodState {
-        ordinal: replica.ordinal,
-        node: scope.node(objects.id, replica.ordinal),
-        exists: pod.is_some(),
-        is_ready: pod.is_some_and(is_ready),
-        is_outdated: pod.zip(objects.set.as_deref()).is_some_and(|(pod, set)| is_outdated(pod, set)),
-    }
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
-}
-
-/// Whether a pod was created from an older template. False until the StatefulSet controller has observed the current
-/// template.
-fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {
-    let Some(status) = &set.status else { return false };
-    let current =
-        status.update_revision.as_ref().filter(|_| status.observed_generation == set.metadata.generation);
-    matches!((current, pod.labels().get(REVISION)), (Some(current), Some(created_from)) if current != created_from)
-}
-
 /// Plans the next replacement of an outdated pod: first pods that are not running, then followers by increasing log
 /// position, then the leader. Pods are replaced one at a time, and a running one only if all others are ready.
 fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Rollout {
@@ -241,7 +200,11 @@ fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Ro
         Some(Replica::Unreachable) | None => pod.is_ready,
         Some(_) => true,
     };
-    if let Some(pod) = outdated.iter().find(|pod| !is_running(pod)) {
+    // Those that might return by themselves are last.
+    let stopped = outdated.iter().filter(|pod| !is_running(pod));
+    let is_silent =
+        |pod: &PodState| observation.node(&pod.node).is_none_or(|it| it.replica == Replica::Unreachable);
+    if let Some(pod) = stopped.min_by_key(|pod| (pod.has_worked, pod.is_started && is_silent(pod))) {
         let reason = format!("{} is not running and differs from the spec", pod.node);
         return Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason };
     }

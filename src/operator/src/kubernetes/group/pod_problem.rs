@@ -33,7 +33,7 @@ pub(super) fn pod_problem(replica: &ReplicaObjects, replace: Option<&str>, now: 
 }
 
 /// A volume claim that was deleted, but still exists because its pod does.
-fn deleted_claim(replica: &ReplicaObjects, pod: &Pod, replace: Option<&str>) -> Option<String> {
+pub(super) fn deleted_claim(replica: &ReplicaObjects, pod: &Pod, replace: Option<&str>) -> Option<String> {
     let claim = replica.claim.as_ref().filter(|claim| claim.metadata.deletion_timestamp.is_some())?;
     if pod.metadata.deletion_timestamp.is_some() {
         return None;

@@ -12,7 +12,7 @@ use synod_api::{PartitionGroupSpec, ProtocolSpec, labels, names};
 use synod_proto::admin::v1::StoredReplica;
 
 use super::Scope;
-use super::lookup::PartitionObjects;
+use super::lookup::{PartitionObjects, was_never_bound};
 use super::observe::ObservedPartition;
 use synod_controller::membership::{Node, Replica};
 
@@ -113,7 +113,7 @@ fn problem(scope: &Scope, claim: &PersistentVolumeClaim, partitions: u32) -> Opt
     }
     let claim_name = claim.name_any();
     let is_deleted = claim.metadata.deletion_timestamp.is_some() || !claim.owner_references().is_empty();
-    if is_deleted {
+    if is_deleted || (owner != data_of && was_never_bound(claim)) {
         return Some(format!("waiting until {claim_name} of a deleted group with the same name is gone"));
     }
     Some(format!(
@@ -153,6 +153,7 @@ mod tests {
             set: has_set.then(Arc::default),
             replicas: vec![replica],
             bootstrap_configuration: Ok(None),
+            moves_volumes: false,
         };
         let objects = [objects];
         kept_volumes(&scope, &objects, 3).or_else(|| other_protocol(&objects, &ProtocolSpec::default()))

@@ -1,38 +1,79 @@
 //! When volumes are deleted: `spec.storage.whenDeleted` and `whenScaled`.
 //!
-//! No StatefulSet or pod owns a volume claim, so deleting or scaling those takes no data. With `whenDeleted: Delete`, the
-//! group owns its claims. With `whenScaled: Delete`, the operator deletes the claim of a member that has left.
+//! Nothing owns a volume claim, so Kubernetes never deletes one. With `whenDeleted: Delete`, the group has a finalizer, and the
+//! operator deletes the claims if that is still the policy. With `whenScaled: Delete`, it deletes the claim of a member that has
+//! left.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::{PartitionGroup, REPLICAS_MAX, VolumePolicy, labels, names};
 
-use super::act::Task;
-use super::lookup::belongs_to;
+use super::super::finalizer;
+use super::destroy::Destroyer;
+use super::lookup::PartitionObjects;
 use super::{Context, Scope};
 
-/// Sets the owners of all claims of the group, also of those that were retained without a pod. A group that is paused or
-/// invalid only gives up claims.
-///
-/// `has_other_data`: the volumes have the data of another group. The status then advises to delete this group, so it gives
-/// up its claims, and no longer marks them as its own.
-pub(super) async fn set_owners(
+const FINALIZER: &str = "synod.dev/delete-volumes";
+
+/// Adds or removes the finalizer, as the policy says. Returns whether the group was changed, also by another writer.
+pub(super) async fn follow_policy(context: &Context, group: &PartitionGroup) -> Result<bool, kube::Error> {
+    let deletes = group.spec.storage.when_deleted == VolumePolicy::Delete;
+    if deletes == finalizer::has(group, FINALIZER) {
+        return Ok(false);
+    }
+    set_finalizer(context, group, deletes).await.map(|_| true)
+}
+
+/// Applies the policy to a group that is being deleted. Returns whether that is done.
+pub(super) async fn finalize(
     context: &Context,
     scope: &Scope,
+    cached: &PartitionGroup,
+) -> Result<bool, kube::Error> {
+    if !finalizer::has(cached, FINALIZER) {
+        return Ok(true);
+    }
+    let current = groups(context, cached).get_opt(&scope.name).await?;
+    let Some(group) = &current.filter(|current| current.uid() == cached.uid()) else { return Ok(true) };
+    Destroyer { client: &context.client, group }.delete_all_claims().await?;
+    set_finalizer(context, group, false).await
+}
+
+async fn set_finalizer(
+    context: &Context,
     group: &PartitionGroup,
-    tasks: &[Task<'_>],
+    is_present: bool,
+) -> Result<bool, kube::Error> {
+    finalizer::set(
+        &groups(context, group),
+        group,
+        (names::PARTITION_GROUP_FIELD_MANAGER, FINALIZER),
+        is_present,
+    )
+    .await
+}
+
+fn groups(context: &Context, group: &PartitionGroup) -> Api<PartitionGroup> {
+    Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default())
+}
+
+/// Removes the owners that earlier releases have given the claims of the group, also to those that were retained without a pod.
+///
+/// `has_other_data`: the volumes have the data of another group. The status then advises to delete this group, so it no longer
+/// marks them as its own.
+pub(super) async fn release_claims(
+    context: &Context,
+    scope: &Scope,
+    partitions: &[PartitionObjects],
     is_read_only: bool,
     has_other_data: bool,
 ) -> Result<(), kube::Error> {
-    let deletes = group.spec.storage.when_deleted == VolumePolicy::Delete && !has_other_data;
-    if deletes && is_read_only {
-        return Ok(());
-    }
-    for Task { objects, observed, .. } in tasks {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &scope.namespace);
+    for objects in partitions {
         // Without a StatefulSet, the user might still have to decide about the claims of a deleted group.
         let Some(set) = objects.set.as_deref() else { continue };
         // Until the operator has changed the policy of a StatefulSet from an earlier release, Kubernetes adds it again.
@@ -43,15 +84,11 @@ pub(super) async fn set_owners(
             let name = names::volume_claim(&scope.name, objects.id, ordinal);
             let claim = context.cache.claims.get(&ObjectRef::new(&name).within(&scope.namespace));
             let Some(claim) = claim.filter(|claim| has_data_of(claim, scope)) else { continue };
-            let is_owned = belongs_to(&*claim, &scope.uid);
             let is_marked = claim.annotations().get(labels::DATA_OF) == Some(&scope.uid);
-            // Only a leader shows that a claim which this group has not created is in its use.
-            let owns = deletes && (is_owned || is_marked || observed.observation.leader().is_some());
             let is_mismarked = is_marked && has_other_data && objects.bootstrap_configuration == Ok(None);
             let mut owners = claim.owner_references().to_vec();
             owners.retain(|it| !is_unwanted(it));
-            owners.extend(group.owner_ref(&()).filter(|_| owns));
-            if owners.len() == claim.owner_references().len() && owns == is_owned && !is_mismarked {
+            if owners.len() == claim.owner_references().len() && !is_mismarked {
                 continue;
             }
             let removed = if is_mismarked { json!({labels::DATA_OF: null}) } else { json!({}) };
@@ -60,34 +97,23 @@ pub(super) async fn set_owners(
                 "ownerReferences": owners, "annotations": removed, "resourceVersion": claim.resource_version(),
             }});
             let parameters = PatchParams::apply(names::PARTITION_GROUP_FIELD_MANAGER);
-            unless_changed(api(context, scope).patch(&name, &parameters, &Patch::Merge(patch)).await)?;
+            unless_changed(api.patch(&name, &parameters, &Patch::Merge(patch)).await)?;
         }
     }
     Ok(())
 }
 
-/// Deletes the claims of the pods that a plan no longer needs. Call it before the StatefulSet shrinks: afterward, they look
-/// like claims that were retained earlier. Kubernetes keeps a claim until its pod is gone.
-pub(super) async fn delete_unneeded(
-    context: &Context,
+/// Deletes the claims that keep a new group from starting, although they never had a volume.
+pub(super) async fn delete_leftovers(
+    destroyer: Destroyer<'_>,
     scope: &Scope,
-    tasks: &[Task<'_>],
+    partitions: &[PartitionObjects],
 ) -> Result<(), kube::Error> {
-    // Only a leader shows that a member has left, and that others have the data.
-    for task in tasks.iter().filter(|task| task.observed.observation.leader().is_some()) {
-        let unneeded = task.objects.replicas.iter().filter(|replica| replica.ordinal >= task.plan.pods);
-        for claim in unneeded.filter_map(|replica| replica.claim.as_deref()) {
-            if has_data_of(claim, scope) && claim.metadata.deletion_timestamp.is_none() {
-                tracing::info!(
-                    group = scope.label(),
-                    claim = claim.name_any(),
-                    "deleting the volume of a removed member"
-                );
-                let preconditions = Some(Preconditions { uid: claim.uid(), resource_version: None });
-                let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
-                unless_changed(api(context, scope).delete(&claim.name_any(), &parameters).await)?;
-            }
-        }
+    let replicas =
+        partitions.iter().filter(|objects| objects.set.is_none()).flat_map(|objects| &objects.replicas);
+    let claims: Vec<_> = replicas.filter_map(|replica| replica.claim.as_deref()).collect();
+    for claim in claims.into_iter().filter(|claim| !has_data_of(claim, scope)) {
+        destroyer.delete_leftover(claim).await?;
     }
     Ok(())
 }
@@ -103,8 +129,4 @@ pub(super) fn unless_changed<T>(result: Result<T, kube::Error>) -> Result<(), ku
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         result => result.map(drop),
     }
-}
-
-fn api(context: &Context, scope: &Scope) -> Api<PersistentVolumeClaim> {
-    Api::namespaced(context.client.clone(), &scope.namespace)
 }

@@ -15,7 +15,7 @@ use super::certificates::Certificates;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::plan::Plan;
-use super::pod_problem::pod_problem;
+use super::pod_problem::{deleted_claim, pod_problem};
 use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement};
 use synod_controller::decide;
 use synod_controller::membership::{
@@ -75,6 +75,7 @@ impl Report<'_> {
             fault_tolerance: fault_tolerance::describe(
                 spec.protocol.protocol,
                 registers::configurations(self.group),
+                self.objects,
                 self.observed,
             ),
             configurations: before.configurations,
@@ -122,6 +123,26 @@ impl Report<'_> {
         let (objects, observed) = self.objects.get(position).zip(self.observed.get(position))?;
         let replace = replacement::command(self.scope, objects.id, replica.ordinal, &observed.observation);
         pod_problem(replica, replace.as_deref(), self.now)
+    }
+
+    /// The first claim of a desired replica that was deleted, with the fix.
+    fn deleted_claim(&self) -> Option<String> {
+        self.objects.iter().zip(self.observed).find_map(|(objects, observed)| {
+            objects.replicas.iter().filter(|it| it.desired && it.is_claim_deleted()).find_map(|replica| {
+                let replace =
+                    replacement::command(self.scope, objects.id, replica.ordinal, &observed.observation);
+                deleted_claim(replica, replica.pod.as_deref()?, replace.as_deref())
+            })
+        })
+    }
+
+    /// Why the operator cannot observe a partition, although its pods respond.
+    fn rejected_certificate(&self) -> Option<String> {
+        let error = self.observed.iter().find_map(ObservedPartition::rejected_certificate)?;
+        Some(format!(
+            "the operator and the replicas do not trust each other's certificates: after a Secret was replaced, wait until \
+             Kubernetes has updated it in the pods ({error})"
+        ))
     }
 
     /// The group as clients see it, and its problems.

@@ -80,7 +80,7 @@ pub(super) async fn delete_set(client: &Client, scope: &Scope, set: &StatefulSet
     tracing::info!(
         group = scope.label(),
         name,
-        "replacing the StatefulSet to change the size of new volumes"
+        "replacing the StatefulSet to change the size or class of new volumes"
     );
     let preconditions = Some(Preconditions { uid: set.uid(), resource_version: None });
     match api.delete(&name, &DeleteParams { preconditions, ..DeleteParams::orphan() }).await {

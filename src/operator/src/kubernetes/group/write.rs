@@ -2,14 +2,15 @@
 
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::{PartitionGroup, VolumePolicy, names};
+use synod_api::{PartitionGroup, names};
 
 use super::super::apply::{ApplyError, Writer};
 use super::act::{self, Task};
 use super::build::{self, PartitionSize};
 use super::certificates::Certificates;
-use super::lookup::{has_same_spec, replica_count};
-use super::{Context, GroupError, Scope, claim_metadata, owner, restore, retention, volumes};
+use super::destroy::Destroyer;
+use super::lookup::{PartitionObjects, has_same_spec, replica_count};
+use super::{Context, GroupError, Scope, claim_metadata, owner, restore, retention, storage_class, volumes};
 
 /// The writes of one reconciliation.
 pub(super) struct Writes<'a> {
@@ -24,20 +25,30 @@ pub(super) struct Writes<'a> {
 impl Writes<'_> {
     /// Writes the objects that differ from the spec. Returns whether there were any.
     pub(super) async fn write(&self) -> Result<bool, GroupError> {
-        let Self { context, scope, group, tasks, .. } = *self;
-        let deleted = match group.spec.storage.when_scaled {
-            VolumePolicy::Delete => retention::delete_unneeded(context, scope, tasks).await,
-            VolumePolicy::Retain => Ok(()),
-        };
-        let applied = self.apply(false, deleted.is_ok()).await;
-        deleted.map_err(GroupError::Claim)?;
+        let Self { context, scope, tasks, .. } = *self;
+        let deleted = self.delete_unneeded_claims().await;
+        let applied = self.apply(false, matches!(deleted, Ok(true))).await;
+        retention::unless_changed(deleted).map_err(GroupError::Claim)?;
         let differed = applied?;
         // The API server has accepted the rest of the spec, so it also accepts the next StatefulSet.
-        let outdated = tasks.iter().filter(|task| self.needs_new_set(task));
-        for set in outdated.filter_map(|task| task.objects.set.as_deref()).collect::<Vec<_>>() {
+        let outdated = tasks.iter().filter(|task| self.needs_new_set(task.partition.objects));
+        for set in outdated.filter_map(|task| task.partition.objects.set.as_deref()).collect::<Vec<_>>() {
             volumes::delete_set(&context.client, scope, set).await?;
         }
         Ok(differed)
+    }
+
+    pub(super) const fn destroyer(&self) -> Destroyer<'_> {
+        Destroyer { client: &self.context.client, group: self.group }
+    }
+
+    /// Returns whether the StatefulSets can shrink. Afterward, such claims look like those that were retained earlier.
+    async fn delete_unneeded_claims(&self) -> Result<bool, kube::Error> {
+        let mut can_shrink = true;
+        for Task { partition, plan } in self.tasks {
+            can_shrink &= self.destroyer().delete_claims_from(*partition, plan.pods).await?;
+        }
+        Ok(can_shrink)
     }
 
     /// Returns whether an object differs from the spec.
@@ -54,7 +65,8 @@ impl Writes<'_> {
         let sizes: Vec<_> = tasks.iter().map(|task| self.size(task, can_shrink)).collect();
         let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &sizes);
         // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
-        let is_startable = |Task { objects, .. }: &Task<'_>| {
+        let is_startable = |task: &Task<'_>| {
+            let objects = task.partition.objects;
             !certificates.without_certificate.contains(&objects.id)
                 && (can_create_sets || objects.set.is_some())
         };
@@ -75,19 +87,25 @@ impl Writes<'_> {
         let claims_differed =
             claim_metadata::apply(&context.client, scope, &spec.storage, tasks, is_dry_run).await?;
         // The plans are based on earlier versions of the StatefulSets than this comparison.
-        let is_stale = tasks.iter().filter_map(|task| task.objects.set.as_deref()).any(|set| {
+        let is_stale = tasks.iter().filter_map(|task| task.partition.objects.set.as_deref()).any(|set| {
             !cache.sets.get(&ObjectRef::from_obj(set)).is_some_and(|latest| has_same_spec(&latest, set))
         });
-        Ok(differed || claims_differed || is_stale || tasks.iter().any(|task| self.needs_new_set(task)))
+        Ok(differed
+            || claims_differed
+            || is_stale
+            || tasks.iter().any(|task| self.needs_new_set(task.partition.objects)))
     }
 
-    /// Whether a StatefulSet creates claims of another size, and a new one would continue with all of its pods and their data.
-    fn needs_new_set(&self, Task { objects, .. }: &Task<'_>) -> bool {
+    /// Whether a StatefulSet creates claims of another size or class, and a new one would continue with all of its pods and their data.
+    fn needs_new_set(&self, objects: &PartitionObjects) -> bool {
         let Self { scope, group, .. } = *self;
         let Some(set) = objects.set.as_deref() else { return false };
         let adopted_from = group.status.as_ref().and_then(|status| status.adopted_from.as_ref());
         let recorded = group.spec.storage.restore_from.as_ref().or(adopted_from).unwrap_or(&scope.uid);
-        !volumes::creates_claims_of(set, &group.spec.storage.size)
+        let storage = &group.spec.storage;
+        let is_current = volumes::creates_claims_of(set, &storage.size)
+            && storage_class::of_set(set) == storage.storage_class_name.as_deref();
+        !is_current
             && replica_count(set) <= group.spec.replicas
             && *recorded == scope.data_of
             && self.can_create_sets
@@ -96,10 +114,10 @@ impl Writes<'_> {
     }
 
     fn size(&self, task: &Task<'_>, can_shrink: bool) -> PartitionSize {
-        let Task { objects, plan, .. } = task;
+        let (objects, plan) = (task.partition.objects, task.plan);
         let set = objects.set.as_deref();
         let existing = set.map_or(0, replica_count);
-        let pods = if self.needs_new_set(task) {
+        let pods = if self.needs_new_set(task.partition.objects) {
             // The next StatefulSet creates the claims of further pods.
             existing
         } else if can_shrink {
@@ -110,6 +128,8 @@ impl Writes<'_> {
         let template = set.and_then(|set| set.spec.volume_claim_templates.as_ref()?.first());
         let is_unannotated = template.is_some_and(|template| template.annotations().is_empty());
         let claimed = set.and_then(volumes::template_size).map(str::to_owned);
-        PartitionSize { id: objects.id, pods, claimed, is_unannotated }
+        let class = set.map(|set| storage_class::of_set(set).map(str::to_owned));
+        let class = class.unwrap_or_else(|| self.group.spec.storage.storage_class_name.clone());
+        PartitionSize { id: objects.id, pods, claimed, class, is_unannotated }
     }
 }

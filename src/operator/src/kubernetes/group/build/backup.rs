@@ -147,8 +147,11 @@ pub(in super::super) fn verification_job(
     let own =
         [(labels::NAME, "synod"), (labels::INSTANCE, &scope.name), ("app.kubernetes.io/component", "verify")];
     labels.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
-    let of_pod =
-        ObjectMeta { labels: Some(labels), annotations: Some(settings.annotations), ..Default::default() };
+    // A sidecar would keep the Job running. Istio reads the label, and Linkerd the annotation.
+    labels.insert("sidecar.istio.io/inject".to_owned(), "false".to_owned());
+    let mut annotations = settings.annotations;
+    annotations.insert("linkerd.io/inject".to_owned(), "disabled".to_owned());
+    let of_pod = ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..Default::default() };
     let job = JobSpec {
         template: PodTemplateSpec { metadata: Some(of_pod), spec: Some(pod) },
         backoff_limit: Some(1),

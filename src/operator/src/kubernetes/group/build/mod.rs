@@ -45,6 +45,8 @@ pub(super) struct PartitionSize {
     pub(super) pods: u32,
     /// Volume size in the claim template of the existing StatefulSet, which is immutable.
     pub(super) claimed: Option<String>,
+    /// Storage class in that template, or that of the spec.
+    pub(super) class: Option<String>,
     /// Whether that template has no annotations, because release `cd5f0c6` created it.
     pub(super) is_unannotated: bool,
 }

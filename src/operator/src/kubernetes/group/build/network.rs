@@ -7,7 +7,7 @@ use k8s_openapi::api::networking::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use synod_api::{NetworkPolicyMode, PartitionGroupSpec, labels, names};
+use synod_api::{NetworkPolicyMode, PartitionGroupSpec, TlsType, labels, names};
 use synod_types::PartitionId;
 
 use super::{metadata, pod_labels};
@@ -38,13 +38,17 @@ pub(super) fn policy(
             let mut clients =
                 security.clients.clone().unwrap_or_else(|| vec![pods(LabelSelector::default())]);
             let with_group = [clients.clone(), vec![of_group, operator.clone()]].concat();
-            clients.extend([replicas.clone(), operator.clone()]);
+            // `synod member` and `synod backup` in a pod. Without TLS, only this policy protects the port.
+            let mut administrators =
+                if security.tls.tls_type == TlsType::PlainText { Vec::new() } else { clients.clone() };
+            administrators.push(operator.clone());
+            clients.extend([replicas.clone(), operator]);
             let etcd = spec.etcd_of(partition).map(|_| allow("etcd", Some(clients.clone())));
             let atomix = spec.atomix_2019.as_ref().map(|_| allow("atomix-2019", Some(clients.clone())));
             let mut rules = vec![
                 allow("client", Some(with_group)),
                 allow("peer", Some(vec![replicas])),
-                allow("admin", Some(vec![operator])),
+                allow("admin", Some(administrators)),
                 allow("metrics", None),
             ];
             rules.extend(etcd);

@@ -59,7 +59,7 @@ fn claim(scope: &Scope, spec: &PartitionGroupSpec, partition: &PartitionSize) ->
             requests: Some(BTreeMap::from([("storage".to_owned(), Quantity(size))])),
             ..VolumeResourceRequirements::default()
         }),
-        storage_class_name: storage.storage_class_name.clone(),
+        storage_class_name: partition.class.clone(),
         ..PersistentVolumeClaimSpec::default()
     };
     let mut annotations = BTreeMap::from([

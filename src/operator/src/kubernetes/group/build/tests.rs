@@ -17,9 +17,16 @@ fn spec(text: &str) -> PartitionGroupSpec {
 fn built(text: &str) -> DesiredObjects {
     let scope =
         Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
+    let class = spec(text).storage.storage_class_name;
     let partitions = [
-        PartitionSize { id: PartitionId(0), pods: 3, claimed: None, is_unannotated: false },
-        PartitionSize { id: PartitionId(1), pods: 5, claimed: Some("7Gi".into()), is_unannotated: false },
+        PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class, is_unannotated: false },
+        PartitionSize {
+            id: PartitionId(1),
+            pods: 5,
+            claimed: Some("7Gi".into()),
+            class: None,
+            is_unannotated: false,
+        },
     ];
     build(&scope, &spec(text), "operator/image:1", "synod-system", &partitions)
 }
@@ -135,6 +142,50 @@ fn ingress(spec: &str) -> Value {
     policy["spec"]["ingress"].clone()
 }
 
+/// Whether the policy of partition 1 lets a pod in a namespace connect to a port.
+fn admits(spec: &str, (namespace, pod): (&str, &BTreeMap<String, String>), port: &str) -> bool {
+    let selects = |selector: &Value, labels: &BTreeMap<String, String>| {
+        let required = selector["matchLabels"].as_object().into_iter().flatten();
+        required.into_iter().all(|(key, value)| labels.get(key).map(String::as_str) == value.as_str())
+    };
+    let matches = |peer: &Value| {
+        let of_namespace =
+            peer.get("namespaceSelector").map(|it| selects(it, &labels::of_namespace(namespace)));
+        of_namespace.unwrap_or(namespace == "shop") && selects(&peer["podSelector"], pod)
+    };
+    ingress(spec).as_array().unwrap().iter().any(|rule| {
+        rule["ports"].as_array().is_none_or(|ports| ports.iter().any(|it| it["port"] == port))
+            && rule["from"].as_array().is_none_or(|peers| peers.iter().any(matches))
+    })
+}
+
+#[test]
+fn bug_network_policy_admits_the_paths_of_the_manual_and_no_others() {
+    let (none, operator) = (BTreeMap::new(), labels::of_operator_pods());
+    let [own, other] = [1, 0].map(|partition| pod_labels("sample", PartitionId(partition)));
+    let billing = "{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: billing}}}";
+    let selected = &format!("{{partitions: 2, security: {{clients: [{billing}]}}}}");
+    let (default, plain) = ("{partitions: 2}", "{partitions: 2, security: {tls: {type: PlainText}}}");
+    for (spec, from, expected) in [
+        (default, ("shop", &none), "client admin metrics"),
+        (default, ("billing", &none), "metrics"),
+        (default, ("billing", &operator), "metrics"),
+        (default, ("synod-system", &operator), "client admin metrics"),
+        (plain, ("shop", &none), "client metrics"),
+        (plain, ("synod-system", &operator), "client admin metrics"),
+        (selected, ("billing", &none), "client admin metrics"),
+        (selected, ("shop", &none), "metrics"),
+        (selected, ("shop", &own), "client peer metrics"),
+        (selected, ("shop", &other), "client metrics"),
+    ] {
+        let open: Vec<_> = ["client", "peer", "admin", "metrics"]
+            .into_iter()
+            .filter(|port| admits(spec, from, port))
+            .collect();
+        assert_eq!(open.join(" "), expected, "{spec}, from {from:?}");
+    }
+}
+
 #[test]
 fn network_policy_restricts_each_port_to_its_users() {
     let replicas = json!({
@@ -152,7 +203,7 @@ fn network_policy_restricts_each_port_to_its_users() {
     let expected = json!([
         {"from": [{"podSelector": {}}, group, operator], "ports": tcp("client")},
         {"from": [replicas], "ports": tcp("peer")},
-        {"from": [operator], "ports": tcp("admin")},
+        {"from": [{"podSelector": {}}, operator], "ports": tcp("admin")},
         {"ports": tcp("metrics")},
     ]);
     assert_eq!(rules, expected);
@@ -253,7 +304,8 @@ fn disruption_budget_protects_unready_replicas_that_might_be_needed() {
     let scope =
         Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
     for (pods, policy) in [(3, "IfHealthyBudget"), (1, "AlwaysAllow")] {
-        let partitions = [PartitionSize { id: PartitionId(0), pods, claimed: None, is_unannotated: false }];
+        let partitions =
+            [PartitionSize { id: PartitionId(0), pods, claimed: None, class: None, is_unannotated: false }];
         let objects = build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions);
         let budget = json_of(&objects.budgets[0]);
         assert_eq!(budget["spec"]["maxUnavailable"], json!(1));
@@ -291,7 +343,8 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     let metadata =
         ObjectMeta { name: Some("sample".into()), uid: Some("new".into()), ..ObjectMeta::default() };
     let scope = Scope::of(&synod_api::PartitionGroup { metadata, spec: spec.clone(), status: None });
-    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, is_unannotated: false }];
+    let partitions =
+        [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: false }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
     assert_eq!(environment(&set)["SYNOD_DATA_DIR"], format!("/var/lib/synod/{uid}"));
     let annotations = &set["spec"]["volumeClaimTemplates"][0]["metadata"]["annotations"];
@@ -430,7 +483,8 @@ fn volume_claims_record_the_accept_quorum() {
 fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
     let scope =
         Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
-    let partitions = [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, is_unannotated: true }];
+    let partitions =
+        [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: true }];
     let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
 }

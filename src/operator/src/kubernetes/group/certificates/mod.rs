@@ -36,8 +36,8 @@ use self::names::{Client, Names};
 use super::super::apply::{ApplyError, Writer};
 use super::super::cache::Cache;
 use super::super::certificates::{
-    CaBundle, CertificateAuthority, Source, Subject, TlsCredentials, ca_secret, certificate_secret,
-    changed_at,
+    CaBundle, CertificateAuthority, PROPAGATION_SECONDS, Source, Subject, TlsCredentials, ca_secret,
+    certificate_secret, changed_at,
 };
 use super::super::create_or_replace::create_or_replace;
 use super::lookup::belongs_to;
@@ -86,7 +86,8 @@ pub(super) async fn reconcile(
         owner: super::owner(group),
         is_dry_run: is_read_only,
     };
-    let store = CertificateStore { scope, cache: &context.cache, writer, now };
+    let mut store =
+        CertificateStore { scope, cache: &context.cache, writer, now, in_use: CaBundle::default() };
     let mut certificates = Certificates::default();
     let ca = if is_read_only { Ok(None) } else { store.ca().await.map(Some) };
     let ca = ca.unwrap_or_else(|error| {
@@ -97,14 +98,14 @@ pub(super) async fn reconcile(
     let (name, subject) = (objects::admin_secret(&scope.name), Client::operator(scope));
     let of_group = labels::of_group(&scope.name);
     let operator = store.latest(&name, of_group, &subject, authority.as_ref(), &mut certificates.error).await;
+    store.in_use = operator.as_ref().map(|own| CaBundle::of(&own.ca)).unwrap_or_default();
     let source = match &group.spec.security.tls.secret_name {
         None => authority,
         Some(_) if is_read_only => None,
         Some(secret) => match store.provided(secret, &partitions).await {
             Ok(provided) => {
                 // Replicas must accept the certificate of the operator, too.
-                let own = operator.as_ref().map(|own| CaBundle::of(&own.ca)).unwrap_or_default();
-                let ca = CaBundle::of(&provided.ca).with(&own).pem();
+                let ca = CaBundle::of(&provided.ca).with(&store.in_use).pem();
                 Some(Source::Provided(TlsCredentials { ca, ..provided }))
             }
             Err(ProvidedError::Rejected(problem)) => {
@@ -150,6 +151,8 @@ struct CertificateStore<'a> {
     cache: &'a Cache,
     writer: Writer,
     now: i64,
+    /// The CAs that the certificate of the operator can be from. A Secret that is created again trusts them, too.
+    in_use: CaBundle,
 }
 
 impl CertificateStore<'_> {
@@ -222,10 +225,15 @@ impl CertificateStore<'_> {
         let current = secret.as_deref().and_then(|secret| TlsCredentials::read(secret).ok());
         let Some(source) = source else { return Ok(current) };
         let next = source.next_version(current.as_ref(), changed_at(secret.as_deref()), subject, self.now)?;
-        let Some(next) = next else { return Ok(current) };
+        let Some(mut next) = next else { return Ok(current) };
+        let (trusted, mut changed) = (CaBundle::of(&next.ca), self.now);
+        if current.is_none() && !trusted.contains(&self.in_use) {
+            // Until the operator has switched to the new CA, and its earlier grants have expired.
+            (next.ca, changed) = (trusted.with(&self.in_use).pem(), self.now + PROPAGATION_SECONDS);
+        }
         let metadata = self.metadata(name, labels, secret.as_deref());
         tracing::info!(group = self.scope.label(), secret = name, "renewing certificate");
-        let stored = self.store(certificate_secret(metadata, &next, self.now)).await?;
+        let stored = self.store(certificate_secret(metadata, &next, changed)).await?;
         Ok(TlsCredentials::read(&stored).ok())
     }
 

@@ -4,7 +4,6 @@ use rcgen::{ExtendedKeyUsagePurpose, SanType};
 use synod_harness::{Certificates, Pair};
 use time::OffsetDateTime;
 
-use super::super::super::certificates::PROPAGATION_SECONDS;
 use super::*;
 use crate::kubernetes::ClusterSettings;
 

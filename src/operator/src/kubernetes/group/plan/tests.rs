@@ -9,6 +9,7 @@ use kube::api::ObjectMeta;
 use serde_json::json;
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
+use super::super::pod_state::REVISION;
 use super::*;
 use synod_controller::membership::{Member, Node, Role, Running};
 
@@ -61,6 +62,7 @@ fn pods(letters: &str) -> Vec<PodState> {
         exists: letter != '-',
         is_ready: letter.is_ascii_lowercase(),
         is_outdated: letter.eq_ignore_ascii_case(&'o'),
+        ..PodState::default()
     };
     (0..).zip(letters.chars()).map(pod).collect()
 }
@@ -148,6 +150,7 @@ fn objects(
         set: Some(Arc::new(set)),
         replicas: (0..).zip(replicas).map(replica).collect(),
         bootstrap_configuration: Ok(bootstrap_configuration),
+        moves_volumes: false,
     }
 }
 

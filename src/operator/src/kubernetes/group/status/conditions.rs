@@ -8,7 +8,7 @@ use super::super::access::access_controlled;
 use super::super::certificates::Certificates;
 use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
-use super::super::{limits, placement};
+use super::super::{limits, placement, storage_class};
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
 use synod_controller::decide::status::{lost_data, state_pressure, storage_pressure};
 use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
@@ -31,8 +31,11 @@ impl Report<'_> {
         let reason = if only_raises_level { reasons::ROLLING } else { self.reason(partitions) };
         let lost: Vec<_> = partitions
             .iter()
-            .filter(|partition| partition.phase == PartitionPhase::QuorumLost)
-            .map(|partition| partition.id.to_string())
+            .zip(self.observed)
+            .filter(|(it, observed)| {
+                it.phase == PartitionPhase::QuorumLost && observed.rejected_certificate().is_none()
+            })
+            .map(|(partition, _)| partition.id.to_string())
             .collect();
         let ready = self.ready(is_ready, reason, message.clone());
         let degraded = self.degraded(is_ready || only_raises_level, partitions, reason, message);
@@ -91,6 +94,12 @@ impl Report<'_> {
             Some(problem) if !self.certificates.without_certificate.is_empty() => {
                 NewCondition::new(conditions::READY, false, reasons::CERTIFICATE_REJECTED, truncated(problem))
             }
+            _ if let Some(problem) = self.rejected_certificate() => NewCondition::new(
+                conditions::READY,
+                false,
+                reasons::CERTIFICATE_REJECTED,
+                truncated(&problem),
+            ),
             _ => ready,
         }
     }
@@ -106,6 +115,9 @@ impl Report<'_> {
         let differences = self.problems_of(state_difference);
         let snapshot_problems = self.problems_of(snapshot_problems);
         match (&self.write_error, &self.volume_problem) {
+            _ if let Some(problem) = self.deleted_claim() => {
+                NewCondition::new(conditions::DEGRADED, true, reasons::VOLUMES_DELETED, truncated(&problem))
+            }
             (Some(error), _) => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::CANNOT_WRITE, truncated(error))
             }
@@ -136,6 +148,11 @@ impl Report<'_> {
             _ if is_ready && let Some(problem) = placement::shared_node(self.scope, self.observed) => {
                 NewCondition::new(conditions::DEGRADED, true, reasons::SHARED_NODE, truncated(&problem))
             }
+            _ if let Some(problem) =
+                storage_class::problem(self.scope, &self.group.spec, self.objects, self.observed) =>
+            {
+                NewCondition::new(conditions::DEGRADED, true, reasons::VOLUMES_NOT_MOVED, truncated(&problem))
+            }
             _ => NewCondition::new(conditions::DEGRADED, false, reasons::RECONCILED, ""),
         }
     }
@@ -157,6 +174,9 @@ impl Report<'_> {
                 &format!("{problem}; replicas keep the last valid certificate"),
             ),
             Some(problem) => condition(false, reasons::CERTIFICATE_REJECTED, problem),
+            None if let Some(problem) = self.rejected_certificate() => {
+                condition(false, reasons::CERTIFICATE_REJECTED, &problem)
+            }
             None if without_certificate.is_empty() => {
                 condition(true, reasons::RECONCILED, "every replica has a valid certificate")
             }

@@ -75,6 +75,7 @@ fn objects(is_bootstrapped: bool) -> PartitionObjects {
         set: None,
         replicas: (0..3).map(replica).collect(),
         bootstrap_configuration: Ok(is_bootstrapped.then_some(bootstrap_configuration)),
+        moves_volumes: false,
     }
 }
 

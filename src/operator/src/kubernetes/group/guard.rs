@@ -1,0 +1,251 @@
+//! The guard of every step that removes a pod or destroys data. Pure. When in doubt, data stays.
+//!
+//! Planners propose such steps, and [`restrict`] replaces those that are not safe by the reason. Caches can be outdated, so
+//! [`super::destroy`] asks again, with objects that it has just read.
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
+use synod_api::conditions::{self, reasons};
+use synod_api::{
+    DeletionPolicy, PartitionGroup, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy, labels,
+};
+use synod_controller::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
+use synod_types::PartitionId;
+
+use super::Scope;
+use super::lookup::{PartitionObjects, ReplicaObjects, was_never_bound};
+use super::observe::ObservedPartition;
+use super::plan::{Plan, Rollout};
+use super::pod_state::{PodState, pod_state};
+use super::retention::has_data_of;
+
+/// A step that removes a pod or destroys data.
+#[derive(Clone, Copy)]
+pub(in super::super) enum Destruction<'a> {
+    /// Removes the pod with an ordinal. Its volume goes with it if the claim was deleted, or must move to another class.
+    Pod(Partition<'a>, u32),
+    /// Deletes the claim with an ordinal, after its member has left.
+    Claim(Partition<'a>, u32),
+    /// A membership action. Some remove a member, or discard its data.
+    Action(Partition<'a>, &'a Action),
+    /// Deletes a claim of a partition of a group that is being deleted. `is_orphaned`: the user keeps the group's objects.
+    ClaimOfGroup {
+        group: &'a PartitionGroup,
+        partition: PartitionId,
+        claim: &'a PersistentVolumeClaim,
+        is_orphaned: bool,
+    },
+    /// Deletes a claim that an earlier group with the same name has left.
+    Leftover(&'a PersistentVolumeClaim),
+    /// Deletes the data of a `Primitive` that is being deleted.
+    Primitive { primitive: &'a Primitive, is_declared_by_another: bool },
+}
+
+/// What is known about a partition.
+#[derive(Clone, Copy)]
+pub(in super::super) struct Partition<'a> {
+    pub(super) scope: &'a Scope,
+    pub(super) spec: &'a PartitionGroupSpec,
+    pub(super) objects: &'a PartitionObjects,
+    pub(super) observed: &'a ObservedPartition,
+    /// A node of the group that has the current pod template, and does not work.
+    pub(super) failing: Option<&'a str>,
+}
+
+/// Whether a step is safe. The error is the reason, for users.
+pub(in super::super) fn permit(destruction: Destruction<'_>) -> Result<(), String> {
+    match destruction {
+        Destruction::Pod(partition, ordinal) => partition.can_remove_pod(partition.replica(ordinal)?),
+        Destruction::Claim(partition, ordinal) => partition.can_delete_claim(partition.replica(ordinal)?),
+        Destruction::Action(partition, action) => partition.can_execute(action),
+        Destruction::ClaimOfGroup { group, partition, claim, is_orphaned } => {
+            let deletes = group.spec.storage.when_deleted == VolumePolicy::Delete && !is_orphaned;
+            require(deletes && group.metadata.deletion_timestamp.is_some(), "the group keeps its volumes")?;
+            require(is_claim_of(group, partition, claim), "the volume might have the data of another group")
+        }
+        Destruction::Leftover(claim) => require(was_never_bound(claim), "the volume might have data"),
+        Destruction::Primitive { primitive, is_declared_by_another } => require(
+            primitive.spec.deletion_policy == DeletionPolicy::Delete
+                && primitive.metadata.deletion_timestamp.is_some()
+                && !is_declared_by_another,
+            "an object keeps the primitive",
+        ),
+    }
+}
+
+fn require(condition: bool, otherwise: impl Into<String>) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(otherwise.into()) }
+}
+
+/// Only a leader shows that a claim which the group has not created was in its use.
+fn is_claim_of(group: &PartitionGroup, partition: PartitionId, claim: &PersistentVolumeClaim) -> bool {
+    let (scope, status) = (Scope::of(group), group.status.clone().unwrap_or_default());
+    let scope = Scope { data_of: status.adopted_from.unwrap_or(scope.data_of), ..scope };
+    let has_other_data = status
+        .conditions
+        .iter()
+        .any(|it| it.type_ == conditions::READY && it.reason == reasons::VOLUMES_KEPT);
+    let had_leader = status.partitions.iter().any(|it| {
+        it.id == partition.get()
+            && !matches!(it.phase, PartitionPhase::Pending | PartitionPhase::Bootstrapping)
+    });
+    let is_created = claim.annotations().get(labels::DATA_OF) == Some(&scope.uid);
+    !has_other_data && has_data_of(claim, &scope) && (is_created || had_leader)
+}
+
+/// The first node of a group that has the current pod template, and does not work.
+pub(super) fn failing_node(
+    scope: &Scope,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<String> {
+    objects.iter().zip(observed).find_map(|(objects, observed)| failing_in(scope, objects, observed))
+}
+
+fn failing_in(scope: &Scope, objects: &PartitionObjects, observed: &ObservedPartition) -> Option<String> {
+    let mut pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
+    pods.find(|pod| pod.exists && !pod.is_outdated && !works(pod, observed)).map(|pod| pod.node)
+}
+
+/// No pod can become ready in a partition without a quorum. There, it is enough that the replica runs.
+fn works(pod: &PodState, ObservedPartition { observation, .. }: &ObservedPartition) -> bool {
+    let replica = observation.node(&pod.node).map(|node| &node.replica);
+    let runs =
+        matches!(replica, Some(Replica::Running(_) | Replica::Waiting { .. } | Replica::Uninitialized));
+    pod.is_ready || (runs && !has_quorum(observation))
+}
+
+/// Replaces the steps of a plan that are not safe by the reason.
+pub(super) fn restrict(partition: Partition<'_>, plan: &mut Plan) {
+    if let Rollout::Replace { ordinal, .. } = plan.rollout
+        && let Err(reason) = permit(Destruction::Pod(partition, ordinal))
+    {
+        plan.rollout = Rollout::Wait(reason);
+    }
+    if let Step::Act { action, .. } = &plan.step
+        && let Err(reason) = permit(Destruction::Action(partition, action))
+    {
+        plan.step = Step::Wait(reason);
+    }
+}
+
+impl<'a> Partition<'a> {
+    fn replica(self, ordinal: u32) -> Result<&'a ReplicaObjects, String> {
+        self.objects.replica(ordinal).ok_or_else(|| "the replica is unknown".to_owned())
+    }
+
+    fn node(self, replica: &ReplicaObjects) -> String {
+        self.scope.node(self.objects.id, replica.ordinal)
+    }
+
+    /// The copies of the data on other nodes that no deleted claim takes with it, and how many the partition needs.
+    fn lasting_copies(self, without: &str) -> Option<(usize, usize)> {
+        let is_deleted = |node: &str| {
+            self.objects.replicas.iter().any(|it| it.is_claim_deleted() && self.node(it) == node)
+        };
+        copies(&self.observed.observation, |node| node != without && !is_deleted(node))
+    }
+
+    fn can_remove_pod(self, replica: &ReplicaObjects) -> Result<(), String> {
+        if replica.is_empty() {
+            return Ok(());
+        }
+        let pod = pod_state(self.scope, self.objects, replica);
+        let node = &pod.node;
+        if replica.is_claim_deleted() || pod.needs_new_claim {
+            let survives = self.lasting_copies(node).is_some_and(|(copies, needed)| copies >= needed);
+            require(
+                survives && self.observed.usage.is_intact(),
+                format!(
+                    "keeping {node}: its volume would be deleted, and too few other members have the data"
+                ),
+            )?;
+        }
+        match self.observed.observation.node(node).map(|node| &node.replica) {
+            Some(Replica::Uninitialized | Replica::Waiting { .. }) => Ok(()),
+            Some(Replica::Running(_)) => self.are_others_ready(&pod),
+            _ if !pod.has_worked => Ok(()),
+            Some(Replica::Stalled { .. } | Replica::Failed { .. }) => self.can_give_up_revision(&pod, false),
+            Some(Replica::Unreachable) | None => self.can_give_up_revision(&pod, pod.is_started),
+        }
+    }
+
+    fn others(self, pod: &PodState) -> impl Iterator<Item = PodState> {
+        let others = self.objects.replicas.iter().filter(|replica| replica.ordinal != pod.ordinal);
+        others.map(move |replica| pod_state(self.scope, self.objects, replica))
+    }
+
+    fn are_others_ready(self, pod: &PodState) -> Result<(), String> {
+        self.others(pod)
+            .find(|other| !other.is_ready)
+            .map_or(Ok(()), |other| Err(format!("{} is not ready", other.node)))
+    }
+
+    /// A replica that does not run can return with a template that has worked, but maybe not with the current one.
+    fn can_give_up_revision(self, pod: &PodState, might_be_paused: bool) -> Result<(), String> {
+        let node = &pod.node;
+        let failing = failing_in(self.scope, self.objects, self.observed);
+        let missing = self.others(pod).find(|other| !other.exists).map(|other| other.node);
+        if let Some(failing) = failing.as_deref().or(missing.as_deref()).or(self.failing) {
+            return Err(format!(
+                "keeping {node} with its earlier spec, because {failing} is not ready with the current one"
+            ));
+        }
+        let is_proven = self.others(pod).any(|other| !other.is_outdated);
+        let is_spare = copies(&self.observed.observation, |other| other != node)
+            .is_some_and(|(copies, needed)| copies >= needed);
+        require(
+            !might_be_paused || is_proven || is_spare,
+            format!(
+                "waiting until {node} responds, because the partition needs it: to update it now, delete its pod"
+            ),
+        )
+    }
+
+    fn can_delete_claim(self, replica: &ReplicaObjects) -> Result<(), String> {
+        let (observation, node) = (&self.observed.observation, self.node(replica));
+        require(self.spec.storage.when_scaled == VolumePolicy::Delete, "the group keeps its volumes")?;
+        require(
+            replica.claim.as_deref().is_some_and(|it| has_data_of(it, self.scope)),
+            "the volume has other data",
+        )?;
+        // Only a leader shows that a member has left, and that others have the data.
+        let has_left = observation.leader().is_some() && can_decommission(observation, None, &node);
+        require(!replica.desired && has_left, format!("{node} might be a member"))?;
+        self.is_no_claim_deleted()
+    }
+
+    fn can_execute(self, action: &Action) -> Result<(), String> {
+        let observation = &self.observed.observation;
+        match action {
+            Action::Discard { node, .. } => require(
+                self.lasting_copies(node).is_some_and(|(copies, _)| copies > 0),
+                format!("keeping the data of {node}: the volume claims of all other members were deleted"),
+            ),
+            Action::Remove { member, .. } => {
+                let votes = observation
+                    .leader()
+                    .is_some_and(|(_, it)| it.members.iter().any(|it| it.id == *member && it.votes));
+                let has_data = observation.running().any(|(_, running)| running.member == *member);
+                if votes && has_data { self.is_no_claim_deleted() } else { Ok(()) }
+            }
+            // The user has accepted the loss in `spec.recovery`.
+            Action::Recover { .. }
+            | Action::Prepare { .. }
+            | Action::Bootstrap { .. }
+            | Action::AddLearner { .. }
+            | Action::Promote { .. }
+            | Action::RaiseFeatureLevel { .. }
+            | Action::SetLimits { .. }
+            | Action::TransferLeadership { .. } => Ok(()),
+        }
+    }
+
+    /// A group shrinks only to members that keep their data.
+    fn is_no_claim_deleted(self) -> Result<(), String> {
+        let deleted = self.objects.replicas.iter().find(|it| it.desired && it.is_claim_deleted());
+        deleted.map_or(Ok(()), |it| {
+            Err(format!("not scaling down, because the volume claim of {} was deleted", self.node(it)))
+        })
+    }
+}

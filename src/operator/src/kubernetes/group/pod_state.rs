@@ -1,0 +1,80 @@
+//! The state of a pod for a rolling update. Pure.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use kube::ResourceExt as _;
+
+use super::lookup::{PartitionObjects, ReplicaObjects};
+use super::{CONTAINER, Scope, storage_class};
+
+/// Label of a pod with the revision of the StatefulSet from which it was created.
+pub(super) const REVISION: &str = "controller-revision-hash";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct PodState {
+    pub(super) ordinal: u32,
+    /// Name of its Synod node.
+    pub(super) node: String,
+    pub(super) exists: bool,
+    /// Whether its process exists. It need not respond.
+    pub(super) is_started: bool,
+    pub(super) is_ready: bool,
+    /// Whether a pod of its revision was ever ready, among those that the partition has.
+    pub(super) has_worked: bool,
+    /// Whether it has an older template, or needs a new claim.
+    pub(super) is_outdated: bool,
+    /// Whether the operator must replace its volume claim, for another storage class.
+    pub(super) needs_new_claim: bool,
+}
+
+pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &ReplicaObjects) -> PodState {
+    let pod = replica.pod.as_deref().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let state = PodState {
+        ordinal: replica.ordinal,
+        node: scope.node(objects.id, replica.ordinal),
+        ..PodState::default()
+    };
+    let Some(pod) = pod else { return state };
+    let mut all = objects.replicas.iter().filter_map(|replica| replica.pod.as_deref());
+    let needs_new_claim =
+        storage_class::differs(objects, replica) && (objects.moves_volumes || replica.is_empty());
+    PodState {
+        exists: true,
+        is_started: is_started(pod),
+        is_ready: ready(pod).is_some_and(|ready| ready.status == "True"),
+        has_worked: all
+            .any(|other| other.labels().get(REVISION) == pod.labels().get(REVISION) && was_ready(other)),
+        is_outdated: needs_new_claim || objects.set.as_deref().is_some_and(|set| is_outdated(pod, set)),
+        needs_new_claim,
+        ..state
+    }
+}
+
+/// The condition `Ready` of a pod.
+pub(super) fn ready(pod: &Pod) -> Option<&PodCondition> {
+    pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == "Ready")
+}
+
+/// The kubelet reports `Ready` as false when it starts a pod. So a later transition comes from true.
+fn was_ready(pod: &Pod) -> bool {
+    let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
+    ready(pod).is_some_and(|ready| {
+        ready.status == "True" || (started.is_some() && ready.last_transition_time.as_ref() > started)
+    })
+}
+
+fn is_started(pod: &Pod) -> bool {
+    let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    statuses
+        .filter(|it| it.name == CONTAINER)
+        .any(|it| it.state.as_ref().is_some_and(|state| state.running.is_some()))
+}
+
+/// Whether a pod was created from an older template. False until the StatefulSet controller has observed the current
+/// template.
+fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {
+    let Some(status) = &set.status else { return false };
+    let current =
+        status.update_revision.as_ref().filter(|_| status.observed_generation == set.metadata.generation);
+    matches!((current, pod.labels().get(REVISION)), (Some(current), Some(created_from)) if current != created_from)
+}

@@ -1,0 +1,265 @@
+//! Runs the decisions of the operator against a [model](world), during random edits, deletions, bad images and pauses, and with an
+//! outdated cache. The decisions keep no state, so each reconciliation is also that of a restarted operator.
+//!
+//! `SYNOD_OPERATOR_SEEDS` searches longer.
+
+mod world;
+
+use k8s_openapi::jiff::Timestamp;
+use synod_api::conditions::{self, reasons};
+use synod_api::{PartitionGroupStatus, VolumePolicy};
+use synod_controller::membership::Step;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use self::world::{Image, MISTYPED, World, scope};
+use super::act::Task;
+use super::certificates::Certificates;
+use super::guard::{self, Destruction, Partition, permit};
+use super::plan::Rollout;
+use super::pod_state::pod_state;
+use super::status::Report;
+use super::{canary, generation, guarded_tasks, plan_all};
+
+const FAULTY_TURNS: usize = 40;
+const QUIET_TURNS: usize = 150;
+
+struct Run {
+    seed: u64,
+    draws: u64,
+    world: World,
+    /// The world as the cache of the operator has it.
+    cached: World,
+    has_guard: bool,
+    trace: Vec<String>,
+}
+
+impl Run {
+    fn new(seed: u64, has_guard: bool) -> Self {
+        let world = World::new(1 + u32::from(seed % 5 == 0), [3, 1, 3, 5][seed as usize % 4], seed % 3 == 0);
+        Self { seed, draws: 0, cached: world.clone(), world, has_guard, trace: Vec::new() }
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        self.draws += 1;
+        xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed) as usize % end
+    }
+
+    fn edit(&mut self, image: Image) {
+        self.world.revisions.push(image);
+        *self.world.group.metadata.generation.get_or_insert_default() += 1;
+    }
+
+    fn inject_fault(&mut self) {
+        let (id, ordinal) =
+            (self.below(self.world.partitions.len()), self.below(self.world.partitions[0].slots.len()));
+        let (kind, class) = (self.below(40), ["a", "b", MISTYPED][self.below(3)]);
+        let slot = &mut self.world.partitions[id].slots[ordinal];
+        let name = match kind {
+            0..5 => slot.pod.as_mut().map(|pod| pod.is_paused = true).map(|()| "pause"),
+            5..13 => slot.pod.as_mut().map(|pod| pod.is_paused = false).map(|()| "resume"),
+            13 => slot.claim.as_mut().map(|claim| claim.is_deleted = true).map(|()| "delete the claim"),
+            14 => Some(slot.remove_pod()).map(|()| "delete the pod"),
+            15..17 => Some(self.edit(Image::Works)).map(|()| "edit"),
+            17..19 => Some(self.edit(Image::NeverStarts)).map(|()| "bad image"),
+            19 => Some(self.world.class = class).map(|()| class),
+            20 if self.seed % 7 == 0 => {
+                self.world.revisions.last_mut().map(|it| *it = Image::Crashes).map(|()| "crashes")
+            }
+            _ => None,
+        };
+        self.trace.extend(name.map(|name| format!("{name} ({id}, {ordinal})")));
+    }
+
+    fn end_faults(&mut self) {
+        let slots = self.world.partitions.iter_mut().flat_map(|partition| &mut partition.slots);
+        slots.filter_map(|slot| slot.pod.as_mut()).for_each(|pod| pod.is_paused = false);
+        self.edit(Image::Works);
+        self.world.class = "b";
+        self.trace.push("the faults end".to_owned());
+    }
+
+    /// One reconciliation, which follows `reconcile_objects`.
+    fn reconcile(&mut self) -> Result<PartitionGroupStatus, String> {
+        let (scope, group, now) =
+            (scope(), self.cached.group.clone(), Timestamp::from_second(self.world.now).unwrap());
+        let ids = 0..self.world.partitions.len();
+        let objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
+        let observed: Vec<_> = ids.map(|id| self.world.observe(id)).collect();
+        let mut plans = plan_all(&scope, &group, &objects, &observed);
+        canary::hold_for_first(&scope, &objects[0], &mut plans, now);
+        let (failing, proposed) = (guard::failing_node(&scope, &objects, &observed), plans.clone());
+        let mut tasks =
+            guarded_tasks((&scope, &group.spec, failing.as_deref()), &objects, &observed, &mut plans);
+        if !self.has_guard {
+            tasks.iter_mut().zip(&proposed).for_each(|(task, plan)| task.plan = plan);
+        }
+        let (pending, before) = (generation::pending(&scope, &group, &tasks), self.world.clone());
+        for (id, task) in tasks.iter().enumerate() {
+            self.execute(id, task)?;
+        }
+        let (objects, observed, plans, certificates) =
+            (&objects, &observed, &plans, &Certificates::default());
+        let (rejected, kept_volumes, volume_problem, write_error) = Default::default();
+        let (scope, group) = (&scope, &group);
+        let report = Report {
+            scope,
+            group,
+            objects,
+            observed,
+            plans,
+            certificates,
+            rejected,
+            kept_volumes,
+            volume_problem,
+            write_error,
+            pending,
+            now,
+        };
+        let status = report.status();
+        check_status(&before, &self.cached, &status).map(|()| status)
+    }
+
+    /// Follows `destroy`, and the API server.
+    fn execute(&mut self, id: usize, Task { partition, plan }: &Task<'_>) -> Result<(), String> {
+        if self.world.partitions[id].set.1 != self.world.class {
+            self.world.partitions[id].set = (self.world.next_id(), self.world.class);
+        }
+        match (&plan.step, &plan.rollout) {
+            (Step::Act { action, .. }, _) => self.world.carry_out(id, action),
+            (_, Rollout::TransferLeadership { action, .. }) => self.world.carry_out(id, action),
+            _ => {}
+        }
+        let Rollout::Replace { ordinal, is_running, reason } = &plan.rollout else { return Ok(()) };
+        let (objects, at) = (&self.world.objects(id), *ordinal as usize);
+        let (current, cached) = (&self.world.partitions[id], &self.cached.partitions[id]);
+        let uid = |partition: &world::Partition| partition.slots[at].pod.as_ref().map(|pod| pod.uid);
+        let is_unchanged = uid(current) == uid(cached) && objects.set == partition.objects.set;
+        let has_budget = !is_running || (0..current.slots.len()).all(|it| self.world.is_ready(current, it));
+        let is_permitted = !self.has_guard
+            || permit(Destruction::Pod(Partition { objects, ..*partition }, *ordinal)).is_ok();
+        if !(is_unchanged && has_budget && is_permitted) {
+            return Ok(());
+        }
+        self.trace.push(format!("operator: {reason}"));
+        let needs_new_claim = pod_state(partition.scope, objects, &objects.replicas[at]).needs_new_claim;
+        let before = self.world.clone();
+        let slot = &mut self.world.partitions[id].slots[at];
+        slot.claim.iter_mut().for_each(|claim| claim.is_deleted |= needs_new_claim);
+        slot.remove_pod();
+        check_removal(&before, &self.world, id)
+    }
+
+    fn run(&mut self) -> Result<(), String> {
+        for _ in 0..FAULTY_TURNS {
+            self.inject_fault();
+            if self.below(4) > 0 {
+                self.world.advance();
+            }
+            if self.below(3) > 0 {
+                self.cached = self.world.clone();
+            }
+            self.reconcile()?;
+        }
+        self.end_faults();
+        let mut status = PartitionGroupStatus::default();
+        for _ in 0..QUIET_TURNS {
+            self.world.advance();
+            self.cached = self.world.clone();
+            status = self.reconcile()?;
+            if has_converged(&self.world) && is_ready(&status) {
+                return Ok(());
+            }
+        }
+        check_cause(&self.world, &status)
+    }
+}
+
+fn is_ready(status: &PartitionGroupStatus) -> bool {
+    status.conditions.iter().any(|it| it.type_ == conditions::READY && it.status == "True")
+}
+
+/// The operator has removed a pod.
+fn check_removal(before: &World, after: &World, id: usize) -> Result<(), String> {
+    let (old, new) = (&before.partitions[id], &after.partitions[id]);
+    let lasting = new.copies().filter(|slot| !slot.is_deleted()).count();
+    if new.copies().count() < old.copies().count() && lasting < new.majority() {
+        return Err("last copy: the data is left on no majority".to_owned());
+    }
+    // Those that work when all pauses have ended, and Kubernetes has created the missing pods.
+    let returning = |world: &World| {
+        let mut world = world.clone();
+        world.advance();
+        world.partitions[id].copies().filter(|slot| world.is_started(slot)).count()
+    };
+    // A single replica must be interrupted, and nothing shows in advance whether its new image works.
+    if old.slots.len() > 1 && returning(before) >= old.majority() && returning(after) < new.majority() {
+        return Err("quorum: no majority can return".to_owned());
+    }
+    Ok(())
+}
+
+fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) -> Result<(), String> {
+    let tolerated =
+        status.fault_tolerance.strip_prefix("the loss of ").map(|it| it[..1].parse::<usize>().unwrap());
+    for (partition, cached) in world.partitions.iter().zip(&cached.partitions) {
+        let ready = (0..partition.slots.len()).filter(|ordinal| world.is_ready(partition, *ordinal));
+        if is_ready(status) && ready.clone().count() < partition.slots.len() {
+            return Err("status: Ready, although a member is not".to_owned());
+        }
+        let lasting = ready.filter(|ordinal| !cached.slots[*ordinal].is_deleted()).count();
+        if tolerated.is_some_and(|tolerated| lasting < partition.majority() + tolerated) {
+            return Err(format!("status: tolerates {}, with {lasting} members", status.fault_tolerance));
+        }
+    }
+    Ok(())
+}
+
+fn has_converged(world: &World) -> bool {
+    let moves = world.group.spec.storage.when_scaled == VolumePolicy::Delete;
+    world.partitions.iter().flat_map(|partition| &partition.slots).all(|slot| {
+        slot.pod.as_ref().is_some_and(|pod| pod.revision + 1 == world.revisions.len())
+            && slot
+                .claim
+                .as_ref()
+                .is_some_and(|claim| !claim.is_deleted && (!moves || claim.class == world.class))
+    })
+}
+
+/// The group has not converged. Only the user can continue, and the status says why.
+fn check_cause(world: &World, status: &PartitionGroupStatus) -> Result<(), String> {
+    let has = |reason| status.conditions.iter().any(|it| it.reason == reason);
+    let is_named = world.partitions.iter().any(|partition| {
+        let is_lost = partition.copies().count() < partition.majority();
+        (is_lost
+            && (has(reasons::MAJORITY_LOST)
+                || has(reasons::PODS_BLOCKED)
+                || status.partitions.iter().any(|it| it.leader.is_none())))
+            || (partition.slots.iter().any(|slot| slot.is_deleted()) && has(reasons::VOLUMES_DELETED))
+            || (partition.slots.len() == 1 && has(reasons::VOLUMES_NOT_MOVED))
+    });
+    if is_named { Ok(()) } else { Err(format!("convergence: {:#?}", status.conditions)) }
+}
+
+/// The seeds that violate an invariant, with the violation and the trace.
+fn violations(has_guard: bool) -> impl Iterator<Item = (String, String)> {
+    let seeds = std::env::var("SYNOD_OPERATOR_SEEDS").map_or(300, |seeds| seeds.parse().unwrap());
+    (0..seeds).filter_map(move |seed| {
+        let mut run = Run::new(seed, has_guard);
+        let violation = run.run().err()?;
+        Some((violation, format!("seed {seed}: {}\n{:?}", run.trace.join("\n"), run.world.partitions)))
+    })
+}
+
+#[test]
+fn operator_never_makes_things_worse() {
+    let found: Vec<_> =
+        violations(true).take(3).map(|(violation, trace)| format!("{violation}\n{trace}")).collect();
+    assert!(found.is_empty(), "{}", found.join("\n\n"));
+}
+
+#[test]
+fn bug_operator_without_the_guard_removes_the_last_copy_and_a_quorum() {
+    for invariant in ["last copy", "quorum"] {
+        assert!(violations(false).any(|(violation, _)| violation.starts_with(invariant)), "{invariant}");
+    }
+}

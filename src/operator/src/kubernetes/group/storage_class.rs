@@ -1,0 +1,57 @@
+//! A change of `spec.storage.storageClassName`. Pure.
+//!
+//! The operator replaces the StatefulSet, so that new claims have the class. A rolling update then replaces each claim that never
+//! had a volume, and with `whenScaled: Delete` all others. Their members start empty, and catch up.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
+use synod_api::{PartitionGroupSpec, UpdateType, labels};
+
+use super::lookup::{PartitionObjects, ReplicaObjects};
+use super::observe::ObservedPartition;
+use super::{Scope, replacement};
+
+fn of_claim(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim.spec.as_ref()?.storage_class_name.as_deref()
+}
+
+/// The class of the new claims of a StatefulSet. `None` is the default of the cluster.
+pub(super) fn of_set(set: &StatefulSet) -> Option<&str> {
+    of_claim(set.spec.volume_claim_templates.as_ref()?.first()?)
+}
+
+/// Whether an earlier StatefulSet has created the claim of a replica with another class.
+///
+/// Admission can change the class of a new claim, and fills in the default. So a claim of the current StatefulSet never differs,
+/// and none with a volume differs from the default.
+pub(super) fn differs(objects: &PartitionObjects, replica: &ReplicaObjects) -> bool {
+    let Some((set, claim)) = objects.set.as_deref().zip(replica.claim.as_deref()) else { return false };
+    replica.desired
+        && of_claim(claim) != of_set(set)
+        && (of_set(set).is_some() || replica.is_empty())
+        && claim.annotations().contains_key(labels::DATA_OF)
+        && claim.creation_timestamp() < set.creation_timestamp()
+}
+
+/// The first volume of another class that the operator does not move, with the fix.
+pub(super) fn problem(
+    scope: &Scope,
+    spec: &PartitionGroupSpec,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<String> {
+    objects.iter().zip(observed).find_map(|(objects, ObservedPartition { observation, .. })| {
+        let replica = objects.replicas.iter().find(|it| differs(objects, it) && !it.is_empty())?;
+        let fix = match replacement::command(scope, objects.id, replica.ordinal, observation) {
+            _ if spec.replicas == 1 => "scale the group to 3 replicas".to_owned(),
+            _ if objects.moves_volumes && spec.update_policy.update_type == UpdateType::Rolling => {
+                return None;
+            }
+            Some(command) => format!("replace its member with {command}"),
+            None => "wait until all members are ready".to_owned(),
+        };
+        let (claim, class) = (replica.claim.as_deref()?.name_any(), of_set(objects.set.as_deref()?)?);
+        Some(format!("{claim} does not have the storage class \"{class}\": to move it, {fix}"))
+    })
+}
