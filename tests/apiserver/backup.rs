@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use synod_harness::eventually_blocking;
 use synod_proto::admin::v1::{BackupStatus, BackupWindow};
 
+use crate::restore::delete_group;
 use crate::test_cluster::TestCluster;
 
 fn bucket(secret: &str) -> Value {
@@ -51,6 +52,38 @@ fn restore_reports_its_failures_and_no_partition_starts_before_it_is_whole() {
         (restored.id.as_str(), restored.time),
         ("old", format!("1970-01-01T00:00:{:02}Z", time_ms / 1_000))
     );
+}
+
+#[test]
+fn bug_same_manifest_starts_empty_or_from_kept_volumes_or_from_the_backup() {
+    let cluster = TestCluster::start();
+    let members = &cluster.simulation.members;
+    let spec = json!({"partitions": 2, "backup": {"destination": bucket("s3"), "restoreIfExists": true}});
+    let origin = || {
+        eventually_blocking("the group is ready", || cluster.is_group_ready_with(6));
+        let status = cluster.group().status.unwrap();
+        (status.adopted_from, status.restored_from.map(|it| it.id))
+    };
+    members.with_store(|store| store.damage = Some("the store is down"));
+    cluster.create_group_with(spec.clone());
+    cluster.wait_for("Ready", "RestoreFailed", "the store is down");
+    assert_eq!(["configmap/sample-p0", "configmap/sample-p1"].map(|it| cluster.plane.find(it)), [None, None]);
+    members.with_store(|store| store.damage = None);
+    assert_eq!(origin(), (None, None));
+
+    let first = cluster.group().metadata.uid;
+    members.with_store(|store| (store.partitions, store.percent) = (2, 100));
+    for _ in 0..2 {
+        delete_group(&cluster);
+        cluster.create_group_with(spec.clone());
+        assert_eq!(origin(), (first.clone(), None));
+    }
+
+    delete_group(&cluster);
+    cluster.plane.kubectl(&["delete", "persistentvolumeclaims", "--all"]);
+    cluster.create_group_with(spec);
+    assert_eq!(origin(), (None, Some("old".to_owned())));
+    assert_eq!(members.with_store(|store| store.restored.len()), 1, "all partitions get the same plan");
 }
 
 #[test]

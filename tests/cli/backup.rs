@@ -162,6 +162,50 @@ async fn deleted_group_is_restored_to_the_time_before_a_mistake() {
 }
 
 #[tokio::test]
+async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
+    let setup = Setup::start().await;
+    let spec = |restores: bool| {
+        let encryption = json!({"secretName": "key", "required": true});
+        let backup =
+            json!({"destination": setup.store, "encryption": encryption, "restoreIfExists": restores});
+        json!({"partitions": 2, "replicas": 1, "backup": backup})
+    };
+    let mut last_fence = 0;
+    for life in 1..=3 {
+        setup.create("shop", spec(true)).await;
+        setup.wait_for("shop", None).await;
+        assert_eq!(setup.ok("synod counter increment lives -g shop").await, format!("{life}\n"));
+        let fence =
+            setup.ok("synod lock run deploy -g shop -- printenv SYNOD_FENCE").await.trim().parse().unwrap();
+        assert!(std::mem::replace(&mut last_fence, fence) < fence);
+        setup.ok("head -c 9000000 /dev/urandom > blob; synod objects put files blob blob -g shop").await;
+        setup.ok("synod backup create -g shop && synod group delete shop").await;
+    }
+    setup.write_secret("key/key", &KEY.to_uppercase());
+    setup.create("shop", spec(true)).await;
+    setup.wait_for("shop", Some("wrong key")).await;
+    setup.write_secret("key/key", KEY);
+    setup.wait_for("shop", None).await;
+    setup.ok("synod objects get files blob -g shop | cmp - blob && synod group delete shop").await;
+    setup.create("shop", spec(false)).await;
+    setup.synod.dev.wait_for_stderr("default/shop has not started from the backup shop-").await;
+}
+
+#[tokio::test]
+async fn bug_restore_says_its_time_and_can_keep_what_has_expired_since() {
+    let setup = Setup::start().await;
+    setup.ok("synod map put users alice 1 --ttl 30s && synod backup create --file sample.synod").await;
+    eventually("the entry has expired", async || setup.run("synod map get users alice").await.code == 3)
+        .await;
+    let restored = setup.run("synod backup restore kept --from sample.synod --replicas 1 --keep-time").await;
+    assert!(restored.err.contains("the group has the writes until 2"), "{restored:?}");
+    assert_eq!(
+        setup.ok("synod map put users bob 2 -g kept > /dev/null; synod map get users alice -g kept").await,
+        "1\n"
+    );
+}
+
+#[tokio::test]
 async fn file_of_a_group_without_a_destination_is_restored_unless_it_is_truncated() {
     let setup = Setup::start().await;
     setup.ok("synod map transaction users put alice 1 put bob 2 && synod queue push jobs first").await;

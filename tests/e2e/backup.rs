@@ -1,4 +1,4 @@
-//! A group under load is destroyed with its volumes, and restored to a chosen second.
+//! A group under load is destroyed with its volumes, and restored to a chosen second or by its own manifest.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,14 +7,15 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use synod_tests::running::binary;
 
 use crate::kubectl::{Namespace, condition, kubectl, wait_until};
 use crate::shortage::ClusterObjects;
 
-const VOLUME: &str = "e2e-backups";
+/// A restore of the end can lack the writes of this time.
+const LOSS_MAX: SignedDuration = SignedDuration::from_secs(5);
 
 /// Number of concurrent writers whose writes are compared.
 const WRITERS: usize = 3;
@@ -40,23 +41,24 @@ spec:
 
 /// Creates the claim `backups`, which all pods can mount. The nodes of the local cluster share the files of this host. Another
 /// cluster needs a default storage class with the access mode ReadWriteMany.
-fn claim_shared_volume(namespace: &Namespace) -> Option<ClusterObjects> {
+fn claim_shared_volume(namespace: &Namespace, keeps_files: bool) -> Option<ClusterObjects> {
+    let name = namespace.name.as_str();
     let mut claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
         "spec": {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}},
     });
     let volume = std::env::var_os("CLUSTER").map(|cluster| {
-        let path = PathBuf::from(cluster).join(VOLUME);
-        kubectl(&["delete", "persistentvolume", VOLUME, "--ignore-not-found", "--timeout=180s"]);
-        if path.exists() {
+        let path = PathBuf::from(cluster).join(name);
+        kubectl(&["delete", "persistentvolume", name, "--ignore-not-found", "--timeout=180s"]);
+        if path.exists() && !keeps_files {
             std::fs::remove_dir_all(&path).unwrap();
         }
-        std::fs::create_dir(&path).unwrap();
+        std::fs::create_dir_all(&path).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o777)).unwrap();
-        (claim["spec"]["storageClassName"], claim["spec"]["volumeName"]) = (json!(""), json!(VOLUME));
+        (claim["spec"]["storageClassName"], claim["spec"]["volumeName"]) = (json!(""), json!(name));
         let anywhere = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]});
         let volume = json!({
-            "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": VOLUME},
+            "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
             "spec": {
                 "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteMany"], "local": {"path": path},
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
@@ -146,10 +148,62 @@ fn write_and_destroy(namespace: &Namespace) -> (Vec<Write>, Timestamp) {
     (writes.into_inner().unwrap(), chosen)
 }
 
+fn stored_keys(namespace: &Namespace, group: &str) -> BTreeSet<String> {
+    let exported = namespace.synod(&["map", "export", "writes", "--group", group, "--format=jsonl"]);
+    let key_of =
+        |line: &str| serde_json::from_str::<Value>(line).unwrap()["key"].as_str().unwrap().to_owned();
+    exported.lines().map(key_of).collect()
+}
+
+/// Deletes the namespace during writes, once these have gone on for longer than a restore can lack. Returns the acknowledged ones.
+fn write_and_delete(namespace: &Namespace, numbers: &AtomicU64) -> Vec<(u64, Timestamp)> {
+    let (writes, is_over) = (Mutex::new(Vec::new()), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&is_over);
+        for _ in 0..WRITERS {
+            scope.spawn(|| {
+                while !is_over.load(Ordering::Relaxed) {
+                    let Write { number, acknowledged, .. } =
+                        write(namespace, numbers.fetch_add(1, Ordering::Relaxed));
+                    writes.lock().unwrap().extend(acknowledged.map(|time| (number, time)));
+                }
+            });
+        }
+        wait_until("enough writes", || match writes.lock().unwrap()[..] {
+            [(_, first), .., (_, last)] if last > first + 2 * LOSS_MAX => Ok(()),
+            ref writes => Err(format!("only {}", writes.len())),
+        });
+        kubectl(&["delete", "namespace", &namespace.name, "--timeout=180s"]);
+    });
+    writes.into_inner().unwrap()
+}
+
+#[test]
+fn same_files_bring_a_group_back_after_each_loss_of_its_namespace() {
+    let manifest = group("shop", &format!("backup: {{destination: {STORE}, restoreIfExists: true}}"));
+    let (numbers, mut required) = (AtomicU64::new(0), BTreeSet::new());
+    for losses in 0..=3 {
+        let namespace = Namespace::new("disaster");
+        let _volume = claim_shared_volume(&namespace, losses > 0);
+        namespace.apply(&manifest);
+        namespace.wait_ready("shop");
+        let restored = if losses > 0 { stored_keys(&namespace, "shop") } else { BTreeSet::new() };
+        let missing: Vec<_> = required.difference(&restored).collect();
+        assert!(missing.is_empty() && restored.len().is_multiple_of(4), "after loss {losses}: {missing:?}");
+        if losses < 3 {
+            namespace.wait("partitiongroup/shop", |group| condition(group, "BackedUp").1 == "Current");
+            let writes = write_and_delete(&namespace, &numbers);
+            let end = writes.iter().map(|(_, time)| *time).max().unwrap();
+            let old = writes.iter().filter(|(_, time)| *time < end - LOSS_MAX);
+            required = restored.into_iter().chain(old.flat_map(|(number, _)| keys(*number))).collect();
+        }
+    }
+}
+
 #[test]
 fn destroyed_group_is_restored_to_a_chosen_second() {
     let namespace = Namespace::new("backup");
-    let _volume = claim_shared_volume(&namespace);
+    let _volume = claim_shared_volume(&namespace, false);
     let key = "a-key-for-tests-that-has-more-than-32-bytes";
     namespace.kubectl(&["create", "secret", "generic", "key", &format!("--from-literal=key={key}")]);
     let backup =
@@ -170,10 +224,7 @@ fn destroyed_group_is_restored_to_a_chosen_second() {
     let from = format!("{{source: {STORE}, encryption: {{secretName: key}}, time: '{chosen}'}}");
     namespace.apply(&group("restored", &format!("bootstrap: {{fromBackup: {from}}}")));
     let took = namespace.wait_ready("restored");
-    let exported = namespace.synod(&["map", "export", "writes", "--group=restored", "--format=jsonl"]);
-    let key_of =
-        |line: &str| serde_json::from_str::<Value>(line).unwrap()["key"].as_str().unwrap().to_owned();
-    let restored: BTreeSet<_> = exported.lines().map(key_of).collect();
+    let restored = stored_keys(&namespace, "restored");
     for Write { number, started, acknowledged } in &writes {
         let found = keys(*number).iter().filter(|key| restored.contains(*key)).count();
         let allowed: &[usize] = match acknowledged {

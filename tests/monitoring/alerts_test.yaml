@@ -290,6 +290,34 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodBackupLate", alertstate="firing", severity="warning", group="shop/a"}'}
 
+# Only the retention fails, so the window still grows.
+- interval: 1m
+  input_series:
+  - series: 'synod_backup_failing{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0 1x40 0x10
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 32m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBackupFailing", alertstate="firing", severity="warning", group="shop/a"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 50m, exp_samples: []}
+
+# A new gap is reported for an hour, and a leader change does not report it again.
+- interval: 1m
+  input_series:
+  - series: 'synod_backup_gaps{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 0x69 1x79 0x20
+  - series: 'synod_backup_gaps{group="shop/a", partition="0", job="synod", instance="n1"}'
+    values: 0x150 1x20
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 69m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 71m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodBackupGap", alertstate="firing", severity="warning", group="shop/a"}'}
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 155m, exp_samples: []}
+
 # A verification fails.
 - interval: 1m
   input_series:

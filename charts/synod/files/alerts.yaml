@@ -161,7 +161,25 @@ groups:
     annotations:
       summary: The backup of {{ $labels.group }} lacks the recent writes.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackuplate
-  - alert: SynodBackupUnverified
+  - alert: SynodBackupFailing
+    expr: |
+      max by (group) (max_over_time(synod_backup_failing[5m])) == 1
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: The group {{ $labels.group }} cannot write or delete objects of its backup.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackupfailing
+  - alert: SynodBackupGap
+    expr: |
+      group by (group) (
+        max by (group, partition) (max_over_time(synod_backup_gaps[5m]))
+        > max by (group, partition) (max_over_time(synod_backup_gaps[15m] offset 1h))
+      )
+    labels: {severity: warning}
+    annotations:
+      summary: The backup of {{ $labels.group }} has a new gap.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackupgap
+- alert: SynodBackupUnverified
     expr: |
       time() - max by (group) (max_over_time(synod_backup_last_verification_timestamp_seconds[15m])) > 7 * 86400
     for: 2d

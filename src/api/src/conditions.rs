@@ -156,6 +156,8 @@ pub mod reasons {
     pub const STARTING: &str = "Starting";
     /// A partition cannot upload its backup. The message has the cause.
     pub const UPLOAD_FAILED: &str = "UploadFailed";
+    /// The group uploads its backup, but has not started from the newest backup of an earlier group with its name.
+    pub const EARLIER_BACKUP: &str = "EarlierBackup";
     /// The latest verification of the backup has failed. The message has the cause.
     pub const VERIFICATION_FAILED: &str = "VerificationFailed";
     /// The group of the primitive does not exist.

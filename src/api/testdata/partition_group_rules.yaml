@@ -575,6 +575,76 @@
       path: spec.bootstrap.fromBackup.source.region
       message: 'only s3:// has a region: remove it'
 
+- rule: the options of a store have valid values, and fit its kind
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "s3://a", proxy: "http://proxy:3128", addressing: VirtualHost, checksum: None, serverSideEncryption: "aws:kms", kmsKeyId: "arn:aws:kms:eu-west-1:1:key/a-1", credentials: {secretName: bucket}}}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", proxy: "http://user@proxy", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.proxy
+      message: 'invalid proxy: use http://HOST:PORT, and put its credentials into the Secret'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", proxy: "http://user@proxy", credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.proxy
+      message: 'invalid proxy: use http://HOST:PORT, and put its credentials into the Secret'
+    - spec: {partitions: 1, backup: {destination: {url: "file:///a", proxy: "http://proxy"}}}
+      path: spec.backup.destination.proxy
+      message: 'a directory has no proxy: remove it'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///a", proxy: "http://proxy"}}}}
+      path: spec.bootstrap.fromBackup.source.proxy
+      message: 'a directory has no proxy: remove it'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", addressing: Host, credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.addressing
+      message: 'invalid value: use Path or VirtualHost'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", addressing: Host, credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.addressing
+      message: 'invalid value: use Path or VirtualHost'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", checksum: MD5, credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.checksum
+      message: 'invalid value: use SHA256 or None'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", checksum: MD5, credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.checksum
+      message: 'invalid value: use SHA256 or None'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", serverSideEncryption: kms, credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.serverSideEncryption
+      message: 'invalid value: use AES256 or aws:kms or aws:kms:dsse'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", serverSideEncryption: kms, credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.serverSideEncryption
+      message: 'invalid value: use AES256 or aws:kms or aws:kms:dsse'
+    - spec: {partitions: 1, backup: {destination: {url: "gs://a", checksum: None, credentials: {secretName: bucket}}}}
+      path: spec.backup.destination
+      message: 'only s3:// has addressing, checksum and serverSideEncryption: remove them'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "gs://a", checksum: None, credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source
+      message: 'only s3:// has addressing, checksum and serverSideEncryption: remove them'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", kmsKeyId: a, credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.kmsKeyId
+      message: 'a key needs serverSideEncryption: aws:kms'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", kmsKeyId: a, credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.kmsKeyId
+      message: 'a key needs serverSideEncryption: aws:kms'
+    - spec: {partitions: 1, backup: {destination: {url: "s3://a", serverSideEncryption: "aws:kms", kmsKeyId: "a&b", credentials: {secretName: bucket}}}}
+      path: spec.backup.destination.kmsKeyId
+      message: 'invalid key: use its ID, alias or ARN'
+    - spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://a", serverSideEncryption: "aws:kms", kmsKeyId: "a&b", credentials: {secretName: bucket}}}}}
+      path: spec.bootstrap.fromBackup.source.kmsKeyId
+      message: 'invalid key: use its ID, alias or ARN'
+
+- rule: uploads are between 1 second and 5 minutes apart
+  accepts:
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///a"}, uploadInterval: 300s}}}
+    - {spec: {partitions: 1, backup: {destination: {url: "file:///a"}, uploadInterval: 1m}}}
+  rejects:
+    - spec: {partitions: 1, backup: {destination: {url: "file:///a"}, uploadInterval: 6m}}
+      path: spec.backup.uploadInterval
+      message: '"6m" is not an interval for uploads: use 1s to 300s, or 1m to 5m'
+
+- rule: a group starts from a backup or from kept volumes
+  accepts:
+    - {spec: {partitions: 1, storage: {size: 1Gi}, bootstrap: {fromBackup: {source: {url: "file:///a"}}}}}
+  rejects:
+    - spec: {partitions: 1, storage: {restoreFrom: 6f1c2b9e-0d3a-4c5b-8e7f-1a2b3c4d5e6f}, bootstrap: {fromBackup: {source: {url: "file:///a"}}}}
+      path: spec.storage.restoreFrom
+      message: 'a group starts from a backup or from kept volumes: remove this field or spec.bootstrap'
+
 - rule: a restore never overwrites a group
   accepts:
     - {old: {partitions: 1, bootstrap: {fromBackup: {source: {url: "file:///backups"}}}}, spec: {partitions: 1, bootstrap: {fromBackup: {source: {url: "s3://bucket/prod", credentials: {secretName: bucket}}}}}}

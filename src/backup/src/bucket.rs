@@ -1,16 +1,18 @@
 //! A store and its keys: reads and writes objects as frames.
 
-use std::sync::{Arc, mpsc};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
 use prost::Message;
-use synod_types::Result;
+use synod_types::{Error, ErrorCode, Result};
 
-use crate::format::frames::{Blocks, Frames, damaged, seal};
+use crate::format::frames::{Blocks, Frames, Version, damaged, seal};
 use crate::format::keys::{KeyId, Keys};
 use crate::format::messages::Verification;
 use crate::format::names;
 use crate::store::{Object, Store, spawn};
+use crate::write::lock;
 
 /// The size of one read of a large object.
 pub(crate) const BLOCK_BYTES: u64 = 8 << 20;
@@ -22,13 +24,43 @@ const FIRST_BLOCK_BYTES: u64 = 64 << 10;
 pub(crate) struct Bucket {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) keys: Keys,
+    /// The objects that this operation could not use.
+    unusable: Arc<Mutex<BTreeSet<String>>>,
+}
+
+/// Whether an error is the fault of an object, and not of the way to the store or of this host.
+pub(crate) const fn is_damage(error: &Error) -> bool {
+    use ErrorCode::{Corrupt, Forbidden, NotFound, NotSupported};
+    matches!(error.code(), Corrupt | Forbidden | NotFound | NotSupported)
 }
 
 impl Bucket {
-    /// Writes an object, and returns its size.
+    pub(crate) fn new(store: Arc<dyn Store>, keys: Keys) -> Self {
+        Self { store, keys, unusable: Arc::default() }
+    }
+
+    /// The same bucket for another operation, which tries all objects again.
+    pub(crate) fn afresh(&self) -> Self {
+        Self::new(self.store.clone(), self.keys.clone())
+    }
+
+    /// Passes on the result of reading an object, and notes if that is unusable.
+    pub(crate) fn noting<T>(&self, object: &Object, result: Result<T>) -> Result<T> {
+        if result.as_ref().is_err_and(is_damage) {
+            lock(&self.unusable).insert(object.name.clone());
+        }
+        result
+    }
+
+    pub(crate) fn unusable(&self) -> BTreeSet<String> {
+        lock(&self.unusable).clone()
+    }
+
+    /// Writes an object, and returns its size. `expected_bytes` is 0 unless it is a part of a base.
     pub(crate) fn write(
         &self,
         name: &str,
+        version: Version,
         expected_bytes: u64,
         frames: impl Iterator<Item = Result<Vec<u8>>>,
     ) -> Result<u64> {
@@ -37,13 +69,13 @@ impl Bucket {
         self.store.write(
             name,
             expected_bytes,
-            &mut seal(&self.keys.current, name, frames)?.inspect(count),
+            &mut seal(&self.keys.current, name, version, frames)?.inspect(count),
         )?;
         Ok(bytes)
     }
 
     pub(crate) fn write_message(&self, name: &str, message: &impl Message) -> Result<u64> {
-        self.write(name, 0, std::iter::once(Ok(message.encode_to_vec())))
+        self.write(name, Version::Plain, 0, std::iter::once(Ok(message.encode_to_vec())))
     }
 
     /// The first frame of an object, and its key.
@@ -52,8 +84,10 @@ impl Bucket {
         let is_small = (1..FIRST_BLOCK_BYTES).contains(&object.bytes);
         let bytes = if is_small { FIRST_BLOCK_BYTES } else { object.bytes };
         let blocks = self.blocks(&Object { bytes, ..object.clone() }, FIRST_BLOCK_BYTES);
-        let mut frames = Frames::open(&self.keys, &object.name, blocks)?;
-        Ok((frames.message()?.ok_or_else(|| damaged(&object.name, "empty"))?, frames.key_id))
+        let read = Frames::open(&self.keys, &object.name, blocks).and_then(|mut frames| {
+            Ok((frames.message()?.ok_or_else(|| damaged(&object.name, "empty"))?, frames.key_id))
+        });
+        self.noting(object, read)
     }
 
     /// Opens an object. Its first block is read at once, and a thread reads ahead in the others.
@@ -62,7 +96,7 @@ impl Bucket {
         if object.bytes > BLOCK_BYTES {
             blocks = Box::new(read_ahead(blocks)?);
         }
-        Frames::open(&self.keys, &object.name, blocks)
+        self.noting(object, Frames::open(&self.keys, &object.name, blocks))
     }
 
     fn blocks(&self, object: &Object, block_bytes: u64) -> Blocks {
@@ -79,7 +113,7 @@ impl Bucket {
         };
         match self.first_message(object) {
             Err(error) if !error.is_retryable() => {
-                Ok(Verification { time_ms: 0, problem: Some(error.to_string()) })
+                Ok(Verification { problem: Some(error.to_string()), ..Verification::default() })
             }
             read => read.map(|(verification, _)| verification),
         }

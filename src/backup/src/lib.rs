@@ -8,10 +8,16 @@
 //!   ID/PARTITION/heads/TIMELINE
 //!   ID/PARTITION/bases/TIMELINE-INDEX-INDEX-TIME-TERM
 //!   ID/PARTITION/log/TIMELINE-AFTER-LAST-TIME-TERM
+//!   ID/PARTITION/packs/TIME-DIGEST
+//!   ID/owners/GROUP-PARTITIONS-PARTITION-BOOTSTRAP
 //!   ID/verified/last
 //! ```
 //!
+//! The objects and messages of a base are in *packs*, which it shares with other bases. A missing or damaged segment is a *hole*,
+//! and divides its timeline into *runs*, each of which begins with a base.
+//!
 //! Invariants:
+//! - Only the group that owns an ID writes or deletes there.
 //! - Writes never wait for the backup, and its memory is bounded.
 //! - Objects contain only committed entries. Two leaders can upload at once: they need no lock, and their segments can overlap.
 //! - The time of an object was confirmed by a quorum: the timeline has all writes that were acknowledged before it.
@@ -24,6 +30,7 @@
 mod bucket;
 mod format;
 mod location;
+mod owner;
 mod portable;
 mod read;
 mod store;

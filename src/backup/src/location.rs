@@ -12,6 +12,9 @@ use url::Url;
 /// The end of the name of a portable file.
 pub(crate) const FILE_SUFFIX: &str = ".synod";
 
+const S3_PARAMETERS: &[&str] =
+    &["endpoint", "region", "proxy", "addressing", "checksum", "serverSideEncryption", "kmsKeyId"];
+
 /// How to authenticate to a cloud. Nothing else is tried.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -38,13 +41,16 @@ impl FromStr for Credentials {
 #[non_exhaustive]
 pub struct Location {
     /// `s3://BUCKET/PREFIX?region=NAME`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX?account=NAME`, each with the optional
-    /// parameter `endpoint`; `file:///DIRECTORY`; or a path. If it ends in `.synod`, it is a portable file.
+    /// parameters of a store in a spec, such as `endpoint`; `file:///DIRECTORY`; or a path. If it ends in `.synod`, it is a portable file.
     pub url: String,
     /// Required for a cloud.
     pub credentials: Credentials,
     /// A file with the encryption key, or a directory whose file `key` is the current one, and whose other files are earlier
     /// ones. Without it, new objects are not encrypted.
     pub keys: Option<PathBuf>,
+    /// Internal: whether a reader rejects objects that are not encrypted.
+    #[doc(hidden)]
+    pub requires_encryption: bool,
 }
 
 /// A parsed URL.
@@ -77,7 +83,7 @@ fn invalid(what: &str) -> Error {
 impl Location {
     /// A location without credentials and keys.
     pub fn new(url: impl Into<String>) -> Self {
-        Self { url: url.into(), credentials: Credentials::None, keys: None }
+        Self { url: url.into(), credentials: Credentials::None, keys: None, requires_encryption: false }
     }
 
     /// Checks the settings without any access.
@@ -100,9 +106,9 @@ impl Location {
         let url = Url::parse(&self.url).map_err(|_| invalid(FORMS))?;
         let (provider, allowed): (_, &[&str]) = match url.scheme() {
             "file" => return url.to_file_path().map(Address::Local).map_err(|()| invalid(FORMS)),
-            "s3" => (Provider::S3, &["endpoint", "region"]),
-            "gs" => (Provider::Google, &["endpoint"]),
-            "az" => (Provider::Azure, &["account", "endpoint"]),
+            "s3" => (Provider::S3, S3_PARAMETERS),
+            "gs" => (Provider::Google, &["endpoint", "proxy"]),
+            "az" => (Provider::Azure, &["account", "endpoint", "proxy"]),
             _ => return Err(invalid(FORMS)),
         };
         check_no_user(&url)?;
@@ -113,12 +119,16 @@ impl Location {
         let parameters: BTreeMap<_, _> = url.query_pairs().into_owned().collect();
         for (name, value) in &parameters {
             if !allowed.contains(&name.as_str()) {
-                return Err(invalid(&format!("unknown parameter: use only {}", allowed.join(" and "))));
+                return Err(invalid(&format!("unknown parameter: use only {}", allowed.join(", "))));
             }
             check_parameter(name, value)?;
         }
         if provider == Provider::Azure && !parameters.contains_key("account") {
             return Err(invalid("name the storage account with ?account=NAME"));
+        }
+        let uses_kms = parameters.get("serverSideEncryption").is_some_and(|it| it.starts_with("aws:kms"));
+        if parameters.contains_key("kmsKeyId") && !uses_kms {
+            return Err(invalid("kmsKeyId needs serverSideEncryption=aws:kms"));
         }
         if self.credentials == Credentials::None {
             let message =
@@ -133,18 +143,29 @@ impl Location {
 }
 
 fn check_parameter(name: &str, value: &str) -> Result<()> {
-    if name != "endpoint" {
-        let is_name =
-            !value.is_empty() && value.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
-        return if is_name {
-            Ok(())
-        } else {
-            Err(invalid(&format!("use letters, digits and - in the {name}")))
-        };
-    }
-    match Url::parse(value) {
-        Ok(url) if matches!(url.scheme(), "http" | "https") && url.query().is_none() => check_no_user(&url),
-        _ => Err(invalid("use an endpoint of the form https://HOST:PORT")),
+    let one_of = |allowed: &[&str]| {
+        let problem = || invalid(&format!("use {} as the {name}", allowed.join(" or ")));
+        allowed.contains(&value).then_some(()).ok_or_else(problem)
+    };
+    let word = |others: &str| {
+        let is_word =
+            !value.is_empty() && value.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it));
+        is_word
+            .then_some(())
+            .ok_or_else(|| invalid(&format!("use letters, digits and {others} in the {name}")))
+    };
+    let server = |schemes: &[&str], form: &str| match Url::parse(value) {
+        Ok(url) if schemes.contains(&url.scheme()) && url.query().is_none() => check_no_user(&url),
+        _ => Err(invalid(form)),
+    };
+    match name {
+        "endpoint" => server(&["http", "https"], "use an endpoint of the form https://HOST:PORT"),
+        "proxy" => server(&["http"], "use a proxy of the form http://HOST:PORT"),
+        "addressing" => one_of(&["Path", "VirtualHost"]),
+        "checksum" => one_of(&["SHA256", "None"]),
+        "serverSideEncryption" => one_of(&["AES256", "aws:kms", "aws:kms:dsse"]),
+        "kmsKeyId" => word("-_:/"),
+        _ => word("-_"),
     }
 }
 
@@ -174,13 +195,17 @@ pub struct Settings {
     pub retention: Duration,
     /// Time between two uploads of new entries. Defaults to 2 seconds.
     pub upload_interval: Duration,
+    /// Internal: the directory of the replica, for the queue during an outage, and for the note that a backup has begun.
+    #[doc(hidden)]
+    pub replica_dir: Option<PathBuf>,
 }
 
 impl Settings {
     /// The default settings for a destination.
     pub fn new(location: Location, id: impl Into<String>) -> Self {
         let (base_interval, retention) = (Duration::from_hours(24), Duration::from_hours(7 * 24));
-        Self { location, id: id.into(), base_interval, retention, upload_interval: Duration::from_secs(2) }
+        let upload_interval = Duration::from_secs(2);
+        Self { location, id: id.into(), base_interval, retention, upload_interval, replica_dir: None }
     }
 
     /// Checks the settings without any access.

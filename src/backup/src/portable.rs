@@ -11,7 +11,7 @@ use synod_replica::machine::Machine;
 use synod_types::{Error, ErrorCode, Result};
 
 use crate::Location;
-use crate::format::frames::seal;
+use crate::format::frames::{Version, seal};
 use crate::format::keys::Keys;
 use crate::format::names::Folder;
 use crate::read::replay::each_partition;
@@ -30,9 +30,9 @@ fn add(file: &mut FileWriter, keys: &Keys, plan: &RestorePlan, machine: &Machine
     let folder = Folder { id: plan.backup_id.clone(), partition: checkpoint.partition };
     let head = checkpoint.header.encode_to_vec();
     let name = folder.object(&checkpoint.base(TIMELINE)).name;
-    file.add(&name, seal(&keys.current, &name, checkpoint.into_frames()?)?)?;
+    file.add(&name, seal(&keys.current, &name, Version::Plain, checkpoint.into_frames()?)?)?;
     let name = folder.head(TIMELINE);
-    file.add(&name, seal(&keys.current, &name, std::iter::once(Ok(head)))?)
+    file.add(&name, seal(&keys.current, &name, Version::Plain, std::iter::once(Ok(head)))?)
 }
 
 impl Repository {

@@ -23,13 +23,14 @@ const REMEDIES = {
   InvalidSpec: "Correct the fields that the message lists. Until then, the group runs with its last valid spec.",
   MajorityLost:
     "Bring the original data back if you can. Otherwise, recover from the survivor in the message, which can lose acknowledged writes. Delete no volume before that.",
-  MembersFailed:
+  EarlierBackup: "If the group should have the earlier data, stop its clients, and restore the backup in the message.",
+MembersFailed:
     "Fix the cause in the message, such as a full disk. Replace a volume only while a majority of its partition is ready.",
   NoQuorum:
     "Find out why the replicas in the message do not run, and start them again. The partitions then recover by themselves. Do not delete their data.",
   NotApplied: "Fix the cause in the message, or revert the change of the spec.",
   PodsBlocked: "Fix the cause that Kubernetes reports, such as a quota, a missing image or a failed Kubernetes node.",
-  RestoreFailed: "Check spec.bootstrap.fromBackup, its credentials and its key.",
+  RestoreFailed: "Check the store in spec.bootstrap.fromBackup or spec.backup, its credentials and its key.",
   SharedNode: "When another Kubernetes node has capacity, delete the pod that the message names.",
   SnapshotsFailed: "Increase spec.storage.size, or free disk space on the volume.",
   Starting: "The backup continues by itself when each partition has a leader and has uploaded its first base.",

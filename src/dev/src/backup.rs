@@ -57,6 +57,8 @@ pub(crate) fn command(program: &Path, variables: &[(String, String)]) -> Command
 pub(crate) struct Backups {
     /// The printed problem of each partition.
     problems: BTreeMap<u32, String>,
+    /// The ID of the backup of an earlier group, once it is known.
+    earlier: String,
     /// At most one. It ends when this is dropped.
     verification: JoinSet<()>,
     /// When the last verification has started, in milliseconds since 1970.
@@ -90,6 +92,17 @@ impl Backups {
                 _ => {}
             }
             printed.clone_from(&leader.problem);
+        }
+        if let Some(first) =
+            leaders.get(&0).filter(|it| it.earlier_id != self.earlier && !it.earlier_id.is_empty())
+        {
+            self.earlier.clone_from(&first.earlier_id);
+            if group.restore().is_none_or(|restore| restore.id != self.earlier) {
+                console::warn(format_args!(
+                    "{label} has not started from the backup {} of an earlier group with its name",
+                    self.earlier
+                ));
+            }
         }
         let Some((backup, interval)) = spec.backup.as_ref().and_then(|it| Some((it, it.verify_interval()?)))
         else {

@@ -256,15 +256,17 @@ impl Group {
         let mut configurations = Vec::new();
         for partition in self.partitions.iter_mut().filter(|partition| fresh.contains(&partition.id)) {
             let Step::Bootstrap { initial_members: members } = &partition.step else { continue };
-            if let Some(from) = bootstrap::undecided(spec, restore.as_ref()) {
+            let has_begun = !(self.state.bootstrapped.is_empty() && configurations.is_empty());
+            if bootstrap::needs_decision(spec, restore.as_ref(), has_begun) {
                 let restoring = self.restores.of(&self.label, "", partition.id, &self.admin);
-                restore = restoring.decide(from, spec.partitions, members).await;
-                let Some(restore) = &restore else {
+                let Some(start) = restoring.decide_start(spec, members).await else {
                     partition.step = restoring.undecided();
                     continue;
                 };
-                let (group, id, time) = (&self.label, &restore.id, restore.time());
-                console::info(format_args!("restoring {group} from the backup {id} as of {time}"));
+                restore = start.restore;
+                if let Some(backup) = restore.as_ref().map(|it| it.describe(SystemClock.wall_ms())) {
+                    console::info(format_args!("restoring {} from {backup}", self.label));
+                }
             }
             let limits = limits::of(spec, &partition.observation, &[]);
             let new =

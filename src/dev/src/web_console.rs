@@ -168,8 +168,9 @@ fn backup_status(
     // With an earlier status, the end of the window would move only once a minute.
     let earlier = earlier.filter(|_| leaders.contains(&None));
     let status = backup::status::of(&super::backup::id(group), &leaders, None, earlier);
-    let (reason, message) = backup::status::reason(&leaders, &status, None);
-    (status, condition(conditions::BACKED_UP, reason == reasons::CURRENT, reason, &message))
+    let restored = group.restore().map(|restore| restore.id.as_str());
+    let (is_true, reason, message) = backup::status::condition(&leaders, &status, None, restored);
+    (status, condition(conditions::BACKED_UP, is_true, reason, &message))
 }
 
 fn group_conditions(
@@ -194,7 +195,11 @@ fn group_conditions(
     } else if is_any_step(backup::is_failure) {
         reasons::RESTORE_FAILED
     } else if is_any(PartitionPhase::Bootstrapping) {
-        if state.manifest.spec.bootstrap.is_some() { reasons::RESTORING } else { reasons::BOOTSTRAPPING }
+        if state.manifest.spec.bootstrap.is_some() || state.restore().is_some() {
+            reasons::RESTORING
+        } else {
+            reasons::BOOTSTRAPPING
+        }
     } else if is_any(PartitionPhase::Electing) {
         reasons::NO_LEADER
     } else if is_any_step(|step| matches!(step, Step::Act { .. })) {

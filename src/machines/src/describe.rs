@@ -5,10 +5,14 @@ use synod_controller::message::summarize;
 use synod_controller::service::{GroupView, PartitionView};
 use synod_proto::controller::v1::{Group, Member};
 use synod_types::{Error, FeatureLevel, slot_count};
+use time::OffsetDateTime;
 
 use crate::address::Address;
+use crate::init::now_ms;
 use crate::steps::plan_existing;
 use crate::survey::{Machines, Survey};
+
+const EXPIRY_WARNING_MS: u64 = 30 * 86_400_000;
 
 impl Machines {
     /// Asks all nodes, and describes the group as a controller would.
@@ -36,10 +40,25 @@ impl Machines {
         let observed = survey.partitions.iter().zip(&survey.usages);
         for (partition, (observation, usage)) in group.partitions.iter_mut().zip(observed) {
             usage.annotate(partition, observation);
+            for member in partition.members.iter_mut().filter(|member| member.message.is_empty()) {
+                member.message =
+                    survey.expiries.get(&member.node).and_then(|ms| expiry(*ms)).unwrap_or_default();
+            }
         }
         group.ca_pem = self.tls.as_ref().map(|tls| tls.ca_pem.clone()).unwrap_or_default();
         Ok(group)
     }
+}
+
+/// The warning of a certificate that expires soon.
+fn expiry(expires_ms: u64) -> Option<String> {
+    let time = OffsetDateTime::from_unix_timestamp((expires_ms / 1_000).cast_signed()).ok()?;
+    (expires_ms < now_ms() + EXPIRY_WARNING_MS).then(|| {
+        format!(
+            "the certificate of the node expires on {}: run `synod group certificates`, and copy the new files to the node",
+            time.date()
+        )
+    })
 }
 
 /// What a partition waits for. Actions are left out, because only a command executes them.

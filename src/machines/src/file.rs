@@ -26,7 +26,7 @@ const NO_CLAIM: &str =
 const NO_IDENTITY: &str = "only pods have a workload identity: use secretName";
 
 /// The paths in the spec of a PartitionGroup that have no effect here, each with the reason.
-const REJECTED: [(&str, &str); 13] = [
+const REJECTED: [(&str, &str); 14] = [
     ("replicas", "each node has a replica: list the nodes in `nodes`"),
     ("durability", "the field is deprecated and has no effect: remove it"),
     ("storage", "only Kubernetes has volumes: start each node with --data-dir"),
@@ -38,6 +38,10 @@ const REJECTED: [(&str, &str); 13] = [
     ("recovery", "no controller recovers the group: run `synod member recover`"),
     ("paused", "there is no controller to pause: remove this field"),
     ("backup.verifyInterval", "no controller starts verifications: run `synod backup verify` from a timer"),
+    (
+        "backup.restoreIfExists",
+        "each group needs a new backup.id here: set bootstrap.fromBackup after a loss",
+    ),
     ("backup.destination.volumeClaimName", NO_CLAIM),
     ("bootstrap.fromBackup.source.volumeClaimName", NO_CLAIM),
 ];

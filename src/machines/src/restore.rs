@@ -74,8 +74,11 @@ impl Machines {
         from: &FromBackupSpec,
         pace: Pace,
     ) -> Result<Decision, Error> {
-        let planned =
-            self.plan_restore(from.id.as_deref().unwrap_or_default(), from.time_ms().map_err(invalid)?);
+        let planned = self.plan_restore(
+            from.id.as_deref().unwrap_or_default(),
+            from.time_ms().map_err(invalid)?,
+            false,
+        );
         let planned = planned.await.map_err(|error| error.context("bootstrap.fromBackup"))?;
         let (stored, spec) = (planned.cuts.len(), &file.spec);
         if u32::try_from(stored) != Ok(spec.partitions) {
@@ -87,6 +90,11 @@ impl Machines {
             return Err(invalid(
                 "backup.id: the restored backup has the same ID: use a new one, and restart the nodes",
             ));
+        }
+        // A destination that is down must not prevent a restore.
+        match self.check_backup_id_is_unused(file).await {
+            Err(error) if error.code() == ErrorCode::AlreadyExists => return Err(error),
+            _ => {}
         }
         // Fails before any change if the directory is read-only.
         files::write(&dir(file), &[])?;
@@ -136,6 +144,9 @@ impl Machines {
         decision: &Decision,
         pace: Pace,
     ) -> Result<(), Error> {
+        if let Some(restore) = decision.0.iter().find_map(|it| it.restore.as_ref()) {
+            (pace.report)(&format!("restoring {}", restore.describe(now_ms())));
+        }
         let level_max = file.spec.feature_level_max();
         let restoring = async {
             self.load(decision, pace).await?;

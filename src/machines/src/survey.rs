@@ -65,6 +65,8 @@ pub(crate) struct Survey {
     pub(crate) silent: BTreeMap<String, String>,
     /// The number of partitions that each listed node is configured for.
     pub(crate) hosted: BTreeMap<String, usize>,
+    /// When the certificate of each listed node expires, in milliseconds since 1970.
+    pub(crate) expiries: BTreeMap<String, u64>,
     /// The index of the state of each member on a listed node.
     pub(crate) indexes: BTreeMap<MemberId, u64>,
 }
@@ -180,6 +182,8 @@ impl Machines {
                 Ok(status) if desired => {
                     let hosted = status.replicas.iter().filter(|replica| replica.group == self.group);
                     survey.hosted.insert(name.clone(), hosted.clone().count());
+                    let expiry = Some(status.certificate_expires_ms).filter(|ms| *ms > 0);
+                    survey.expiries.extend(expiry.map(|ms| (name.clone(), ms)));
                     survey.indexes.extend(hosted.map(|replica| (MemberId(replica.member_id), replica.index)));
                 }
                 Err(why) if desired => {

@@ -175,10 +175,10 @@ impl Node {
         within(&connections, || serve(&mut servers, server(), routes, from_clients, stopping.clone()));
         let from_nodes = incoming(accept(peers, "nodes", of_nodes), Port::Nodes, "nodes");
         serve(&mut servers, server(), peer_routes(&host, stopping.clone()), from_nodes, stopping.clone());
-        let routes = Routes::new(AdminServer::new(AdminService { host: host.clone(), authenticator }));
+        let admin = AdminService { host: host.clone(), authenticator, tls: tls.clone() };
         let acceptor = accept(administrators, "administrators", ADMINISTRATORS_MAX);
-        let from_administrators = incoming(acceptor, Port::Administrators, "administrators");
-        serve(&mut servers, server(), routes, from_administrators, stopping.clone());
+        let callers = incoming(acceptor, Port::Administrators, "administrators");
+        serve(&mut servers, server(), Routes::new(AdminServer::new(admin)), callers, stopping.clone());
         if let Some(tls) = tls.clone() {
             servers.spawn(until_shutdown(tls.watch_files(), stopping));
         }

@@ -4,7 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use clap::ArgAction;
 use synod_backup::{Credentials, Location, Settings};
+
+/// The longest interval in a spec.
+const UPLOAD_INTERVAL_SECONDS_MAX: u64 = 300;
 
 #[derive(clap::Args)]
 #[group(id = "backup")]
@@ -42,7 +46,15 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "SECONDS", env = "SYNOD_BACKUP_RETENTION_SECONDS", default_value_t = 604_800, value_parser = clap::value_parser!(u64).range(1..))]
     backup_retention_seconds: u64,
 
-    /// Backups from which a new group can be restored: as --backup-url, or a file that ends in .synod [default: none].
+    /// Time between two uploads of new writes. A restore can lack the writes of this time.
+    #[arg(long, value_name = "SECONDS", env = "SYNOD_BACKUP_UPLOAD_INTERVAL_SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=UPLOAD_INTERVAL_SECONDS_MAX))]
+    backup_upload_interval_seconds: u64,
+
+    /// As --restore-require-encryption, for a restore from --backup-url.
+    #[arg(long, env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", action = ArgAction::Set, value_name = "BOOL", default_value_t = false)]
+    backup_require_encryption: bool,
+
+    /// Backups from which a new group can be restored: as --backup-url, or a file that ends in .synod [default: --backup-url].
     #[arg(long, value_name = "URL", env = "SYNOD_RESTORE_URL", hide_env_values = true)]
     restore_url: Option<String>,
 
@@ -53,6 +65,10 @@ pub(crate) struct Arguments {
     /// As --backup-keys, for --restore-url.
     #[arg(long, value_name = "PATH", env = "SYNOD_RESTORE_KEYS", requires = "restore_url")]
     restore_keys: Option<PathBuf>,
+
+    /// Whether a restore rejects objects that are not encrypted.
+    #[arg(long, env = "SYNOD_RESTORE_REQUIRE_ENCRYPTION", action = ArgAction::Set, value_name = "BOOL", default_value_t = false)]
+    restore_require_encryption: bool,
 }
 
 fn location(url: &str, credentials: Option<&Credentials>, keys: Option<&PathBuf>) -> Location {
@@ -68,13 +84,16 @@ impl Arguments {
             Settings::new(location(url, self.backup_credentials.as_ref(), self.backup_keys.as_ref()), id);
         settings.base_interval = Duration::from_secs(self.backup_base_interval_seconds);
         settings.retention = Duration::from_secs(self.backup_retention_seconds);
+        settings.upload_interval = Duration::from_secs(self.backup_upload_interval_seconds);
+        settings.location.requires_encryption = self.backup_require_encryption;
         settings.check().context("cannot use --backup-url")?;
         Ok(Some(settings))
     }
 
     pub(crate) fn source(&self) -> anyhow::Result<Option<Location>> {
         let Some(url) = &self.restore_url else { return Ok(None) };
-        let source = location(url, self.restore_credentials.as_ref(), self.restore_keys.as_ref());
+        let mut source = location(url, self.restore_credentials.as_ref(), self.restore_keys.as_ref());
+        source.requires_encryption = self.restore_require_encryption;
         source.check().context("cannot use --restore-url")?;
         Ok(Some(source))
     }

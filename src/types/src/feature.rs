@@ -92,6 +92,10 @@ features! {
         DiscardLost,
         /// A move that the destination rejects leaves its source as it was.
         ExactReturns,
+        /// The bases of a backup are compressed, and share their unchanged objects and messages.
+        SharedBases,
+        /// The numbers of a restored group follow the clock, however many restores came before.
+        NumbersByClock,
     }
 }
 

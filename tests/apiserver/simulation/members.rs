@@ -322,7 +322,13 @@ impl Admin for Service {
         let replicas = replicas.into_iter().collect();
         let version = if node.ends_with("-1") { "0.9.0" } else { "0.10.0" }.to_owned();
         let stored_replicas = state.other_data.get(&node).cloned().into_iter().collect();
-        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas }))
+        Ok(Response::new(StatusResponse {
+            node,
+            version,
+            replicas,
+            stored_replicas,
+            certificate_expires_ms: 0,
+        }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {
@@ -443,14 +449,26 @@ impl Admin for Service {
         &self,
         it: Request<PlanRestoreRequest>,
     ) -> Result<Response<PlanRestoreResponse>, Status> {
+        let PlanRestoreRequest { group, if_exists, .. } = it.get_ref().clone();
         self.0.handle(it, "plan restore", |State { store, .. }, _, _| {
+            if let (Some(problem), true) = (store.damage, if_exists) {
+                return Err(Status::unavailable(problem));
+            }
+            if store.partitions == 0 && if_exists {
+                return Ok(PlanRestoreResponse { plan: None });
+            }
             if store.partitions == 0 {
                 return Err(Status::not_found("the store is empty"));
             }
             store.plans += 1;
             let (backup_id, cuts) = ("old".to_owned(), vec![RestoreCut::default(); store.partitions]);
-            let plan =
-                RestorePlan { backup_id, cuts, time_ms: store.plans * 1_000, ..RestorePlan::default() };
+            let plan = RestorePlan {
+                backup_id,
+                group,
+                cuts,
+                time_ms: store.plans * 1_000,
+                ..RestorePlan::default()
+            };
             Ok(PlanRestoreResponse { plan: Some(plan) })
         })
     }

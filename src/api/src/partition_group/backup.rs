@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::backup_rules::{
     account_is_for_azure, claim_is_for_directory, cloud_has_credentials, credentials_match_type,
-    duration_is_valid, endpoint_is_for_cloud, endpoint_is_url, id_is_valid, name_fits_url, region_is_for_s3,
-    secret_name_is_valid, time_is_valid, url_is_valid,
+    duration_is_valid, endpoint_is_for_cloud, endpoint_is_url, id_is_valid, is_one_of, key_is_for_kms,
+    kms_key_is_valid, name_fits_url, options_are_for_s3, proxy_is_for_cloud, proxy_is_url, region_is_for_s3,
+    secret_name_is_valid, time_is_valid, upload_interval_is_valid, url_is_valid,
 };
 
 /// The value of [`FromBackupSpec::time`] for the end of a backup.
@@ -46,6 +47,19 @@ pub struct BackupSpec {
     #[schemars(length(max = 8))]
     #[x_kube(validation = duration_is_valid())]
     pub verify_interval: Option<String>,
+
+    /// Time between two uploads of new writes. A restore can lack the writes of this time, and the number of requests to the
+    /// store follows it. 1s to 5m. Defaults to 2s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 8))]
+    #[x_kube(validation = upload_interval_is_valid())]
+    pub upload_interval: Option<String>,
+
+    /// Whether a new group starts with the newest backup in the destination that a group with this namespace and name has
+    /// written. Without such a backup, it starts empty. While the store cannot be read, it does not start. Kept volumes and
+    /// `spec.bootstrap` take precedence. Has no effect on a group that has started. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restore_if_exists: bool,
 }
 
 fn default_base_interval() -> String {
@@ -63,7 +77,10 @@ fn default_retention() -> String {
     validation = endpoint_is_for_cloud(),
     validation = region_is_for_s3(),
     validation = account_is_for_azure(),
-    validation = claim_is_for_directory()
+    validation = claim_is_for_directory(),
+    validation = proxy_is_for_cloud(),
+    validation = options_are_for_s3(),
+    validation = key_is_for_kms()
 )]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -92,6 +109,38 @@ pub struct StoreSpec {
     #[x_kube(validation = name_fits_url())]
     pub account: Option<String>,
 
+    /// URL of an HTTP proxy that accepts CONNECT, for example `http://proxy.example:3128`. The optional key
+    /// `PROXY_AUTHORIZATION` in the Secret of the credentials has the header for it, such as `Basic dXNlcjpwYXNz`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    #[x_kube(validation = proxy_is_url())]
+    pub proxy: Option<String>,
+
+    /// Where a request to S3 has the name of the bucket: `Path`, or `VirtualHost` for the name of the server. Defaults to Path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = is_one_of(&["Path", "VirtualHost"]))]
+    pub addressing: Option<String>,
+
+    /// Checksum of uploads to S3, which Object Lock requires: `SHA256`, or `None` for a server that rejects it. Defaults to
+    /// SHA256.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = is_one_of(&["SHA256", "None"]))]
+    pub checksum: Option<String>,
+
+    /// Encryption that uploads request from S3: `AES256`, `aws:kms` or `aws:kms:dsse`. Defaults to that of the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    #[x_kube(validation = is_one_of(&["AES256", "aws:kms", "aws:kms:dsse"]))]
+    pub server_side_encryption: Option<String>,
+
+    /// ID or ARN of the key for `aws:kms` and `aws:kms:dsse`. Defaults to the key that AWS manages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512))]
+    #[x_kube(validation = kms_key_is_valid())]
+    pub kms_key_id: Option<String>,
+
     /// How the replicas authenticate to the store. Required, except for a directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<CredentialsSpec>,
@@ -109,9 +158,18 @@ impl StoreSpec {
         self.url.strip_prefix("file://")
     }
 
-    /// The URL for `synod node` and `synod backup`, which has the endpoint, the region and the account in its query.
+    /// The URL for `synod node` and `synod backup`, which has the settings of the store in its query.
     pub fn full_url(&self) -> String {
-        let options = [("region", &self.region), ("account", &self.account), ("endpoint", &self.endpoint)];
+        let options = [
+            ("region", &self.region),
+            ("account", &self.account),
+            ("endpoint", &self.endpoint),
+            ("proxy", &self.proxy),
+            ("addressing", &self.addressing),
+            ("checksum", &self.checksum),
+            ("serverSideEncryption", &self.server_side_encryption),
+            ("kmsKeyId", &self.kms_key_id),
+        ];
         let query =
             options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
         let query = query.collect::<Vec<_>>().join("&");
@@ -171,6 +229,11 @@ pub struct EncryptionSpec {
     #[schemars(length(max = 253))]
     #[x_kube(validation = secret_name_is_valid())]
     pub secret_name: String,
+
+    /// Whether restores and verifications reject objects that are not encrypted. Otherwise, whoever can write to the store can
+    /// forge a backup. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub required: bool,
 }
 
 /// The first data of a new group.
@@ -205,6 +268,11 @@ pub struct FromBackupSpec {
     #[x_kube(validation = id_is_valid())]
     pub id: Option<String>,
 
+    /// Whether TTLs, delays and maximum ages continue from the restored time, so that data stays which would have expired
+    /// since. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_time: bool,
+
     /// The keys, if the backup is encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<EncryptionSpec>,
@@ -238,6 +306,11 @@ impl BackupSpec {
     /// How far back a restore can go, unless the field is invalid.
     pub fn retention(&self) -> Option<Duration> {
         duration(&self.retention)
+    }
+
+    /// The time between uploads, if the spec sets it.
+    pub fn upload_interval(&self) -> Option<Duration> {
+        duration(self.upload_interval.as_deref()?)
     }
 
     /// The time between verifications, if they are enabled.

@@ -45,6 +45,60 @@ pub(super) fn region_is_for_s3() -> Rule {
         .field_path(".region")
 }
 
+pub(super) fn proxy_is_url() -> Rule {
+    rule(
+        "self.matches('^http://[^/?#@&%+ ]+/?$')",
+        "invalid proxy: use http://HOST:PORT, and put its credentials into the Secret",
+    )
+}
+
+pub(super) fn proxy_is_for_cloud() -> Rule {
+    rule(format!("!has(self.proxy) || !{IS_DIRECTORY}"), "a directory has no proxy: remove it")
+        .field_path(".proxy")
+}
+
+pub(super) fn options_are_for_s3() -> Rule {
+    rule(
+        "!(has(self.addressing) || has(self.checksum) || has(self.serverSideEncryption)) || self.url.startsWith('s3:')",
+        "only s3:// has addressing, checksum and serverSideEncryption: remove them",
+    )
+}
+
+pub(super) fn key_is_for_kms() -> Rule {
+    rule(
+        "!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption.startsWith('aws:kms'))",
+        "a key needs serverSideEncryption: aws:kms",
+    )
+    .field_path(".kmsKeyId")
+}
+
+pub(super) fn kms_key_is_valid() -> Rule {
+    rule("self.matches('^[0-9a-zA-Z_:/-]+$')", "invalid key: use its ID, alias or ARN")
+}
+
+pub(super) fn is_one_of(values: &[&str]) -> Rule {
+    rule(
+        format!("self in ['{}']", values.join("', '")),
+        &format!("invalid value: use {}", values.join(" or ")),
+    )
+}
+
+pub(super) fn upload_interval_is_valid() -> Rule {
+    rule_with(
+        "self.matches('^(([1-9][0-9]?|[12][0-9]{2}|300)s|[1-5]m)$')",
+        "\"%s\" is not an interval for uploads: use 1s to 300s, or 1m to 5m",
+        &["self"],
+    )
+}
+
+pub(super) fn restore_has_one_source() -> Rule {
+    rule(
+        "!has(self.bootstrap) || !has(self.storage) || !has(self.storage.restoreFrom)",
+        "a group starts from a backup or from kept volumes: remove this field or spec.bootstrap",
+    )
+    .field_path(".storage.restoreFrom")
+}
+
 pub(super) fn account_is_for_azure() -> Rule {
     rule(
         "has(self.account) == self.url.startsWith('az:')",

@@ -114,7 +114,8 @@ const FEATURE_LEVEL_MAX: u32 = 1_000;
     validation = member_count_is_limited(),
     validation = identity_is_named("has(self.backup)", "backup.destination"),
     validation = identity_is_named("has(self.bootstrap)", "bootstrap.fromBackup.source"),
-    validation = restore_needs_new_group()
+    validation = restore_needs_new_group(),
+    validation = super::backup_rules::restore_has_one_source()
 )]
 #[serde(rename_all = "camelCase")]
 pub struct PartitionGroupSpec {

@@ -7,6 +7,8 @@
 //!
 //! Numbers are big-endian. The cipher is AES-256-GCM. Its key is derived from the preamble with HKDF-SHA256, the nonce is the number
 //! of the frame, and the associated data is the first word of the frame. So no frame can be changed, moved or dropped unnoticed.
+//!
+//! In version 2, the plaintext of a frame is its length(4, little-endian) and an LZ4 block.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use ring::aead::{Aad, LessSafeKey, Nonce};
@@ -16,7 +18,7 @@ use synod_types::{Error, ErrorCode, Result};
 use super::keys::{Key, KeyId, Keys, PUBLIC};
 
 const MAGIC: &[u8] = b"SYNODBAK";
-const VERSION: u8 = 1;
+
 const SALT_BYTES: usize = 32;
 const TAG_BYTES: usize = 16;
 const LAST: u32 = 1 << 31;
@@ -26,6 +28,13 @@ pub(crate) const FRAME_BYTES: usize = 1 << 20;
 
 /// More than [`FRAME_BYTES`] and the largest record.
 const FRAME_BYTES_MAX: usize = 128 << 20;
+
+/// The format of an object. The numbers are persisted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    Plain = 1,
+    Compressed = 2,
+}
 
 /// The bytes of an object, in parts of any size.
 pub(crate) type Blocks = Box<dyn Iterator<Item = Result<Bytes>> + Send>;
@@ -43,19 +52,23 @@ fn nonce(number: u64) -> Nonce {
 pub(crate) fn seal<F: Iterator<Item = Result<Vec<u8>>>>(
     key: &Key,
     name: &str,
+    version: Version,
     frames: F,
 ) -> Result<impl Iterator<Item = Result<Bytes>> + use<F>> {
     let failed = || Error::new(ErrorCode::Internal, "cannot encrypt a backup object");
     let mut salt = [0; SALT_BYTES];
     SystemRandom::new().fill(&mut salt).map_err(|_| failed())?;
     let length = u16::try_from(name.len()).map_err(|_| failed())?.to_be_bytes();
-    let preamble = [MAGIC, &[VERSION], &key.id, &salt, &length, name.as_bytes()].concat();
+    let preamble = [MAGIC, &[version as u8], &key.id, &salt, &length, name.as_bytes()].concat();
     let (key, mut frames, mut number) = (key.for_object(&preamble)?, frames.peekable(), 0);
     let sealed = std::iter::from_fn(move || {
         let frame = frames.next()?;
         let last = if frames.peek().is_none() { LAST } else { 0 };
         number += 1;
         Some(frame.and_then(|mut frame| {
+            if version == Version::Compressed && frame.len() <= FRAME_BYTES_MAX {
+                frame = lz4_flex::block::compress_prepend_size(&frame);
+            }
             let bytes = Some(frame.len() + TAG_BYTES).filter(|bytes| *bytes <= FRAME_BYTES_MAX);
             let word =
                 (bytes.and_then(|bytes| u32::try_from(bytes).ok()).ok_or_else(failed)? | last).to_be_bytes();
@@ -102,6 +115,7 @@ pub(crate) struct Frames {
     input: Input,
     key: LessSafeKey,
     pub(crate) key_id: KeyId,
+    is_compressed: bool,
     number: u64,
     has_ended: bool,
 }
@@ -113,7 +127,8 @@ impl Frames {
         let mut fields =
             preamble.strip_prefix(MAGIC).ok_or_else(|| damaged(name, "damaged, or not from Synod"))?;
         let version = fields.get_u8();
-        if version != VERSION {
+        let is_compressed = version == Version::Compressed as u8;
+        if version != Version::Plain as u8 && !is_compressed {
             let message =
                 format!("the backup object \"{name}\" has format {version}: use a newer version of Synod");
             return Err(Error::new(ErrorCode::NotSupported, message));
@@ -126,7 +141,7 @@ impl Frames {
             return Err(damaged(name, &format!("swapped or renamed: it was written as \"{found}\"")));
         }
         let key = keys.find(key_id, name)?.for_object(&[preamble, found].concat())?;
-        Ok(Self { input, key, key_id, number: 0, has_ended: false })
+        Ok(Self { input, key, key_id, is_compressed, number: 0, has_ended: false })
     }
 
     /// The next frame, or `None` after the last one.
@@ -145,7 +160,12 @@ impl Frames {
         opened.map_err(|_| self.damaged("a frame has a wrong checksum"))?;
         frame.truncate(bytes - TAG_BYTES);
         self.has_ended = word & LAST != 0;
-        Ok(Some(frame.freeze()))
+        if !self.is_compressed {
+            return Ok(Some(frame.freeze()));
+        }
+        let sized = lz4_flex::block::uncompressed_size(&frame).ok().filter(|it| it.0 <= FRAME_BYTES_MAX);
+        let plain = sized.and_then(|(bytes, block)| lz4_flex::block::decompress(block, bytes).ok());
+        plain.map(|plain| Some(plain.into())).ok_or_else(|| self.damaged("a frame cannot be decompressed"))
     }
 
     /// The next frame, which is a message.

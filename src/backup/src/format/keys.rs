@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use ring::{aead, hkdf};
+use ring::{aead, hkdf, hmac};
 use synod_types::{Error, ErrorCode, Result};
 
 const KEY_BYTES_MIN: usize = 32;
@@ -53,13 +53,24 @@ impl Key {
         Ok(Self::of(text))
     }
 
+    /// Identifies the content of a pack. Without the key, it reveals nothing about it.
+    pub(crate) fn digest(&self, frames: &[Vec<u8>]) -> Result<u128> {
+        let derived = self.secret.expand(&[b"synod backup pack"], hmac::HMAC_SHA256).map_err(|_| no_key())?;
+        let mut context = hmac::Context::with_key(&derived.into());
+        frames.iter().for_each(|frame| context.update(frame));
+        context.sign().as_ref().first_chunk().copied().map(u128::from_be_bytes).ok_or_else(no_key)
+    }
+
     /// The key of the one object that starts with these bytes.
     pub(crate) fn for_object(&self, preamble: &[u8]) -> Result<aead::LessSafeKey> {
         let info = [preamble];
-        let derived = self.secret.expand(&info, &aead::AES_256_GCM);
-        let derived = derived.map_err(|_| Error::new(ErrorCode::Internal, "cannot derive a key"))?;
+        let derived = self.secret.expand(&info, &aead::AES_256_GCM).map_err(|_| no_key())?;
         Ok(aead::LessSafeKey::new(derived.into()))
     }
+}
+
+fn no_key() -> Error {
+    Error::new(ErrorCode::Internal, "cannot derive a key")
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Error {
@@ -91,9 +102,23 @@ impl Keys {
         Ok(Self { current, others })
     }
 
+    /// Makes these keys reject objects that are not encrypted.
+    pub(crate) fn require_encryption(&mut self) -> Result<()> {
+        if self.current.id == PUBLIC {
+            return Err(Error::new(ErrorCode::Invalid, "encryption is required, but no key was given"));
+        }
+        self.others.retain(|key| key.id != PUBLIC);
+        Ok(())
+    }
+
     /// The key of an object.
     pub(crate) fn find(&self, id: KeyId, object: &str) -> Result<&Key> {
         std::iter::once(&self.current).chain(&self.others).find(|key| key.id == id).ok_or_else(|| {
+            if id == PUBLIC {
+                let message =
+                    format!("\"{object}\" is not encrypted, but encryption is required: use a later time");
+                return Error::new(ErrorCode::Forbidden, message);
+            }
             let cause = if self.current.id == PUBLIC { "no key was given" } else { "wrong key" };
             let id = u64::from_be_bytes(id);
             let message =

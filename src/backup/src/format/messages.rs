@@ -5,6 +5,8 @@
 //! | head | [`Header`] | none |
 //! | segment | [`Header`] | [`Entries`] |
 //! | base | [`Header`] | the [pairs of the state](super::state) |
+//! | pack | pairs | pairs |
+//! | owner | empty | none |
 //! | verification | [`Verification`] | none |
 
 use bytes::Bytes;
@@ -37,6 +39,21 @@ pub(crate) struct Header {
     /// In a head: the newest base.
     #[prost(message, optional, tag = "8")]
     pub(crate) base: Option<LastBase>,
+    /// In a base: where its other pairs are.
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) packs: Vec<Pack>,
+}
+
+/// The name and size of a pack.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Pack {
+    /// The time of the first base that has it.
+    #[prost(uint64, tag = "1")]
+    pub(crate) time_ms: u64,
+    #[prost(message, required, tag = "2")]
+    pub(crate) digest: Hash,
+    #[prost(uint64, tag = "3")]
+    pub(crate) bytes: u64,
 }
 
 /// What decides when the next base is due.
@@ -63,9 +80,19 @@ pub(crate) struct Hash {
     low: u64,
 }
 
+impl Hash {
+    pub(crate) const fn new(number: u128) -> Self {
+        Self { high: (number >> 64) as u64, low: number as u64 }
+    }
+
+    pub(crate) const fn get(self) -> u128 {
+        (self.high as u128) << 64 | self.low as u128
+    }
+}
+
 impl From<StateHash> for Hash {
     fn from(hash: StateHash) -> Self {
-        Self { high: (hash.as_u128() >> 64) as u64, low: hash.as_u128() as u64 }
+        Self::new(hash.as_u128())
     }
 }
 
@@ -129,4 +156,26 @@ pub(crate) struct Verification {
     pub(crate) time_ms: u64,
     #[prost(string, optional, tag = "2")]
     pub(crate) problem: Option<String>,
+    /// The objects that are damaged, and the bases that need such a pack.
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) unusable: Vec<String>,
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) holes: Vec<Hole>,
+    /// The next verification checks the objects after this name.
+    #[prost(string, tag = "5")]
+    pub(crate) checked: String,
+}
+
+/// The end of a run, after which entries are missing.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Hole {
+    #[prost(uint32, tag = "1")]
+    pub(crate) partition: u32,
+    #[prost(uint64, tag = "2")]
+    pub(crate) timeline: u64,
+    /// The last entry before the hole, and the last time that can be restored.
+    #[prost(uint64, tag = "3")]
+    pub(crate) after: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) time_ms: u64,
 }

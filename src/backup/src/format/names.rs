@@ -1,5 +1,6 @@
 //! The names of objects. Numbers have a fixed width, so that listings are in their order.
 
+use super::messages::{Hash, Pack};
 use crate::store::Object;
 
 /// The objects of one partition.
@@ -14,6 +15,7 @@ pub(crate) enum Kind {
     Head,
     Base,
     Segment,
+    Pack,
 }
 
 /// The name and size of a base or a segment.
@@ -36,6 +38,7 @@ impl Folder {
             Kind::Head => "heads",
             Kind::Base => "bases",
             Kind::Segment => "log",
+            Kind::Pack => "packs",
         };
         format!("{}/{}/{kind}", self.id, self.partition)
     }
@@ -48,6 +51,24 @@ impl Folder {
         let Piece { timeline, after, last, time_ms, term, bytes } = *piece;
         let dir = self.dir(if after == last { Kind::Base } else { Kind::Segment });
         Object { name: format!("{dir}/{timeline:013}-{after:016}-{last:016}-{time_ms:013}-{term}"), bytes }
+    }
+
+    /// A name just before those of the segments that follow an entry.
+    pub(crate) fn before_segments(&self, timeline: u64, after: u64) -> String {
+        format!("{}/{timeline:013}-{after:016}", self.dir(Kind::Segment))
+    }
+
+    pub(crate) fn pack(&self, pack: &Pack) -> Object {
+        let name = format!("{}/{:013}-{:032x}", self.dir(Kind::Pack), pack.time_ms, pack.digest.get());
+        Object { name, bytes: pack.bytes }
+    }
+
+    /// `None` for a foreign file.
+    pub(crate) fn parse_pack(&self, object: &Object) -> Option<Pack> {
+        let (time_ms, digest) = object.name.rsplit('/').next()?.split_once('-')?;
+        let digest = Hash::new(u128::from_str_radix(digest, 16).ok()?);
+        let pack = Pack { time_ms: time_ms.parse().ok()?, digest, bytes: object.bytes };
+        (self.pack(&pack) == *object).then_some(pack)
     }
 
     /// The timeline of a head. `None` for a foreign file.

@@ -1,21 +1,21 @@
-//! The pairs of a state in the frames of a base: table(1), key length(4), value length(4), key, value.
+//! The pairs of a state in the frames of a base or a pack: table(1), key length(4), value length(4), key, value.
 //!
 //! A base lacks the history of events, because no watch continues across a restore.
 
 use std::iter::Peekable;
 
 use bytes::{Buf as _, BufMut as _};
-use synod_storage::state::{StatePairs, StateSnapshot, StateStore, Table};
+use synod_storage::state::{StatePairs, StateStore, Table};
 use synod_types::{Error, ErrorCode, Result};
 
 use super::frames::{FRAME_BYTES, Frames};
 
-/// The frames with all pairs of a state.
+/// The frames with these pairs.
 pub(crate) struct StateFrames(Peekable<StatePairs>);
 
 impl StateFrames {
-    pub(crate) fn new(state: Box<dyn StateSnapshot>) -> Self {
-        Self(StatePairs::new(state).peekable())
+    pub(crate) fn new(pairs: StatePairs) -> Self {
+        Self(pairs.peekable())
     }
 
     fn frame(&mut self) -> Result<Vec<u8>> {
@@ -24,11 +24,7 @@ impl StateFrames {
             && let Some(pair) = self.0.next()
         {
             let (table, key, value) = pair?;
-            frame.put_u8(table as u8);
-            frame.put_u32(key.len() as u32);
-            frame.put_u32(value.len() as u32);
-            frame.put_slice(&key);
-            frame.put_slice(&value);
+            add(&mut frame, table, &key, &value);
         }
         Ok(frame)
     }
@@ -41,6 +37,14 @@ impl Iterator for StateFrames {
         self.0.peek()?;
         Some(self.frame())
     }
+}
+
+pub(crate) fn add(frame: &mut Vec<u8>, table: Table, key: &[u8], value: &[u8]) {
+    frame.put_u8(table as u8);
+    frame.put_u32(key.len() as u32);
+    frame.put_u32(value.len() as u32);
+    frame.put_slice(key);
+    frame.put_slice(value);
 }
 
 /// Adds the pairs in a frame to a store.

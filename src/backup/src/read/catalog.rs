@@ -1,32 +1,37 @@
 //! What the backup of one partition contains: its timelines, and the times that they cover.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use synod_proto::admin::v1::BackupWindow;
 use synod_types::{Error, ErrorCode, Result};
 
 use crate::bucket::Bucket;
 use crate::format::keys::{KeyId, PUBLIC};
-use crate::format::messages::Header;
+use crate::format::messages::{Header, Hole, Pack};
 use crate::format::names::{Folder, Kind, Piece};
 use crate::format_time;
 use crate::store::{Object, in_parallel};
 
-#[derive(Debug)]
+/// How many bases can stand in for a head.
+const HEADERS_MAX: usize = 2;
+
+#[derive(Clone, Debug)]
 pub(crate) struct Timeline {
     pub(crate) id: u64,
-    /// The head. Without one, the header of the newest base: a leader can stop between the two.
+    /// The head. Without an intact one, the header of a base: a leader can stop between the two.
     pub(crate) header: Result<(Header, KeyId)>,
     /// In the order of their entries.
     pub(crate) bases: Vec<Piece>,
     pub(crate) segments: Vec<Piece>,
+    pub(crate) holes: Vec<Hole>,
     /// The last entry that is known to exist.
     pub(crate) last: u64,
     /// The timeline has all writes before this time.
     pub(crate) until_ms: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Catalog {
     pub(crate) folder: Folder,
     /// Oldest first. Segments of a timeline whose first base is not complete are left out.
@@ -35,14 +40,34 @@ pub(crate) struct Catalog {
 
 /// All bases or segments of a partition, in order.
 pub(crate) fn list(bucket: &Bucket, folder: &Folder, kind: Kind) -> Result<Vec<Piece>> {
-    let mut pieces: Vec<_> =
-        bucket.store.list(&folder.dir(kind))?.iter().filter_map(|it| folder.parse(it)).collect();
+    Ok(pieces(folder, &bucket.store.list(&folder.dir(kind))?))
+}
+
+/// The segments after an entry of a timeline and those of later timelines, in order, at least up to the first that `is_last`.
+pub(crate) fn list_after(
+    bucket: &Bucket,
+    folder: &Folder,
+    (timeline, after): (u64, u64),
+    is_last: impl Fn(Piece) -> bool + Send + Sync + 'static,
+) -> Result<Vec<Piece>> {
+    let (dir, start, own) =
+        (folder.dir(Kind::Segment), folder.before_segments(timeline, after), folder.clone());
+    let is_last = Arc::new(move |object: &Object| own.parse(object).is_some_and(&is_last));
+    Ok(pieces(folder, &bucket.store.list_after(&dir, &start, is_last)?))
+}
+
+fn pieces(folder: &Folder, objects: &[Object]) -> Vec<Piece> {
+    let mut pieces: Vec<_> = objects.iter().filter_map(|it| folder.parse(it)).collect();
     pieces.sort_unstable();
-    Ok(pieces)
+    pieces
+}
+
+pub(crate) fn list_packs(bucket: &Bucket, folder: &Folder) -> Result<Vec<Pack>> {
+    Ok(bucket.store.list(&folder.dir(Kind::Pack))?.iter().filter_map(|it| folder.parse_pack(it)).collect())
 }
 
 /// The header of an object. Only an error of the store fails the caller: other timelines can be intact.
-fn header(bucket: &Bucket, object: &Object) -> Result<Result<(Header, KeyId)>> {
+pub(crate) fn header(bucket: &Bucket, object: &Object) -> Result<Result<(Header, KeyId)>> {
     match bucket.first_message(object) {
         Err(error) if error.is_retryable() => Err(error),
         read => Ok(read),
@@ -50,38 +75,94 @@ fn header(bucket: &Bucket, object: &Object) -> Result<Result<(Header, KeyId)>> {
 }
 
 impl Catalog {
-    /// Reads everything. There can be many segments.
-    pub(crate) fn read(bucket: &Bucket, folder: Folder) -> Result<Self> {
-        // The heads are read first, so everything that they promise is in the listings.
-        let mut catalog = Self::without_segments(bucket, folder)?;
-        for segment in list(bucket, &catalog.folder, Kind::Segment)? {
-            if let Some(timeline) = catalog.timelines.iter_mut().find(|it| it.id == segment.timeline) {
-                timeline.extend_to(&segment);
-                timeline.segments.push(segment);
+    /// Adds all segments. There can be many. The heads were read before, so everything that they promise is in the listing.
+    pub(crate) fn with_all_segments(&self, bucket: &Bucket) -> Result<Self> {
+        Ok(self.clone().with(&list(bucket, &self.folder, Kind::Segment)?))
+    }
+
+    /// Adds only the segments within a margin of a time or of the end, and those since the base before them. The result looks as if
+    /// the retention had deleted all earlier ones.
+    pub(crate) fn with_segments_near(
+        &self,
+        bucket: &Bucket,
+        time_ms: Option<u64>,
+        margin_ms: u64,
+    ) -> Result<Self> {
+        let covering = time_ms.and_then(|ms| self.timelines.iter().rfind(|it| it.covers(ms)));
+        let Some(timeline) = covering.or(self.newest()) else { return Ok(self.clone()) };
+        let (id, since_ms) = (timeline.id, time_ms.unwrap_or(timeline.until_ms).saturating_sub(margin_ms));
+        let older = timeline.bases.iter().rposition(|base| base.time_ms <= since_ms).unwrap_or_default();
+        let after = timeline.bases.get(older).map_or(0, |base| base.last);
+        let is_last = move |it: Piece| time_ms.is_some_and(|ms| it.time_ms > ms.saturating_add(margin_ms));
+        let mut near = self.clone();
+        near.timelines.iter_mut().filter(|it| it.id == id).for_each(|it| drop(it.bases.drain(..older)));
+        Ok(near.with(&list_after(bucket, &self.folder, (id, after), is_last)?))
+    }
+
+    pub(crate) fn with(mut self, segments: &[Piece]) -> Self {
+        for segment in segments {
+            if let Some(timeline) = self.timelines.iter_mut().find(|it| it.id == segment.timeline) {
+                timeline.extend_to(segment);
+                timeline.segments.push(*segment);
             }
         }
-        catalog.end_replaced();
-        Ok(catalog)
+        self.end_replaced();
+        self.timelines.iter_mut().for_each(|timeline| timeline.find_holes(&self.folder));
+        self
+    }
+
+    /// Forgets objects, and finds the holes that they leave. All needed segments must be listed.
+    pub(crate) fn remove(&mut self, unusable: &BTreeSet<String>) {
+        if unusable.is_empty() {
+            return;
+        }
+        self.remove_bases(unusable);
+        for timeline in &mut self.timelines {
+            timeline.segments.retain(|it| !unusable.contains(&self.folder.object(it).name));
+            timeline.find_holes(&self.folder);
+        }
+    }
+
+    pub(crate) fn remove_bases(&mut self, unusable: &BTreeSet<String>) {
+        for timeline in &mut self.timelines {
+            timeline.bases.retain(|it| !unusable.contains(&self.folder.object(it).name));
+        }
+    }
+
+    /// Adds the holes of this partition that others have found.
+    pub(crate) fn add_holes(&mut self, holes: &[Hole]) {
+        for timeline in &mut self.timelines {
+            let place = (self.folder.partition, timeline.id);
+            timeline.holes.extend(holes.iter().filter(|hole| (hole.partition, hole.timeline) == place));
+        }
     }
 
     /// Reads the heads and the bases.
     pub(crate) fn without_segments(bucket: &Bucket, folder: Folder) -> Result<Self> {
         let heads = bucket.store.list(&folder.dir(Kind::Head))?;
         let heads: Vec<_> = heads.into_iter().filter_map(|it| Some((folder.parse_head(&it)?, it))).collect();
-        let headers =
-            in_parallel(&heads, |(id, object)| Ok((*id, Timeline::new(*id, header(bucket, object)?))))?;
-        let mut timelines: BTreeMap<_, _> = headers.into_iter().collect();
-        for base in list(bucket, &folder, Kind::Base)?.into_iter().rev() {
-            let timeline = match timelines.entry(base.timeline) {
-                std::collections::btree_map::Entry::Occupied(known) => known.into_mut(),
-                std::collections::btree_map::Entry::Vacant(new) => {
-                    new.insert(Timeline::new(base.timeline, header(bucket, &folder.object(&base))?))
+        let headers = in_parallel(&heads, |(id, object)| Ok((*id, header(bucket, object)?)))?;
+        let (mut headers, mut timelines) = (BTreeMap::from_iter(headers), Vec::new());
+        let all = list(bucket, &folder, Kind::Base)?;
+        for bases in all.chunk_by(|one, next| one.timeline == next.timeline) {
+            for base in bases.iter().rev().take(HEADERS_MAX) {
+                if !headers.get(&base.timeline).is_some_and(Result::is_ok) {
+                    let of_base = header(bucket, &folder.object(base))?;
+                    if of_base.is_ok() || !headers.contains_key(&base.timeline) {
+                        headers.insert(base.timeline, of_base);
+                    }
                 }
-            };
-            timeline.extend_to(&base);
-            timeline.bases.insert(0, base);
+            }
         }
-        let mut catalog = Self { folder, timelines: timelines.into_values().collect() };
+        for (id, header) in headers {
+            let mut timeline = Timeline::new(id, header);
+            for base in all.iter().filter(|base| base.timeline == id) {
+                timeline.extend_to(base);
+                timeline.bases.push(*base);
+            }
+            timelines.push(timeline);
+        }
+        let mut catalog = Self { folder, timelines };
         catalog.end_replaced();
         Ok(catalog)
     }
@@ -106,7 +187,8 @@ impl Catalog {
 
     /// The times to which the partition can be restored, oldest first.
     pub(crate) fn windows(&self) -> Vec<BackupWindow> {
-        let mut all: Vec<_> = self.timelines.iter().filter_map(Timeline::window).collect();
+        let mut all: Vec<_> =
+            self.timelines.iter().flat_map(Timeline::runs).filter_map(|it| it.window()).collect();
         all.sort_unstable_by_key(|window| window.from_ms);
         let mut joined: Vec<BackupWindow> = Vec::new();
         for window in all {
@@ -134,7 +216,58 @@ impl Timeline {
     fn new(id: u64, header: Result<(Header, KeyId)>) -> Self {
         let (last, until_ms) =
             header.as_ref().map_or((0, 0), |(header, _)| (header.log_index, header.time_ms));
-        Self { id, header, bases: Vec::new(), segments: Vec::new(), last, until_ms }
+        Self { id, header, bases: Vec::new(), segments: Vec::new(), holes: Vec::new(), last, until_ms }
+    }
+
+    fn find_holes(&mut self, folder: &Folder) {
+        let mut holes: Vec<Hole> = Vec::new();
+        while let Some(first) =
+            self.bases.iter().find(|base| holes.last().is_none_or(|it| base.last > it.after))
+        {
+            let segments = self.chain(folder, first.last, self.last).map_while(Result::ok);
+            let end = segments.last().unwrap_or(*first);
+            if end.last >= self.last {
+                break;
+            }
+            let bases = self.bases.iter().filter(|base| base.last <= end.last);
+            let time_ms = bases.map(|base| base.time_ms).fold(end.time_ms, u64::max);
+            holes.push(Hole { partition: folder.partition, timeline: self.id, after: end.last, time_ms });
+        }
+        self.holes = holes;
+    }
+
+    /// The parts without holes, oldest first. Each begins with a base, and has the hole that ends it, if there is one.
+    pub(crate) fn runs(&self) -> Vec<Self> {
+        let (mut runs, mut rest) = (Vec::new(), self.bases.as_slice());
+        while let Some(first) = rest.first() {
+            let hole = self.holes.iter().filter(|it| it.after >= first.last).min_by_key(|it| it.after);
+            let (last, until_ms) =
+                hole.map_or((self.last, self.until_ms), |it| (it.after, it.time_ms.min(self.until_ms)));
+            let (bases, later) = rest.split_at(rest.partition_point(|base| base.last <= last).max(1));
+            let segments = self.segments.iter().filter(|it| it.last > first.last && it.last <= last);
+            let (bases, segments, holes) =
+                (bases.to_vec(), segments.copied().collect(), Vec::from_iter(hole.copied()));
+            runs.push(Self {
+                id: self.id,
+                header: self.header.clone(),
+                bases,
+                segments,
+                holes,
+                last,
+                until_ms,
+            });
+            rest = later;
+        }
+        runs
+    }
+
+    /// What is missing in a hole.
+    pub(crate) fn describe(&self, folder: &Folder, hole: &Hole) -> Option<Error> {
+        self.chain(folder, hole.after, self.last).find_map(Result::err)
+    }
+
+    pub(crate) fn covers(&self, time_ms: u64) -> bool {
+        self.window().is_some_and(|it| (it.from_ms..=it.until_ms).contains(&time_ms))
     }
 
     fn extend_to(&mut self, piece: &Piece) {

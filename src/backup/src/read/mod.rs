@@ -4,6 +4,8 @@ pub(crate) mod catalog;
 mod cut;
 mod plan;
 pub(crate) mod replay;
+mod scrub;
+pub(crate) mod search;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,15 +18,15 @@ use synod_storage::state::{ChunkDir, MemoryStore};
 use synod_types::{Error, ErrorCode, Limits, Result};
 use tempfile::TempDir;
 
-use self::catalog::{Catalog, common_windows};
+use self::catalog::{Catalog, common_windows, list_packs};
 use self::replay::{each_partition, replay};
 use crate::bucket::Bucket;
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
-use crate::format::names;
-use crate::location::{Location, check_id};
-use crate::store::local_error;
-use crate::{now_ms, store};
+use crate::format::names::{self, Folder};
+use crate::location::{Address, Location};
+use crate::store::{in_parallel, local_error};
+use crate::{format_time, now_ms, store};
 
 /// How much of a backup was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,7 +57,7 @@ pub struct Summary {
     pub bases: u64,
     /// Every partition has a base that is at least this new.
     pub last_base_ms: u64,
-    /// The size of all bases and segments.
+    /// The size of all bases, packs and segments.
     pub bytes: u64,
     /// Whether the newest objects are encrypted.
     pub is_encrypted: bool,
@@ -75,8 +77,12 @@ pub struct Verified {
     pub plan: RestorePlan,
     /// The restored partitions, in order.
     pub partitions: Vec<VerifiedPartition>,
-    /// Whether the result was stored in the backup, where the group finds it. That needs the permission to write.
+    /// Whether the result was stored in the backup, where the group finds it. That needs the permission to write, and happens only
+    /// for the end of the backup.
     pub is_recorded: bool,
+    /// Internal: the damage that has not prevented the restore.
+    #[doc(hidden)]
+    pub warnings: Vec<String>,
 }
 
 /// A restored state that equals the one which the group had after the same entry.
@@ -102,8 +108,43 @@ impl Repository {
     /// # Errors
     /// If the settings, credentials or keys are invalid, or the directory or file cannot be read.
     pub fn open(location: &Location) -> Result<Self> {
-        let keys = Keys::read(location.keys.as_deref())?;
-        Ok(Self { bucket: Bucket { store: store::open(location, false)?, keys } })
+        let mut keys = Keys::read(location.keys.as_deref())?;
+        if location.requires_encryption {
+            keys.require_encryption()?;
+        }
+        Ok(Self { bucket: Bucket::new(store::open(location, false)?, keys) })
+    }
+
+    /// Internal: as [`Repository::plan`], but without a plan if the destination is known to have no such backup. Without an ID,
+    /// selects the newest backup of a group, other than the one in the settings.
+    ///
+    /// # Errors
+    /// [`ErrorCode::Corrupt`] if the backup is incomplete. Otherwise as [`Repository::open`] and [`Repository::plan`].
+    #[doc(hidden)]
+    pub fn plan_if_exists(
+        settings: &crate::Settings,
+        group: &str,
+        id: Option<&str>,
+    ) -> Result<Option<RestorePlan>> {
+        if let Address::Local(dir) = settings.location.address()?
+            && dir.try_exists().is_ok_and(|exists| !exists)
+        {
+            return Ok(None);
+        }
+        let repository = Self::open(&settings.location)?;
+        let (bucket, store) = (&repository.bucket, &repository.bucket.store);
+        let id = match id {
+            Some(id) => {
+                crate::location::check_id(id)?;
+                (!store.children(id)?.is_empty()).then(|| id.to_owned())
+            }
+            None => search::newest_of(bucket, group, &settings.id)?.map(|(_, id)| id),
+        };
+        let Some(id) = id else { return Ok(None) };
+        repository.plan(Some(&id), None).map(Some).map_err(|error| {
+            let code = if error.code() == ErrorCode::NotFound { ErrorCode::Corrupt } else { error.code() };
+            Error::new(code, format!("the backup \"{id}\" exists, but: {}", error.message()))
+        })
     }
 
     /// All backups, in the order of their IDs. Reads no data.
@@ -116,7 +157,7 @@ impl Repository {
 
     fn ids(&self) -> Result<Vec<String>> {
         let mut ids = Vec::new();
-        for id in self.bucket.store.children("")?.into_iter().filter(|id| check_id(id).is_ok()) {
+        for id in search::names(&self.bucket)? {
             if self.bucket.store.children(&id)?.iter().any(|child| child.parse::<u32>().is_ok()) {
                 ids.push(id);
             }
@@ -126,30 +167,33 @@ impl Repository {
     }
 
     fn summary(&self, id: String) -> Result<Summary> {
-        let catalogs = plan::catalogs(&self.bucket, &id)?;
+        let (bucket, mut bytes) = (&self.bucket, 0);
+        let mut catalogs = in_parallel(&plan::catalogs(bucket, &id)?, |it| it.with_all_segments(bucket))?;
+        let verification = bucket.verification(&id)?;
+        for catalog in &mut catalogs {
+            let pieces = catalog.timelines.iter().flat_map(|it| it.bases.iter().chain(&it.segments));
+            bytes += pieces.map(|it| it.bytes).sum::<u64>();
+            bytes += list_packs(bucket, &catalog.folder)?.iter().map(|it| it.bytes).sum::<u64>();
+            catalog.remove(&verification.unusable.iter().cloned().collect());
+        }
         let newest = catalogs.first().and_then(Catalog::newest);
         let complete = plan::check_complete(&id, &catalogs, newest);
         let header = newest.and_then(|newest| newest.header().ok()).cloned().unwrap_or_default();
         let timelines =
             || catalogs.iter().flat_map(|it| it.timelines.iter().map(move |timeline| (it, timeline)));
         let damage = timelines().find_map(|(catalog, timeline)| {
-            let mut chain = timeline.chain(&catalog.folder, timeline.bases.first()?.last, timeline.last);
-            timeline.header().err().or_else(|| chain.find_map(Result::err))
+            timeline.header().err().or_else(|| timeline.describe(&catalog.folder, timeline.holes.last()?))
         });
         let windows: Vec<_> = catalogs.iter().filter(|_| complete.is_ok()).map(Catalog::windows).collect();
         let last_bases =
             catalogs.iter().map(|it| it.bases().map(|base| base.time_ms).max().unwrap_or_default());
-        let verification = self.bucket.verification(&id)?;
         Ok(Summary {
             group: header.group,
             partitions: header.partitions,
             windows: common_windows(&windows),
             bases: catalogs.iter().flat_map(Catalog::bases).count() as u64,
             last_base_ms: last_bases.min().unwrap_or_default(),
-            bytes: timelines()
-                .flat_map(|(_, it)| it.bases.iter().chain(&it.segments))
-                .map(|it| it.bytes)
-                .sum(),
+            bytes,
             is_encrypted: catalogs.iter().any(Catalog::is_encrypted),
             verified_ms: verification.time_ms,
             verification_problem: verification.problem,
@@ -167,8 +211,16 @@ impl Repository {
             (None, _) => (ErrorCode::Invalid, "the location contains several backups"),
             (Some(_), _) => (ErrorCode::NotFound, "the location contains no backup with this ID"),
         };
-        let some = ids.get(..10).unwrap_or(&ids).join(", ");
-        Err(Error::new(code, format!("{problem}: use one of the IDs {some}")))
+        let describe = |id: &String| {
+            let catalog = Catalog::without_segments(&self.bucket, Folder { id: id.clone(), partition: 0 })?;
+            let header = catalog.newest().and_then(|newest| newest.header().ok());
+            let about = header.map(|it| format!(" ({} until {})", it.group, format_time(it.time_ms)));
+            Ok((header.map(|it| it.time_ms), format!("{id}{}", about.unwrap_or_default())))
+        };
+        let mut described = in_parallel(&ids, describe)?;
+        described.sort_by_key(|(time_ms, _)| std::cmp::Reverse(*time_ms));
+        let newest: Vec<_> = described.into_iter().take(5).map(|(_, text)| text).collect();
+        Err(Error::new(code, format!("{problem}: use one of the IDs {}", newest.join(", "))))
     }
 
     /// Selects the writes before a time, or all writes. Without an ID, the location must have only one backup.
@@ -176,7 +228,10 @@ impl Repository {
     /// # Errors
     /// If the backup does not cover the time, lacks an object, or cannot be read. The message names the cause.
     pub fn plan(&self, id: Option<&str>, time_ms: Option<u64>) -> Result<RestorePlan> {
-        plan::plan(&self.bucket, &self.choose(id)?, time_ms)
+        let id = self.choose(id)?;
+        let plan = plan::plan(&self.bucket.afresh(), &id, time_ms)?;
+        let highest_number = search::highest_number(&self.bucket, &id)?.max(plan.highest_number);
+        Ok(RestorePlan { highest_number, ..plan })
     }
 
     /// Loads the state that a partition had at its cut into an empty store.
@@ -224,11 +279,15 @@ impl Repository {
             }
             progress(now)
         })?;
+        if plan.keeps_time {
+            machine.keep_time();
+        }
         machine.start_new_group(bootstrap, plan.highest_number)?;
         Ok(machine)
     }
 
-    /// Restores one partition after the other, and stores the result in the backup. Large values go into the directory `scratch`.
+    /// Restores one partition after the other. Large values go into the directory `scratch`. Without a time, it also checks a share
+    /// of the other objects, and stores the result in the backup.
     ///
     /// # Errors
     /// As [`Repository::plan`] and [`Repository::restore`].
@@ -240,17 +299,33 @@ impl Repository {
         progress: OnProgress<'_>,
     ) -> Result<Verified> {
         let (id, scratch) = (self.choose(id)?, Scratch::new(scratch)?);
-        let planned = plan::plan(&self.bucket, &id, time_ms);
-        // A wrong time or key of the caller says nothing about the backup.
-        let plan = match planned {
-            Err(error) if time_ms.is_some() || error.code() == ErrorCode::Forbidden => return Err(error),
+        let own = Self { bucket: self.bucket.afresh() };
+        // A wrong key of the caller, an outage or an earlier time says nothing about the end of the backup.
+        let plan = match plan::plan(&own.bucket, &id, time_ms) {
+            Err(error) if error.code() == ErrorCode::Forbidden => return Err(error),
             planned => planned,
         };
-        let verified = plan.and_then(|plan| Ok((self.restore_all(&plan, &scratch, progress)?, plan)));
-        let record =
-            Verification { time_ms: now_ms(), problem: verified.as_ref().err().map(ToString::to_string) };
-        let is_recorded = self.bucket.write_message(&names::verification(&id), &record).is_ok();
-        verified.map(|(partitions, plan)| Verified { plan, partitions, is_recorded })
+        let restored = plan.and_then(|plan| Ok((own.restore_all(&plan, &scratch, progress)?, plan)));
+        let (mut is_recorded, mut record) = (false, Verification::default());
+        if time_ms.is_none() && !restored.as_ref().is_err_and(Error::is_retryable) {
+            let problem = restored.as_ref().err().map(ToString::to_string);
+            let findings = scrub::scrub(&own.bucket, &id, &own.bucket.verification(&id)?)?;
+            record = Verification { time_ms: now_ms(), problem, ..findings };
+            is_recorded = own.bucket.write_message(&names::verification(&id), &record).is_ok();
+        } else {
+            record.unusable.extend(own.bucket.unusable());
+        }
+        let unusable =
+            record.unusable.iter().map(|name| format!("the backup object \"{name}\" cannot be used"));
+        let holes = record.holes.iter().map(|hole| {
+            format!(
+                "partition {} has a gap from {} until its next base",
+                hole.partition,
+                format_time(hole.time_ms)
+            )
+        });
+        let warnings = holes.chain(unusable).collect();
+        restored.map(|(partitions, plan)| Verified { plan, partitions, is_recorded, warnings })
     }
 
     fn restore_all(

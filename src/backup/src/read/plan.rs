@@ -1,24 +1,29 @@
 //! Selects the timeline and the last entry of each partition for a restore.
 
+use std::collections::BTreeSet;
+
 use synod_proto::admin::v1::{RestoreCut, RestorePlan};
 use synod_types::{Error, ErrorCode, Result};
 
 use super::catalog::{Catalog, Timeline, advice};
 use super::cut::{SKEW_MS, Track, behind_a_base, settle};
-use super::replay::pieces;
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, is_damage};
 use crate::format::messages::{Entries, Header, Step};
 use crate::format::names::{Folder, Piece};
 use crate::format_time;
-use crate::store::in_parallel;
+use crate::store::{ended, in_parallel};
 
-/// The catalogs of all partitions that have objects, in order.
+/// A plan avoids at most this many rounds of damaged objects.
+const ATTEMPTS_MAX: usize = 16;
+
+/// The catalogs of all partitions that have objects, in order, without their segments.
 pub(crate) fn catalogs(bucket: &Bucket, id: &str) -> Result<Vec<Catalog>> {
     let mut partitions: Vec<u32> =
         bucket.store.children(id)?.iter().filter_map(|it| it.parse().ok()).collect();
     partitions.sort_unstable();
-    let mut all =
-        in_parallel(&partitions, |it| Catalog::read(bucket, Folder { id: id.to_owned(), partition: *it }))?;
+    let mut all = in_parallel(&partitions, |it| {
+        Catalog::without_segments(bucket, Folder { id: id.to_owned(), partition: *it })
+    })?;
     all.retain(|catalog| !catalog.timelines.is_empty());
     Ok(all)
 }
@@ -44,27 +49,54 @@ pub(crate) fn check_complete<'a>(
     }
 }
 
+/// Lists only the segments near the time, unless something is missing there.
 pub(crate) fn plan(bucket: &Bucket, id: &str, time_ms: Option<u64>) -> Result<RestorePlan> {
-    let all = catalogs(bucket, id)?;
-    let first = all.first().map(|first| select(&all, first, time_ms)).transpose()?;
-    let header = check_complete(id, &all, first)?;
+    let heads = catalogs(bucket, id)?;
+    let margin_ms = if heads.len() > 1 { 4 * SKEW_MS } else { 0 };
+    let near = in_parallel(&heads, |it| it.with_segments_near(bucket, time_ms, margin_ms))?;
+    match plan_in(bucket, id, &near, time_ms) {
+        Err(error) if is_damage(&error) => {}
+        planned => return planned,
+    }
+    heads.iter().try_for_each(|catalog| select(&heads, catalog, time_ms).map(drop))?;
+    let mut all = in_parallel(&heads, |it| it.with_all_segments(bucket))?;
+    let (mut removed, mut cause) = (BTreeSet::new(), None);
+    for _ in 0..ATTEMPTS_MAX {
+        let error = match plan_in(bucket, id, &all, time_ms) {
+            Err(error) if is_damage(&error) => error,
+            planned => return planned,
+        };
+        cause.get_or_insert(error);
+        let unusable = bucket.unusable();
+        if unusable == removed {
+            break;
+        }
+        all.iter_mut().for_each(|catalog| catalog.remove(&unusable));
+        removed = unusable;
+    }
+    Err(cause.unwrap_or_else(ended))
+}
+
+fn plan_in(bucket: &Bucket, id: &str, all: &[Catalog], time_ms: Option<u64>) -> Result<RestorePlan> {
+    let first = all.first().map(|first| select(all, first, time_ms)).transpose()?;
+    let header = check_complete(id, all, first.as_ref())?;
     let catalogs = all.get(..header.partitions as usize).unwrap_or_default();
     let mut chosen = Vec::new();
     for catalog in catalogs {
-        let timeline = select(catalogs, catalog, time_ms)?;
-        let own = timeline.header()?;
+        let run = select(catalogs, catalog, time_ms)?;
+        let own = run.header()?;
         if (&own.group, own.partitions) != (&header.group, header.partitions) {
             let message = format!("two groups have written the backup \"{id}\": use another time");
             return Err(Error::new(ErrorCode::Conflict, message));
         }
-        chosen.push((&catalog.folder, timeline));
+        chosen.push((&catalog.folder, run));
     }
     let cuts = in_parallel(&chosen, |(folder, timeline)| cut_at(bucket, folder, timeline, time_ms))?;
     let (cuts, behind) =
         if cuts.len() > 1 { keep_transactions_whole(bucket, &chosen, &cuts)? } else { (cuts, None) };
     // A base hides the steps before it, which could need steps after an earlier cut.
     let start_ms = chosen.iter().filter_map(|(_, timeline)| timeline.window()).map(|it| it.from_ms).max();
-    let mut bytes = 0;
+
     for ((folder, timeline), cut) in chosen.iter().zip(&cuts) {
         let first = timeline.bases.first().map_or(0, |base| base.last);
         if Some(cut.time_ms) < start_ms || cut.log_index < first || behind == Some(folder.partition) {
@@ -76,9 +108,9 @@ pub(crate) fn plan(bucket: &Bucket, id: &str, time_ms: Option<u64>) -> Result<Re
             );
             return Err(Error::new(ErrorCode::NotFound, message));
         }
-        let (base, segments) = pieces(folder, timeline, cut.log_index)?;
-        bytes += base.bytes + segments.iter().map(|segment| segment.bytes).sum::<u64>();
     }
+    let ends: Vec<_> = chosen.iter().zip(&cuts).collect();
+    let bytes = in_parallel(&ends, |((folder, run), cut)| bytes_until(bucket, folder, run, cut.log_index))?;
     let headers =
         all.iter().flat_map(|catalog| &catalog.timelines).filter_map(|timeline| timeline.header().ok());
     Ok(RestorePlan {
@@ -87,23 +119,41 @@ pub(crate) fn plan(bucket: &Bucket, id: &str, time_ms: Option<u64>) -> Result<Re
         time_ms: cuts.iter().map(|cut| cut.time_ms).min().unwrap_or_default(),
         cuts,
         highest_number: headers.map(|header| header.number).max().unwrap_or_default(),
-        bytes,
+        bytes: bytes.iter().sum(),
+        keeps_time: false,
     })
 }
 
-fn select<'a>(all: &[Catalog], catalog: &'a Catalog, time_ms: Option<u64>) -> Result<&'a Timeline> {
+/// The size of the objects that lead to an entry.
+fn bytes_until(bucket: &Bucket, folder: &Folder, run: &Timeline, last: u64) -> Result<u64> {
+    let base = run.base(folder, |base| base.last <= last)?;
+    let (header, _) = bucket.first_message::<Header>(&folder.object(&base))?;
+    let segments = run.chain(folder, base.last, last).map(|segment| Ok(segment?.bytes));
+    Ok(base.bytes
+        + header.packs.iter().map(|pack| pack.bytes).sum::<u64>()
+        + segments.sum::<Result<u64>>()?)
+}
+
+/// The run that has a time, or the end of a partition.
+fn select(all: &[Catalog], catalog: &Catalog, time_ms: Option<u64>) -> Result<Timeline> {
     let newest = catalog.newest().ok_or_else(|| Error::new(ErrorCode::NotFound, "the backup has no base"))?;
-    let Some(time_ms) = time_ms else { return Ok(newest) };
-    let covers = |it: &&Timeline| it.window().is_some_and(|it| (it.from_ms..=it.until_ms).contains(&time_ms));
-    if let Some(found) = catalog.timelines.iter().rfind(covers) {
+    let found = match time_ms {
+        Some(ms) => catalog.timelines.iter().flat_map(Timeline::runs).rfind(|run| run.covers(ms)),
+        None => newest.runs().pop().filter(|run| run.holes.is_empty()),
+    };
+    if let Some(found) = found {
         return Ok(found);
     }
     newest.header()?;
     newest.base(&catalog.folder, |_| true)?;
-    let (time, partition) = (format_time(time_ms), catalog.folder.partition);
-    let message =
-        format!("{time} is outside the window of the backup of partition {partition}: {}", advice(all));
-    Err(Error::new(ErrorCode::NotFound, message))
+    let (ms, partition) = (time_ms.unwrap_or(newest.until_ms), catalog.folder.partition);
+    let broken = catalog.timelines.iter().rfind(|it| it.covers(ms));
+    let missing =
+        broken.and_then(|it| it.describe(&catalog.folder, it.holes.iter().rfind(|it| it.time_ms <= ms)?));
+    let outside =
+        || format!("{} is outside the window of the backup of partition {partition}", format_time(ms));
+    let problem = missing.map_or_else(outside, |error| error.message().to_owned());
+    Err(Error::new(ErrorCode::NotFound, format!("{problem}: {}", advice(all))))
 }
 
 /// The last entry before a time.
@@ -117,9 +167,10 @@ fn cut_at(bucket: &Bucket, folder: &Folder, timeline: &Timeline, time_ms: Option
             cut.log_index = segment.last;
             continue;
         }
-        let mut frames = bucket.open(&folder.object(&segment))?;
-        frames.message::<Header>()?;
-        while let Some(Entries { entries }) = frames.message()? {
+        let object = folder.object(&segment);
+        let mut frames = bucket.open(&object)?;
+        bucket.noting(&object, frames.message::<Header>())?;
+        while let Some(Entries { entries }) = bucket.noting(&object, frames.message())? {
             let before = entries.iter().filter(|entry| entry.time_ms < time_ms);
             cut.log_index = before.map(|entry| entry.log_index).fold(cut.log_index, u64::max);
         }
@@ -131,7 +182,7 @@ fn cut_at(bucket: &Bucket, folder: &Folder, timeline: &Timeline, time_ms: Option
 /// The moved cuts, and a partition for which none fits.
 fn keep_transactions_whole(
     bucket: &Bucket,
-    chosen: &[(&Folder, &Timeline)],
+    chosen: &[(&Folder, Timeline)],
     cuts: &[RestoreCut],
 ) -> Result<(Vec<RestoreCut>, Option<u32>)> {
     let times = || cuts.iter().map(|cut| cut.time_ms);

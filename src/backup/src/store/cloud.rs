@@ -6,16 +6,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 use synod_types::{Error, ErrorCode, Result};
 
-use super::http::Http;
+use super::http::{Http, Proxy};
 use super::local_error;
-use super::objects::Objects;
+use super::objects::{Objects, PATIENCE};
 use crate::location::{CloudAddress, Credentials, Provider};
 
 /// The values of the chosen credentials: files in a directory, or the variables of a workload identity.
@@ -62,9 +62,12 @@ impl Values<'_> {
     }
 }
 
-/// The caller repeats failed work anyway, and reports the error meanwhile.
-fn retries() -> RetryConfig {
-    RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(10), ..RetryConfig::default() }
+/// The HTTP client, and how it repeats requests.
+type Transport = (Http, RetryConfig);
+
+fn retries(max_retries: usize, retry_timeout: Duration) -> RetryConfig {
+    let backoff = BackoffConfig { max_backoff: Duration::from_secs(10), ..BackoffConfig::default() };
+    RetryConfig { backoff, max_retries, retry_timeout }
 }
 
 /// The message of the library can quote a part of the credentials.
@@ -72,32 +75,78 @@ fn rejected(what: &str) -> Error {
     Error::new(ErrorCode::Invalid, format!("invalid {what} in the backup credentials"))
 }
 
-pub(super) fn open(address: &CloudAddress, prefix: &str, credentials: &Credentials) -> Result<Objects> {
+pub(super) fn open(
+    address: &CloudAddress,
+    prefix: &str,
+    credentials: &Credentials,
+    is_writer: bool,
+) -> Result<Objects> {
     let dir = match credentials {
         Credentials::Directory(dir) => Some(dir.as_path()),
         Credentials::WorkloadIdentity => None,
         Credentials::None => return Err(Error::new(ErrorCode::Invalid, "the backup has no credentials")),
     };
     let mut values = Values { dir, secrets: Vec::new() };
-    let ca = if dir.is_some() { values.get("ca.crt")? } else { None };
-    let http = Http::new(ca.as_deref())?;
-    let store = match address.provider {
-        Provider::S3 => s3(address, &mut values, http)?,
-        Provider::Google => google(address, &mut values, http)?,
-        Provider::Azure => azure(address, &mut values, http)?,
-    };
+    let mut file = |name| if dir.is_some() { values.get(name) } else { Ok(None) };
+    let (ca, authorization) = (file("ca.crt")?, file("PROXY_AUTHORIZATION")?);
+    let proxy =
+        address.parameters.get("proxy").map(|url| Proxy { url, authorization, only_https: dir.is_none() });
+    let http = Http::new(ca.as_deref(), proxy.as_ref())?;
     let prefix = object_store::path::Path::parse(prefix);
     let prefix = prefix.map_err(|error| Error::new(ErrorCode::Invalid, error.to_string()))?;
-    Ok(Objects::new(PrefixStore::new(store, prefix), values.secrets))
+    let mut client = |retries| {
+        let build = match address.provider {
+            Provider::S3 => s3,
+            Provider::Google => google,
+            Provider::Azure => azure,
+        };
+        build(address, &mut values, (http.clone(), retries))
+            .map(|store| PrefixStore::new(store, prefix.clone()))
+    };
+    let (hasty, patient) = (client(retries(3, Duration::from_secs(10)))?, client(retries(1_000, PATIENCE))?);
+    Ok(Objects::new(hasty, values.secrets).with_patient(patient, !is_writer))
 }
 
-fn s3(address: &CloudAddress, values: &mut Values<'_>, http: Http) -> Result<Box<dyn ObjectStore>> {
-    use AmazonS3ConfigKey as Key;
-    let mut builder = AmazonS3Builder::new().with_bucket_name(&address.bucket).with_disable_bulk_delete(true);
-    for (name, key) in [("endpoint", Key::Endpoint), ("region", Key::Region)] {
-        builder =
-            address.parameters.get(name).into_iter().fold(builder, |it, value| it.with_config(key, value));
+/// The client for S3 with the parameters of an address.
+fn s3_builder(address: &CloudAddress) -> Result<AmazonS3Builder> {
+    let parameter = |name: &str| address.parameters.get(name).map(String::as_str);
+    let is_virtual = parameter("addressing") == Some("VirtualHost");
+    let mut builder = AmazonS3Builder::new()
+        .with_bucket_name(&address.bucket)
+        .with_disable_bulk_delete(true)
+        .with_virtual_hosted_style_request(is_virtual);
+    if let Some(endpoint) = parameter("endpoint") {
+        // With a virtual host, the library expects the bucket in the endpoint.
+        let start = if is_virtual { format!("://{}.", address.bucket) } else { "://".to_owned() };
+        builder = builder.with_endpoint(endpoint.trim_end_matches('/').replacen("://", &start, 1));
     }
+    if let Some(region) = parameter("region").filter(|region| region.starts_with("cn-")) {
+        let endpoint = format!("https://sts.{region}.amazonaws.com.cn");
+        builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, endpoint);
+    }
+    if parameter("checksum") != Some("None") {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    let keys = [
+        ("region", "region"),
+        ("serverSideEncryption", "server_side_encryption"),
+        ("kmsKeyId", "sse_kms_key_id"),
+    ];
+    for (value, key) in keys.into_iter().filter_map(|(name, key)| Some((parameter(name)?, key))) {
+        let key =
+            key.parse().map_err(|_| Error::new(ErrorCode::Internal, format!("unknown setting {key}")))?;
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
+fn s3(
+    address: &CloudAddress,
+    values: &mut Values<'_>,
+    (http, retries): Transport,
+) -> Result<Box<dyn ObjectStore>> {
+    use AmazonS3ConfigKey as Key;
+    let mut builder = s3_builder(address)?;
     let required = if values.dir.is_some() {
         builder = values.word("AWS_SESSION_TOKEN")?.into_iter().fold(builder, AmazonS3Builder::with_token);
         [("AWS_ACCESS_KEY_ID", Key::AccessKeyId), ("AWS_SECRET_ACCESS_KEY", Key::SecretAccessKey)]
@@ -112,11 +161,15 @@ fn s3(address: &CloudAddress, values: &mut Values<'_>, http: Http) -> Result<Box
     for (name, key) in required {
         builder = builder.with_config(key, values.require(name)?);
     }
-    let built = builder.with_http_connector(http).with_retry(retries()).build();
+    let built = builder.with_http_connector(http).with_retry(retries).build();
     Ok(Box::new(built.map_err(|_| rejected("key"))?))
 }
 
-fn google(address: &CloudAddress, values: &mut Values<'_>, http: Http) -> Result<Box<dyn ObjectStore>> {
+fn google(
+    address: &CloudAddress,
+    values: &mut Values<'_>,
+    (http, retries): Transport,
+) -> Result<Box<dyn ObjectStore>> {
     const FILE: &str = "service-account.json";
     let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(&address.bucket);
     if let Some(endpoint) = address.parameters.get("endpoint") {
@@ -126,11 +179,15 @@ fn google(address: &CloudAddress, values: &mut Values<'_>, http: Http) -> Result
     if values.dir.is_some() {
         builder = builder.with_service_account_key(values.get(FILE)?.ok_or_else(|| values.lacks(FILE))?);
     }
-    let built = builder.with_http_connector(http).with_retry(retries()).build();
+    let built = builder.with_http_connector(http).with_retry(retries).build();
     Ok(Box::new(built.map_err(|_| rejected(FILE))?))
 }
 
-fn azure(address: &CloudAddress, values: &mut Values<'_>, http: Http) -> Result<Box<dyn ObjectStore>> {
+fn azure(
+    address: &CloudAddress,
+    values: &mut Values<'_>,
+    (http, retries): Transport,
+) -> Result<Box<dyn ObjectStore>> {
     const NAMES: &str = "AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN";
     let mut builder = MicrosoftAzureBuilder::new().with_container_name(&address.bucket);
     for (name, key) in [("account", AzureConfigKey::AccountName), ("endpoint", AzureConfigKey::Endpoint)] {
@@ -151,6 +208,6 @@ fn azure(address: &CloudAddress, values: &mut Values<'_>, http: Http) -> Result<
         let token = values.word("AZURE_STORAGE_SAS_TOKEN")?.ok_or_else(|| values.lacks(NAMES))?;
         builder.with_credential_type("sas_token").with_config(AzureConfigKey::SasKey, token)
     };
-    let built = builder.with_http_connector(http).with_retry(retries()).build();
+    let built = builder.with_http_connector(http).with_retry(retries).build();
     Ok(Box::new(built.map_err(|_| rejected(NAMES))?))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{Client, connect};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::ClientOptions;
@@ -18,17 +19,44 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 use synod_types::{Error, ErrorCode, Result};
 
+use super::objects::time_for;
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shorter than the time after which S3 closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
+type Over<Connector> = Client<HttpsConnector<Connector>, HttpRequestBody>;
+
 #[derive(Clone, Debug)]
-pub(super) struct Http(Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>);
+pub(super) struct Http {
+    direct: Over<connect::HttpConnector>,
+    /// With [`Proxy::only_https`].
+    proxied: Option<(Over<Tunnel<connect::HttpConnector>>, bool)>,
+}
+
+/// A proxy that accepts `CONNECT`.
+pub(super) struct Proxy<'a> {
+    pub(super) url: &'a str,
+    /// The header `Proxy-Authorization`.
+    pub(super) authorization: Option<String>,
+    /// The metadata service of a cloud has no TLS, and must be reached directly.
+    pub(super) only_https: bool,
+}
+
+impl Proxy<'_> {
+    fn tunnel(&self, tcp: connect::HttpConnector) -> Result<Tunnel<connect::HttpConnector>> {
+        let invalid = |what: &str| Error::new(ErrorCode::Invalid, format!("invalid {what}"));
+        let tunnel = Tunnel::new(self.url.parse().map_err(|_| invalid("proxy: use http://HOST:PORT"))?, tcp);
+        let Some(header) = &self.authorization else { return Ok(tunnel) };
+        let header = header.parse().map_err(|_| invalid("PROXY_AUTHORIZATION in the backup credentials"))?;
+        Ok(tunnel.with_auth(header))
+    }
+}
 
 impl Http {
     /// A client that trusts the public authorities, and those in `ca`.
-    pub(super) fn new(ca: Option<&str>) -> Result<Self> {
+    pub(super) fn new(ca: Option<&str>, proxy: Option<&Proxy<'_>>) -> Result<Self> {
         let invalid = || Error::new(ErrorCode::Invalid, "invalid ca.crt in the backup credentials: use PEM");
         let mut roots = RootCertStore::empty();
         if let Some(ca) = ca {
@@ -49,10 +77,16 @@ impl Http {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
+        let connector =
+            || HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http().enable_http1();
         let mut client = Client::builder(TokioExecutor::new());
         client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-        Ok(Self(client.build(connector.wrap_connector(tcp))))
+        let mut proxied = None;
+        if let Some(proxy) = proxy {
+            let tunnel = connector().wrap_connector(proxy.tunnel(tcp.clone())?);
+            proxied = Some((client.build(tunnel), proxy.only_https));
+        }
+        Ok(Self { direct: client.build(connector().wrap_connector(tcp)), proxied })
     }
 }
 
@@ -65,7 +99,16 @@ impl HttpConnector for Http {
 #[async_trait::async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let response = self.0.request(request).await.map_err(|error| {
+        let time = time_for(request.body().content_length() as u64);
+        let response = match &self.proxied {
+            Some((client, only_https)) if !only_https || request.uri().scheme_str() == Some("https") => {
+                client.request(request)
+            }
+            _ => self.direct.request(request),
+        };
+        let response = tokio::time::timeout(time, response).await;
+        let response = response.map_err(|error| HttpError::new(HttpErrorKind::Timeout, error))?;
+        let response = response.map_err(|error| {
             let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
             let causes = std::iter::successors(error.source(), |cause| (*cause).source());
             let cause = causes.last().map_or_else(|| error.to_string(), ToString::to_string);

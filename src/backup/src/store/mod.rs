@@ -2,6 +2,7 @@
 
 #[cfg(feature = "cloud")]
 mod cloud;
+mod directory;
 pub(crate) mod file;
 #[cfg(feature = "cloud")]
 mod http;
@@ -10,6 +11,7 @@ pub(crate) mod objects;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_types::{Error, ErrorCode, Result};
@@ -27,10 +29,18 @@ pub(crate) struct Object {
     pub(crate) bytes: u64,
 }
 
+/// Whether a listing can end with an object.
+pub(crate) type IsLast = Arc<dyn Fn(&Object) -> bool + Send + Sync>;
+
 /// Objects by name. `/` separates the parts of a name. Every call ends in bounded time.
 pub(crate) trait Store: Send + Sync {
     /// All objects below a directory.
     fn list(&self, dir: &str) -> Result<Vec<Object>>;
+
+    /// The objects below a directory whose names follow `after`, at least up to the first that `is_last`.
+    fn list_after(&self, dir: &str, after: &str, _is_last: IsLast) -> Result<Vec<Object>> {
+        Ok(self.list(dir)?.into_iter().filter(|object| object.name.as_str() > after).collect())
+    }
 
     /// The last parts of the names of the directories in a directory.
     fn children(&self, dir: &str) -> Result<Vec<String>>;
@@ -38,7 +48,7 @@ pub(crate) trait Store: Send + Sync {
     /// A part of an object, shorter at its end. It must start within the object.
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
 
-    /// Creates or replaces an object of roughly `expected_bytes`, atomically and durably.
+    /// Creates or replaces an object of roughly `expected_bytes`, atomically and durably. With 0, it does not wait for an outage to end.
     fn write(
         &self,
         name: &str,
@@ -48,6 +58,11 @@ pub(crate) trait Store: Send + Sync {
 
     /// Removes an object if it exists.
     fn delete(&self, name: &str) -> Result<()>;
+
+    /// Removes what killed writers have left below a directory at least `age` ago, unless that is the job of the store.
+    fn delete_unfinished(&self, _dir: &str, _age: Duration) -> Result<()> {
+        Ok(())
+    }
 }
 
 pub(crate) fn missing(name: &str) -> Error {
@@ -65,7 +80,7 @@ pub(crate) fn parent(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Opens a location. For a writer, a missing directory is created.
+/// Opens a location. For a writer, a missing directory is created. A reader waits for an outage to end once the store has responded.
 pub(crate) fn open(location: &Location, is_writer: bool) -> Result<Arc<dyn Store>> {
     match location.address()? {
         Address::Local(path) => match path.file_name().and_then(|name| name.to_str()) {
@@ -82,11 +97,14 @@ pub(crate) fn open(location: &Location, is_writer: bool) -> Result<Arc<dyn Store
         #[cfg(feature = "cloud")]
         Address::Cloud(address) if address.prefix.ends_with(FILE_SUFFIX) => {
             let (dir, name) = address.prefix.rsplit_once('/').unwrap_or(("", &address.prefix));
-            Ok(Arc::new(FileReader::open(cloud::open(&address, dir, &location.credentials)?, name)?))
+            Ok(Arc::new(FileReader::open(
+                cloud::open(&address, dir, &location.credentials, is_writer)?,
+                name,
+            )?))
         }
         #[cfg(feature = "cloud")]
         Address::Cloud(address) => {
-            Ok(Arc::new(cloud::open(&address, &address.prefix, &location.credentials)?))
+            Ok(Arc::new(cloud::open(&address, &address.prefix, &location.credentials, is_writer)?))
         }
         #[cfg(not(feature = "cloud"))]
         Address::Cloud(_) => Err(crate::location::without_cloud()),

@@ -1,6 +1,8 @@
 //! A [`Store`] on the crate `object_store`. Its requests run on one thread, which all stores of the process share.
 
 use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use object_store::{Error as StoreError, MultipartUpload, ObjectStore, ObjectStor
 use synod_types::{Error, ErrorCode, Result};
 use tokio::runtime::{Builder, Handle};
 
-use super::{Object, Store, ended, local_error, missing, spawn};
+use super::{IsLast, Object, Store, directory, ended, local_error, missing, spawn};
 
 /// Minimum size of the parts of a large upload.
 const PART_BYTES_MIN: u64 = 8 << 20;
@@ -24,10 +26,27 @@ const PARTS: u64 = 5_000;
 const TIMEOUT: Duration = Duration::from_secs(15);
 const BYTES_PER_SECOND_MIN: u64 = 100_000;
 
-const MESSAGE_CHARS_MAX: usize = 500;
+/// How long a request of a base or a restore is repeated. Its signature and credentials must last for this time.
+#[cfg(feature = "cloud")]
+pub(super) const PATIENCE: Duration = Duration::from_secs(240);
+
+const MESSAGE_CHARS_MAX: usize = 700;
+
+/// A client, and the time for which it repeats a request.
+#[derive(Clone)]
+struct Client {
+    store: Arc<dyn ObjectStore>,
+    patience: Duration,
+}
 
 pub(crate) struct Objects {
-    store: Arc<dyn ObjectStore>,
+    /// For work whose caller repeats it anyway, and reports the error meanwhile.
+    hasty: Client,
+    patient: Client,
+    /// Whether reads become patient with the first response. A wrong address fails at once.
+    is_reader: bool,
+    has_responded: AtomicBool,
+    directory: Option<PathBuf>,
     /// What no message can contain.
     secrets: Vec<String>,
 }
@@ -45,46 +64,71 @@ fn runtime() -> Result<Handle> {
     Ok(started.insert(handle).clone())
 }
 
-/// Limits the time of a request that transfers this many bytes.
-async fn limited<T>(
-    bytes: u64,
-    request: impl Future<Output = Result<T, StoreError>>,
-) -> Result<T, StoreError> {
-    let time = TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
-    tokio::time::timeout(time, request).await.unwrap_or_else(|_| {
-        let source = format!("no response within {} seconds", time.as_secs()).into();
-        Err(StoreError::Generic { store: "timeout", source })
-    })
+/// The time for one attempt of a request that transfers this many bytes.
+pub(super) const fn time_for(bytes: u64) -> Duration {
+    TIMEOUT.saturating_add(Duration::from_secs(bytes / BYTES_PER_SECOND_MIN))
+}
+
+impl Client {
+    /// Limits the time of a request that transfers this many bytes.
+    async fn limited<T>(
+        &self,
+        bytes: u64,
+        request: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        let time = time_for(bytes) + self.patience;
+        tokio::time::timeout(time, request).await.unwrap_or_else(|_| {
+            let source = format!("no response within {} seconds", time.as_secs()).into();
+            Err(StoreError::Generic { store: "timeout", source })
+        })
+    }
 }
 
 impl Objects {
     pub(crate) fn new(store: impl ObjectStore, secrets: Vec<String>) -> Self {
-        Self { store: Arc::new(store), secrets }
+        let hasty = Client { store: Arc::new(store), patience: Duration::ZERO };
+        let (patient, has_responded) = (hasty.clone(), AtomicBool::new(false));
+        Self { hasty, patient, is_reader: false, has_responded, directory: None, secrets }
+    }
+
+    /// Adds a client for the same objects that repeats requests for [`PATIENCE`].
+    #[cfg(feature = "cloud")]
+    pub(super) fn with_patient(self, store: impl ObjectStore, is_reader: bool) -> Self {
+        Self { patient: Client { store: Arc::new(store), patience: PATIENCE }, is_reader, ..self }
+    }
+
+    fn for_reads(&self) -> &Client {
+        if self.is_reader && self.has_responded.load(Ordering::Relaxed) { &self.patient } else { &self.hasty }
     }
 
     pub(crate) fn in_directory(dir: &std::path::Path) -> Result<Self> {
         std::fs::read_dir(dir).map_err(|error| local_error("read the backup directory", dir, &error))?;
         let store = LocalFileSystem::new_with_prefix(dir);
         let store = store.map_err(|error| Error::new(ErrorCode::Unavailable, error.to_string()))?;
-        Ok(Self::new(store.with_fsync(true), Vec::new()))
+        Ok(Self { directory: Some(dir.to_owned()), ..Self::new(store.with_fsync(true), Vec::new()) })
     }
 
     /// The size of an object.
     pub(crate) fn size(&self, name: &str) -> Result<u64> {
-        self.call("read", name, |store, path| async move { Ok(limited(0, store.head(&path)).await?.size) })
+        self.call(self.for_reads(), "read", name, |it, path| async move {
+            Ok(it.limited(0, it.store.head(&path)).await?.size)
+        })
     }
 
     fn call<T: Send + 'static, F: Future<Output = Result<T, StoreError>> + Send + 'static>(
         &self,
+        client: &Client,
         action: &str,
         name: &str,
-        request: impl FnOnce(Arc<dyn ObjectStore>, Path) -> F,
+        request: impl FnOnce(Client, Path) -> F,
     ) -> Result<T> {
         let (sender, receiver) = mpsc::channel();
         // A conversion would escape characters in the name of a portable file.
-        let request = request(self.store.clone(), Path::parse(name).unwrap_or_else(|_| name.into()));
+        let request = request(client.clone(), Path::parse(name).unwrap_or_else(|_| name.into()));
         runtime()?.spawn(async move { drop(sender.send(request.await)) });
-        receiver.recv().map_err(|_| ended())?.map_err(|error| {
+        let result = receiver.recv().map_err(|_| ended())?;
+        self.has_responded.fetch_or(result.is_ok(), Ordering::Relaxed);
+        result.map_err(|error| {
             let cause = redacted(&error.to_string(), &self.secrets);
             let code = match error {
                 StoreError::NotFound { .. } if action == "read" => return missing(name),
@@ -100,6 +144,7 @@ impl Objects {
 
     fn write_parts(
         &self,
+        client: &Client,
         name: &str,
         upload: &mut Option<Box<dyn MultipartUpload>>,
         parts: impl Iterator<Item = Result<Bytes>>,
@@ -113,32 +158,46 @@ impl Objects {
                 let _entered = runtime.enter();
                 request.put_part(part.into())
             };
-            self.call("write", name, |_, _| limited(bytes, request))?;
+            self.call(client, "write", name, |it, _| async move { it.limited(bytes, request).await })?;
         }
         let mut upload = upload.take().ok_or_else(ended)?;
-        self.call(
-            "write",
-            name,
-            |_, _| async move { limited(PART_BYTES_MIN, upload.complete()).await.map(drop) },
-        )
+        self.call(client, "write", name, |it, _| async move {
+            it.limited(PART_BYTES_MIN, upload.complete()).await.map(drop)
+        })
     }
 }
 
-/// A message of the library without the queries of URLs, without the body of a response except for its code, and without secrets.
+/// A message of the library without the queries of URLs, without the body of a response except for its code and its explanation, and
+/// without secrets.
 pub(crate) fn redacted(message: &str, secrets: &[String]) -> String {
-    let code = message.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map(|(code, _)| code);
+    let element = |start: &str| Some(message.split_once(start)?.1.split_once('<')?.0);
+    let member = |name: &str| message.split_once(name)?.1.split('"').nth(1);
+    let explanation =
+        element("<Message>").or_else(|| member("\"error_description\"")).or_else(|| member("\"message\""));
     let before_body = message.split(['<', '{']).next().unwrap_or_default();
-    let words = before_body.split_whitespace().filter_map(|word| word.split('?').next());
-    let text = words.chain(code).collect::<Vec<_>>().join(" ");
+    let words = [before_body].into_iter().chain(element("<Code>")).chain(explanation);
+    let words = words.flat_map(str::split_whitespace).filter_map(|word| word.split('?').next());
+    let text = words.collect::<Vec<_>>().join(" ");
     let text = secrets.iter().fold(text, |text, secret| text.replace(secret, "[secret]"));
     text.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
 impl Store for Objects {
     fn list(&self, dir: &str) -> Result<Vec<Object>> {
-        self.call("list", dir, |store, path| async move {
-            let (mut listing, mut objects) = (store.list(Some(&path)), Vec::new());
-            while let Some(found) = limited(0, listing.try_next()).await? {
+        self.list_after(dir, "", Arc::new(|_| false))
+    }
+
+    fn list_after(&self, dir: &str, after: &str, is_last: IsLast) -> Result<Vec<Object>> {
+        let (after, is_ordered) = ((!after.is_empty()).then(|| Path::from(after)), self.directory.is_none());
+        self.call(self.for_reads(), "list", dir, |it, path| async move {
+            let mut listing = match &after {
+                Some(after) => it.store.list_with_offset(Some(&path), after),
+                None => it.store.list(Some(&path)),
+            };
+            let mut objects = Vec::new();
+            while !(is_ordered && objects.last().is_some_and(&*is_last))
+                && let Some(found) = it.limited(0, listing.try_next()).await?
+            {
                 objects.push(Object { name: found.location.into(), bytes: found.size });
             }
             Ok(objects)
@@ -146,19 +205,16 @@ impl Store for Objects {
     }
 
     fn children(&self, dir: &str) -> Result<Vec<String>> {
-        self.call("list", dir, |store, path| async move {
-            let dirs = limited(0, store.list_with_delimiter(Some(&path))).await?.common_prefixes;
+        self.call(self.for_reads(), "list", dir, |it, path| async move {
+            let dirs = it.limited(0, it.store.list_with_delimiter(Some(&path))).await?.common_prefixes;
             Ok(dirs.iter().filter_map(Path::filename).map(str::to_owned).collect())
         })
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
-        let bytes = range.end - range.start;
-        self.call(
-            "read",
-            name,
-            |store, path| async move { limited(bytes, store.get_range(&path, range)).await },
-        )
+        self.call(self.for_reads(), "read", name, |it, path| async move {
+            it.limited(range.end - range.start, it.store.get_range(&path, range)).await
+        })
     }
 
     fn write(
@@ -167,6 +223,10 @@ impl Store for Objects {
         expected_bytes: u64,
         blocks: &mut dyn Iterator<Item = Result<Bytes>>,
     ) -> Result<()> {
+        if let (Some(root), Some((id, _))) = (&self.directory, name.split_once('/')) {
+            directory::make_private(&root.join(id))?;
+        }
+        let client = if expected_bytes > 0 { &self.patient } else { &self.hasty };
         // Some stores require that all parts except the last have the same size.
         let part_bytes = PART_BYTES_MIN.max(expected_bytes / PARTS) as usize;
         let (mut blocks, mut buffer) = (blocks.fuse(), BytesMut::new());
@@ -180,28 +240,33 @@ impl Store for Objects {
         };
         let first = next_part()?;
         if first.len() < part_bytes {
-            return self.call("write", name, |store, path| async move {
-                limited(first.len() as u64, store.put(&path, first.into())).await.map(drop)
+            return self.call(client, "write", name, |it, path| async move {
+                it.limited(first.len() as u64, it.store.put(&path, first.into())).await.map(drop)
             });
         }
-        let begin = |store: Arc<dyn ObjectStore>, path: Path| async move {
-            limited(0, store.put_multipart(&path)).await
-        };
-        let mut upload = Some(self.call("write", name, begin)?);
+        let begin =
+            |it: Client, path: Path| async move { it.limited(0, it.store.put_multipart(&path)).await };
+        let mut upload = Some(self.call(client, "write", name, begin)?);
         let rest =
             std::iter::repeat_with(next_part).take_while(|part| !part.as_ref().is_ok_and(Bytes::is_empty));
-        let written = self.write_parts(name, &mut upload, std::iter::once(Ok(first)).chain(rest));
+        let written = self.write_parts(client, name, &mut upload, std::iter::once(Ok(first)).chain(rest));
         if let Some(mut upload) = upload {
             // The first error is the cause.
-            let _ = self.call("abort", name, |_, _| async move { limited(0, upload.abort()).await });
+            let _ = self
+                .call(&self.hasty, "abort", name, |it, _| async move { it.limited(0, upload.abort()).await });
         }
         written
     }
 
     fn delete(&self, name: &str) -> Result<()> {
-        match self.call("delete", name, |store, path| async move { limited(0, store.delete(&path)).await }) {
+        let delete = |it: Client, path: Path| async move { it.limited(0, it.store.delete(&path)).await };
+        match self.call(&self.hasty, "delete", name, delete) {
             Err(error) if error.code() == ErrorCode::NotFound => Ok(()),
             deleted => deleted,
         }
+    }
+
+    fn delete_unfinished(&self, dir: &str, age: Duration) -> Result<()> {
+        self.directory.as_ref().map_or(Ok(()), |root| directory::delete_unfinished(&root.join(dir), age))
     }
 }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::*;
+use crate::format::frames::Version;
 use crate::format::messages::Header;
 use crate::format::names::{Folder, Kind};
 use crate::read::catalog;
@@ -55,7 +56,7 @@ fn missing_partition_is_an_error() {
 #[test]
 fn truncated_or_changed_object_is_named() {
     let (world, _) = backup();
-    for file in [needed(&world), world.files("heads")].concat() {
+    for file in needed(&world) {
         let intact = fs::read(&file).unwrap();
         for length in (0..intact.len()).step_by(37).chain([intact.len() - 1]) {
             fs::write(&file, &intact[..length]).unwrap();
@@ -74,7 +75,8 @@ fn truncated_or_changed_object_is_named() {
 fn object_that_ends_after_a_frame_is_truncated() {
     let keys = crate::format::keys::Keys::read(None).unwrap();
     let frames = [vec![1], vec![2], vec![3]].map(Ok).into_iter();
-    let blocks: Vec<_> = crate::format::frames::seal(&keys.current, "name", frames).unwrap().collect();
+    let blocks: Vec<_> =
+        crate::format::frames::seal(&keys.current, "name", Version::Plain, frames).unwrap().collect();
     for (order, cause) in [
         (&[0, 1, 2][..], "truncated"),
         (&[0, 2, 1, 3], "wrong checksum"),
@@ -105,6 +107,35 @@ fn wrong_or_missing_key_is_named() {
     world.settings.location.keys = None;
     assert_fails(world.hits_at(None), "no key was given");
     assert!(world.repository().list().unwrap()[0].is_encrypted);
+}
+
+#[test]
+fn restore_that_requires_encryption_rejects_a_plain_object() {
+    let mut world = World::new();
+    let keys = world.settings.location.keys.take();
+    let plain_ms = world.count(&mut world.leader(), 1);
+    world.settings.location.requires_encryption = true;
+    assert_fails(Repository::open(&world.settings.location), "no key was given");
+    world.settings.location.keys = keys;
+    world.pass(1_000);
+    world.count(&mut world.leader(), 2);
+    assert_eq!(world.hits_at(None), Ok(2));
+    assert_fails(world.hits_at(Some(plain_ms)), "is not encrypted, but encryption is required");
+}
+
+#[test]
+fn bug_only_a_verification_of_the_end_with_a_working_store_replaces_the_result() {
+    let (world, _) = backup();
+    let problem = || world.repository().list().unwrap().remove(0).verification_problem;
+    world.verify(None).unwrap();
+    let outage = &mut |_| world.store.is_unreachable.store(true, SeqCst);
+    assert_fails(world.repository().verify(None, None, &world.path("scratch"), outage), "unreachable");
+    world.store.is_unreachable.store(false, SeqCst);
+    assert_eq!(problem(), None);
+    fs::write(&world.files("log")[2], "").unwrap();
+    assert_fails(world.verify(None), "truncated; the times up to 2027-01-15T08:00:02Z do not need it");
+    assert!(!world.verify(Some(START_MS + 2_000)).unwrap().is_recorded);
+    assert!(problem().unwrap().contains("truncated"));
 }
 
 #[test]

@@ -8,7 +8,8 @@ use synod_proto::value::v1::SetRequest;
 use super::*;
 
 fn large_value(name: &str) -> Proposal {
-    command(name, Write::ValueSet(SetRequest { value: vec![7; 900_000].into(), ..Default::default() }))
+    let value = [vec![7; 100], noise(name.bytes().map(u64::from).sum(), 900_000)].concat().into();
+    command(name, Write::ValueSet(SetRequest { value, ..Default::default() }))
 }
 
 fn full_for(kind: &'static str) -> impl Fn(&str) -> Result<()> {
@@ -67,6 +68,91 @@ fn unreachable_store_loses_nothing_until_the_queue_is_full() {
     }
     assert_eq!((world.hits_at(Some(START_MS + 6_000)), world.hits_at(None)), (Ok(5), Ok(55)));
     assert_fails(world.hits_at(Some(START_MS + 30_000)), "outside the window");
+}
+
+#[test]
+fn bug_queue_continues_in_files_as_far_as_the_volume_allows() {
+    for (bytes_max, has_gap) in [(1 << 20, false), (3_000, true)] {
+        let world = World::new();
+        let mut leader = world.node_with(initial_state(0, 1), 3_000, 0);
+        leader.upload();
+        lock(&leader.shared.queue).limit_blocks(1 << 20);
+        world.store.is_unreachable.store(true, SeqCst);
+        for _ in 0..100 {
+            world.pass(1_000);
+            leader.propose(increment());
+            assert!(lock(&leader.shared.queue).bytes() <= 3_000);
+        }
+        lock(&leader.shared.queue).limit_blocks(bytes_max);
+        assert!((1..=bytes_max).contains(&lock(&leader.shared.queue).block_bytes()));
+        world.store.is_unreachable.store(false, SeqCst);
+        world.pass(1_000);
+        leader.upload();
+        assert_eq!((world.hits_at(Some(START_MS + 5_001)), world.hits_at(None)), (Ok(5), Ok(100)));
+        assert_eq!(world.hits_at(Some(START_MS + 90_001)).ok(), (!has_gap).then_some(90));
+        assert_eq!(lock(&leader.shared.queue).block_bytes(), 0);
+    }
+}
+
+#[test]
+fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_requested() {
+    let mut world = World::new();
+    world.settings.replica_dir = Some(world.dir.path().to_owned());
+    let mut leader = world.leader();
+    let (own, share) = (world.path("store").join(ID), world.path("share"));
+    for returns in [true, false] {
+        std::fs::rename(&own, &share).unwrap();
+        world.pass(30_000);
+        leader.round().unwrap();
+        leader.propose(increment());
+        assert_fails(leader.round(), "has vanished: mount the directory");
+        assert_eq!((world.files("bases").len(), leader.status().windows.len()), (0, 0));
+        if returns {
+            std::fs::remove_dir_all(&own).unwrap();
+            std::fs::rename(&share, &own).unwrap();
+            world.count(&mut leader, 1);
+        } else {
+            leader.create_base().unwrap();
+        }
+        assert_eq!((world.hits_at(None), world.windows().len()), (Ok(if returns { 2 } else { 3 }), 1));
+    }
+}
+
+#[test]
+fn bug_directory_is_private_and_loses_its_unfinished_files() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let world = World::new();
+    let mut leader = world.leader();
+    let own = world.path("store").join(ID);
+    let of_others = || std::fs::metadata(&own).unwrap().permissions().mode() & 7;
+    assert_eq!(of_others(), 0);
+    std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let [old, recent] = [7_200, 0].map(|age| {
+        let path = own.join(format!("0/bases/{age}#1"));
+        let modified = std::time::SystemTime::now() - Duration::from_secs(age);
+        std::fs::File::create(&path).unwrap().set_modified(modified).unwrap();
+        path
+    });
+    world.pass(3_600_000);
+    leader.upload();
+    assert_eq!((of_others(), old.exists(), recent.exists()), (0, false, true));
+}
+
+#[test]
+fn bug_restore_lists_only_the_segments_near_its_time() {
+    let mut world = World::new();
+    world.store = Faulty::new(Objects::new(object_store::memory::InMemory::new(), Vec::new()));
+    let mut leader = world.leader();
+    for _ in 0..3 {
+        world.count(&mut leader, 100);
+        leader.create_base().unwrap();
+        world.count(&mut leader, 3);
+    }
+    for (time_ms, hits) in [(None, 309), (Some(START_MS + 102_000), 102)] {
+        world.store.listed.store(0, SeqCst);
+        assert_eq!(world.hits_at(time_ms), Ok(hits));
+        assert!(world.store.listed.load(SeqCst) < 30, "{:?}", world.store.listed);
+    }
 }
 
 #[test]

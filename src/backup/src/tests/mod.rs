@@ -1,9 +1,14 @@
 //! Tests with real state machines and a directory. Each test decides when time passes, who leads, and when a round runs.
 
+mod bases;
+#[cfg(feature = "cloud")]
+mod cloud;
 mod cuts;
 mod damage;
 mod faults;
+mod holes;
 mod new_group;
+mod owners;
 mod releases;
 mod settings;
 
@@ -33,7 +38,7 @@ use synod_types::{
 use tempfile::TempDir;
 
 use crate::store::objects::Objects;
-use crate::store::{Object, Store};
+use crate::store::{IsLast, Object, Store};
 use crate::write::queue::Queue;
 use crate::write::writer::Writer;
 use crate::write::{Shared, lock};
@@ -62,8 +67,12 @@ fn bootstrap(partition: u32, partitions: u32, now_ms: u64) -> BootstrapConfigura
 }
 
 fn initial_state(partition: u32, partitions: u32) -> Machine {
+    state_of(&bootstrap(partition, partitions, START_MS))
+}
+
+fn state_of(bootstrap: &BootstrapConfiguration) -> Machine {
     let mut store = MemoryStore::default();
-    bootstrap(partition, partitions, START_MS).write(&mut store).unwrap();
+    bootstrap.write(&mut store).unwrap();
     Machine::load(Box::new(store), History::default(), Features::default()).unwrap()
 }
 
@@ -76,6 +85,19 @@ fn command(name: &str, operation: Write) -> Proposal {
     let command =
         Command { primitive, first_use: Some(create), operation: Some(operation), ..Command::default() };
     Proposal { body: Some(Body::Command(command.encode_to_vec().into())), ..Proposal::default() }
+}
+
+/// Data that cannot be compressed.
+fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+    let mut random = synod_proto::samples::SeededRandom::new(seed);
+    (0..bytes / 4).flat_map(|_| (random.below(1 << 32) as u32).to_be_bytes()).collect()
+}
+
+/// Adds a message to a queue, which puts it into a pack.
+fn message(seed: u64, bytes: usize) -> Proposal {
+    let push =
+        synod_proto::queue::v1::PushRequest { values: vec![noise(seed, bytes).into()], ..Default::default() };
+    command("jobs", Write::QueuePush(push))
 }
 
 fn open_session() -> Proposal {
@@ -124,12 +146,15 @@ struct Faulty {
     is_unreachable: AtomicBool,
     keeps_all: AtomicBool,
     on_write: Mutex<Option<Arc<Fault>>>,
+    /// The number of objects in all listings.
+    listed: AtomicU64,
 }
 
 impl Faulty {
     fn new(store: Objects) -> Arc<Self> {
         let [is_unreachable, keeps_all] = [false; 2].map(AtomicBool::new);
-        Arc::new(Self { store: Arc::new(store), is_unreachable, keeps_all, on_write: Mutex::default() })
+        let (on_write, listed) = Default::default();
+        Arc::new(Self { store: Arc::new(store), is_unreachable, keeps_all, on_write, listed })
     }
 
     fn reach(&self) -> Result<&dyn Store> {
@@ -147,7 +172,17 @@ impl Faulty {
 
 impl Store for Faulty {
     fn list(&self, dir: &str) -> Result<Vec<Object>> {
-        self.reach()?.list(dir)
+        self.list_after(dir, "", Arc::new(|_| false))
+    }
+
+    fn list_after(&self, dir: &str, after: &str, is_last: IsLast) -> Result<Vec<Object>> {
+        let objects = self.reach()?.list_after(dir, after, is_last)?;
+        self.listed.fetch_add(objects.len() as u64, SeqCst);
+        Ok(objects)
+    }
+
+    fn delete_unfinished(&self, dir: &str, age: std::time::Duration) -> Result<()> {
+        self.reach()?.delete_unfinished(dir, age)
     }
 
     fn children(&self, dir: &str) -> Result<Vec<String>> {
@@ -244,6 +279,10 @@ impl World {
         repository
     }
 
+    fn verify(&self, time_ms: Option<u64>) -> Result<crate::Verified> {
+        self.repository().verify(None, time_ms, &self.path("scratch"), &mut |_| {})
+    }
+
     fn windows(&self) -> Vec<(u64, u64)> {
         let since_start = |it: &BackupWindow| (it.from_ms - START_MS, it.until_ms - START_MS);
         self.repository()
@@ -302,6 +341,9 @@ impl Node {
     fn propose(&self, proposal: Proposal) -> Outcome {
         let (outcome, entry) = apply(&mut lock(&self.machine), self.term, proposal);
         lock(&self.shared.queue).push(&entry, (self.now_ms)(), true);
+        if lock(&self.shared.queue).begin_spill() {
+            self.shared.spill(&std::env::temp_dir());
+        }
         outcome
     }
 

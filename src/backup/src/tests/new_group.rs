@@ -79,6 +79,38 @@ fn two_restores_of_a_group_that_was_just_restored_share_no_numbers() {
     assert!(later.index.get() > earlier.index.get() + 1_000_000, "{later:?} after {earlier:?}");
 }
 
+/// A group that has started from the end of a backup, and the first number that it issues.
+fn restored(world: &World, id: &str, kind: PrimitiveKind, now_ms: u64) -> (Machine, u64) {
+    let repository = world.repository();
+    let mut machine =
+        restore(&repository, &repository.plan(Some(id), None).unwrap(), now_ms).unwrap().remove(0);
+    let number = issued(kind, execute(&mut machine, write(kind, "before", now_ms)));
+    (machine, number)
+}
+
+#[test]
+fn bug_restore_of_the_original_is_above_earlier_restores_of_restores() {
+    for (kind, is_clock_right) in NUMBERED.into_iter().flat_map(|kind| [(kind, true), (kind, false)]) {
+        let mut world = World::new();
+        let mut leader = world.leader();
+        leader.propose(write(kind, "before", 0));
+        world.count(&mut leader, 1);
+        let mut highest = 0;
+        for (source, id) in [(ID, "b"), ("b", "c"), ("c", "d")] {
+            let (machine, number) = restored(&world, source, kind, world.pass(1_000));
+            assert!(number > highest, "{kind}: {number} after {highest}");
+            (highest, world.settings.id) = (number, id.to_owned());
+            world.node_with(machine, 1 << 20, 0).upload();
+        }
+        // Either the clock or the store is enough.
+        if is_clock_right {
+            std::fs::remove_dir_all(world.path("store/d")).unwrap();
+        }
+        let now_ms = if is_clock_right { world.pass(1_000) } else { START_MS - 86_400_000 };
+        assert!(restored(&world, ID, kind, now_ms).1 > highest, "{kind}, {is_clock_right}");
+    }
+}
+
 #[test]
 fn session_that_began_after_the_cut_does_not_continue() {
     let world = World::new();

@@ -10,7 +10,10 @@ fn invalid_url_is_rejected_without_quoting_it() {
         ("", "use s3://BUCKET/PREFIX"),
         ("ftp://host/hunter2", "use s3://BUCKET/PREFIX"),
         ("s3://user:hunter2@bucket/prefix", "must not contain credentials"),
-        ("s3://bucket?secret_key=hunter2", "use only endpoint and region"),
+        ("s3://bucket?secret_key=hunter2", "use only endpoint, region, proxy"),
+        ("s3://bucket?proxy=http://user:hunter2@proxy", "must not contain credentials"),
+        ("s3://bucket?checksum=hunter2", "use SHA256 or None as the checksum"),
+        ("s3://bucket?kmsKeyId=hunter2", "needs serverSideEncryption"),
         ("s3://bucket?endpoint=http://user:hunter2@127.0.0.1", "must not contain credentials"),
         ("s3://bucket?endpoint=hunter2", "https://HOST:PORT"),
         ("s3://bucket?region=a/hunter2", "in the region"),
@@ -35,8 +38,12 @@ fn short_key_and_ambiguous_backup_are_rejected() {
     assert_fails(world.hits_at(None), "contains no backup");
     world.leader();
     world.settings.id = "two".into();
+    world.pass(1_000);
     world.leader();
-    assert_fails(world.hits_at(None), "several backups: use one of the IDs one, two");
+    assert_fails(
+        world.hits_at(None),
+        "IDs two (default/group-1800000000000 until 2027-01-15T08:00:01Z), one (",
+    );
     assert_fails(world.repository().plan(Some("three"), None), "no backup with this ID");
     std::fs::write(world.path("keys/key"), "short").unwrap();
     assert_fails(Repository::open(&world.settings.location), "use 32 to 4096 bytes");
@@ -75,4 +82,9 @@ fn message_of_a_store_loses_its_secrets() {
         redacted(message, &["two".to_owned()]),
         "Error performing PUT https://host/a for [secret] - 403: Denied"
     );
+    for body in
+        ["<Error><Message>needs two</Message></Error>", r#"{"error": 1, "error_description": "needs two"}"#]
+    {
+        assert_eq!(redacted(&format!("400: {body}"), &["two".to_owned()]), "400: needs [secret]");
+    }
 }

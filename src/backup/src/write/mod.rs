@@ -1,25 +1,32 @@
 //! The continuous backup of one replica, on a thread of its own.
 
+mod base;
 mod export;
+mod job;
+mod note;
 pub(crate) mod queue;
 mod retention;
+mod spill;
 pub(crate) mod writer;
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prost::Message as _;
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse, ExportBackupResponse};
 use synod_replica::machine::{AppliedEntry, Machine};
-use synod_storage::state::StateSnapshot;
-use synod_types::{Error, ErrorCode, Result};
+use synod_storage::state::{StatePairs, StateSnapshot};
+use synod_types::{Error, ErrorCode, Feature, Result};
 
 use self::export::Pipe;
-use self::queue::Queue;
+use self::queue::{Found, Point, Queue, Queued};
+use self::spill::Block;
 use self::writer::{SEGMENT_BYTES, Writer};
 use crate::format::messages::{Header, Step};
 use crate::format::names::Piece;
 use crate::format::state::StateFrames;
+use crate::owner::{self, Owner};
 use crate::store::{self, Store, spawn};
 use crate::{Location, Settings};
 
@@ -31,6 +38,10 @@ const EXPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Below this, the queue follows the memory of the replica as other buffers do. If the store fails, it fills on all replicas.
 const QUEUE_BYTES_MAX: usize = 256 << 20;
 
+/// The files of the queue use at most one part in this number of the space that the volume has left, and at most this size.
+const VOLUME_SHARE: u64 = 4;
+const QUEUE_FILE_BYTES_MAX: u64 = 8 << 30;
+
 /// Maximum number of requests that wait for the next round.
 const REQUESTS_MAX: usize = 64;
 
@@ -39,6 +50,9 @@ pub struct Checkpoint {
     pub(crate) header: Header,
     pub(crate) partition: u32,
     term: u64,
+    bootstrapped_ms: u64,
+    /// Whether every version that can run the partition reads packs.
+    has_packs: bool,
     state: Box<dyn StateSnapshot>,
 }
 
@@ -56,7 +70,19 @@ impl Checkpoint {
             ..Header::default()
         };
         let partition = configuration.placement.partition.get();
-        Self { header, partition, term: applied.term.get(), state: machine.store().snapshot() }
+        Self {
+            header,
+            partition,
+            term: applied.term.get(),
+            bootstrapped_ms: configuration.bootstrapped_at.get(),
+            has_packs: configuration.feature_level.has(Feature::SharedBases),
+            state: machine.store().snapshot(),
+        }
+    }
+
+    fn owner(&self) -> Owner {
+        let (group, partitions) = (owner::digest(&self.header.group), self.header.partitions);
+        Owner { group, partitions, partition: self.partition, bootstrapped_ms: self.bootstrapped_ms }
     }
 
     pub(crate) const fn base(&self, timeline: u64) -> Piece {
@@ -64,12 +90,17 @@ impl Checkpoint {
         Piece { timeline, after: log_index, last: log_index, time_ms, term: self.term, bytes: 0 }
     }
 
-    /// The frames of a base.
+    /// The frames of a base, without the pairs in the packs of its header.
     pub(crate) fn into_frames(self) -> Result<impl Iterator<Item = Result<Vec<u8>>>> {
         let Self { mut header, partition, state, .. } = self;
         let open = synod_primitives::open_transactions(&*state, partition)?;
         header.steps = open.iter().map(|step| Step::of(step, header.log_index, 0)).collect();
-        Ok(std::iter::once(Ok(header.encode_to_vec())).chain(StateFrames::new(state)))
+        let pairs = if header.packs.is_empty() {
+            StatePairs::new(state)
+        } else {
+            StatePairs::without_contents(state)
+        };
+        Ok(std::iter::once(Ok(header.encode_to_vec())).chain(StateFrames::new(pairs)))
     }
 }
 
@@ -125,6 +156,33 @@ impl Shared {
         Self::new(Queue::new(machine, queue_bytes(machine)))
     }
 
+    /// As [`Queue::after`], also from files.
+    fn entries_after(&self, point: Point, last: u64) -> Option<Vec<Queued>> {
+        let found = lock(&self.queue).find(point, last, SEGMENT_BYTES)?;
+        match found {
+            Found::InMemory(entries) => Some(entries),
+            Found::InFile(block) => {
+                Queue::of(block.start, block.read()?, 0).after(point, last, SEGMENT_BYTES)
+            }
+        }
+    }
+
+    /// Moves the oldest entries of the queue into files, after [`Queue::begin_spill`].
+    pub(crate) fn spill(&self, dir: &Path) {
+        loop {
+            let Some((previous, start, entries)) = lock(&self.queue).next_block(SEGMENT_BYTES) else {
+                return;
+            };
+            match Block::write(dir, previous, start, entries) {
+                Ok(block) => lock(&self.queue).add_block(block),
+                Err(error) => {
+                    tracing::warn!(%error, "the queue of the backup stays in memory");
+                    return lock(&self.queue).fail_spill();
+                }
+            }
+        }
+    }
+
     fn order(&self, change: impl FnOnce(&mut Orders)) {
         let mut orders = lock(&self.orders);
         change(&mut orders);
@@ -145,7 +203,7 @@ impl Shared {
 }
 
 /// The backup of one replica. No method waits for the store. If it is dropped, the thread ends after its current round.
-pub struct Uploader(Arc<Shared>);
+pub struct Uploader(Arc<Shared>, Option<PathBuf>);
 
 impl Uploader {
     /// Starts the backup of a replica that has this state, and pushes all later entries. `source` returns a [`Checkpoint`] whose
@@ -161,7 +219,7 @@ impl Uploader {
         let (shared, partition) =
             (Shared::for_state(machine), machine.configuration().placement.partition.get());
         let (location, interval) = (settings.location.clone(), settings.upload_interval);
-        let open = Box::new(move || store::open(&location, true));
+        let (open, dir) = (Box::new(move || store::open(&location, true)), settings.replica_dir.clone());
         let (mut writer, own) =
             (Writer::new(settings, partition, shared.clone(), Box::new(source), open), shared.clone());
         spawn("backup", move || {
@@ -171,7 +229,7 @@ impl Uploader {
                 flushes.into_iter().for_each(|done| done());
             }
         })?;
-        Ok(Self(shared))
+        Ok(Self(shared, dir))
     }
 
     /// As [`Uploader::start`], but passes the objects to `send`, unencrypted. Ends with the first error, which it also sends.
@@ -203,7 +261,7 @@ impl Uploader {
             }
             own.order(|orders| orders.is_stopped = true);
         })?;
-        Ok(Self(shared))
+        Ok(Self(shared, None))
     }
 
     /// Queues the next applied entry. `arrived_ms` is when it has arrived at this replica, or was proposed here if it `is_own`.
@@ -211,10 +269,26 @@ impl Uploader {
         let mut queue = lock(&self.0.queue);
         let before = queue.bytes();
         queue.push(entry, arrived_ms, is_own);
-        if queue.bytes() / SEGMENT_BYTES > before / SEGMENT_BYTES {
-            drop(queue);
+        let has_segment = queue.bytes() / SEGMENT_BYTES > before / SEGMENT_BYTES;
+        let spills_to = self.1.as_ref().filter(|_| queue.begin_spill()).cloned();
+        drop(queue);
+        if has_segment {
             self.0.wake();
         }
+        // The thread of the backup can be waiting for the store.
+        if let Some((dir, shared)) = spills_to.map(|dir| (dir, self.0.clone()))
+            && spawn("backup queue", move || shared.spill(&dir)).is_err()
+        {
+            lock(&self.0.queue).fail_spill();
+        }
+    }
+
+    /// Internal: adapts the files of the queue to the space that the volume has beyond its reserve.
+    #[doc(hidden)]
+    pub fn follow_volume(&self, spare_bytes: u64) {
+        let mut queue = lock(&self.0.queue);
+        let share = spare_bytes.saturating_add(queue.block_bytes()) / VOLUME_SHARE;
+        queue.limit_blocks(share.min(QUEUE_FILE_BYTES_MAX));
     }
 
     /// Adapts the size of the queue to the current limits of the partition.
@@ -250,7 +324,8 @@ impl Uploader {
     pub fn status(&self) -> Status {
         let mut status = lock(&self.0.status).clone();
         if let Some(of_leader) = &mut status.of_leader {
-            of_leader.queued_bytes = lock(&self.0.queue).bytes() as u64;
+            let queue = lock(&self.0.queue);
+            of_leader.queued_bytes = queue.bytes() as u64 + queue.block_bytes();
         }
         status
     }

@@ -7,6 +7,7 @@ use synod_protocol::SnapshotMetadata;
 use synod_replica::machine::{Applied, AppliedEntry, Machine};
 use synod_replica::wire;
 
+use super::spill::Block;
 use crate::format::messages::{Entry, Hash, Step};
 
 /// Memory of an entry or a step, in addition to its data.
@@ -18,11 +19,14 @@ const WALL_TOLERANCE_MS: u64 = 1_000;
 /// A log index, and the hash of the state after it.
 pub(crate) type Point = (u64, Hash);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, prost::Message)]
 pub(crate) struct Queued {
+    #[prost(message, required, tag = "1")]
     pub(crate) entry: Entry,
+    #[prost(message, repeated, tag = "2")]
     pub(crate) steps: Vec<Step>,
     /// The higher of index and position after the entry.
+    #[prost(uint64, tag = "3")]
     pub(crate) number: u64,
 }
 
@@ -34,11 +38,22 @@ impl Queued {
 
 #[derive(Debug)]
 pub(crate) struct Queue {
-    /// The point before the first entry.
+    /// The point before the first entry in memory.
     start: Point,
     entries: VecDeque<Queued>,
     bytes: usize,
     pub(super) bytes_max: usize,
+    /// Older entries, in order. They can overlap, or have gaps.
+    blocks: VecDeque<Block>,
+    block_bytes: u64,
+    block_bytes_max: u64,
+    is_spilling: bool,
+}
+
+/// Where the entries after a point are.
+pub(super) enum Found {
+    InMemory(Vec<Queued>),
+    InFile(Block),
 }
 
 pub(crate) fn number(applied: &Applied) -> u64 {
@@ -49,11 +64,73 @@ impl Queue {
     /// A queue for the entries after the current state. Beyond `bytes_max`, the oldest ones are dropped.
     pub(crate) fn new(machine: &Machine, bytes_max: usize) -> Self {
         let start = (machine.applied().log_index.get(), machine.state_hash().into());
-        Self { start, entries: VecDeque::new(), bytes: 0, bytes_max }
+        Self::of(start, Vec::new(), bytes_max)
     }
 
+    pub(super) fn of(start: Point, entries: Vec<Queued>, bytes_max: usize) -> Self {
+        let (bytes, entries, blocks) =
+            (entries.iter().map(Queued::bytes).sum(), entries.into(), VecDeque::new());
+        Self {
+            start,
+            entries,
+            bytes,
+            bytes_max,
+            blocks,
+            block_bytes: 0,
+            block_bytes_max: 0,
+            is_spilling: false,
+        }
+    }
+
+    /// The size of the entries in memory.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// The size of the entries in files.
+    pub(crate) const fn block_bytes(&self) -> u64 {
+        self.block_bytes
+    }
+
+    /// Limits the files. The oldest entries stay, because only they continue the backup.
+    pub(crate) fn limit_blocks(&mut self, bytes_max: u64) {
+        self.block_bytes_max = bytes_max;
+        while self.block_bytes > bytes_max
+            && !self.is_spilling
+            && let Some(newest) = self.blocks.pop_back()
+        {
+            self.block_bytes -= newest.bytes;
+            newest.discard();
+        }
+    }
+
+    const fn needs_spill(&self) -> bool {
+        self.bytes > self.bytes_max / 2 && self.block_bytes + (self.bytes as u64) <= self.block_bytes_max
+    }
+
+    /// Whether the caller must now move entries into files, until [`Self::next_block`] returns none.
+    pub(crate) const fn begin_spill(&mut self) -> bool {
+        let begins = !self.is_spilling && self.needs_spill();
+        self.is_spilling |= begins;
+        begins
+    }
+
+    /// The block before, the start and the entries of the next block.
+    pub(super) fn next_block(&mut self, bytes_max: usize) -> Option<(Option<Block>, Point, Vec<Queued>)> {
+        self.is_spilling = self.needs_spill();
+        let entries = self.is_spilling.then(|| self.after(self.start, u64::MAX, bytes_max))??;
+        Some((self.blocks.back().cloned(), self.start, entries))
+    }
+
+    pub(super) fn add_block(&mut self, block: Block) {
+        self.trim_memory(block.end);
+        self.block_bytes += block.bytes;
+        self.blocks.push_back(block);
+    }
+
+    /// Ends the spill after an error. The next limit allows another attempt.
+    pub(super) const fn fail_spill(&mut self) {
+        (self.is_spilling, self.block_bytes_max) = (false, 0);
     }
 
     /// Adds the next entry. `arrived_ms` is when it has arrived at this replica, or was proposed here if it `is_own`.
@@ -62,12 +139,7 @@ impl Queue {
         let (log_index, hash) = (progress.log_index.get(), Hash::from(*state_hash));
         if log_index != self.start.0 + self.entries.len() as u64 + 1 {
             // A snapshot has replaced the state.
-            *self = Self {
-                start: (log_index, hash),
-                entries: VecDeque::new(),
-                bytes: 0,
-                bytes_max: self.bytes_max,
-            };
+            (self.start, self.entries, self.bytes) = ((log_index, hash), VecDeque::new(), 0);
             return;
         }
         // After a restart, or on a follower that lags, an entry arrives long after it was acknowledged.
@@ -111,13 +183,26 @@ impl Queue {
 
     /// Drops the entries up to a point.
     pub(crate) fn trim(&mut self, stored: Point) {
+        while let Some(oldest) = self.blocks.pop_front_if(|block| block.end.0 <= stored.0) {
+            self.block_bytes -= oldest.bytes;
+        }
+        self.trim_memory(stored);
+    }
+
+    fn trim_memory(&mut self, stored: Point) {
         for _ in 0..self.count_to(stored).unwrap_or_default() {
             self.pop();
         }
     }
 
-    /// The entries after a point, up to `last` and to about `bytes_max`. `None` if the queue does not continue the point.
-    pub(crate) fn after(&self, point: Point, last: u64, bytes_max: usize) -> Option<Vec<Queued>> {
+    /// As [`Self::after`], or the block that has the next entry.
+    pub(super) fn find(&self, point: Point, last: u64, bytes_max: usize) -> Option<Found> {
+        let block = || self.blocks.iter().find(|it| (it.start.0..it.end.0).contains(&point.0)).cloned();
+        self.after(point, last, bytes_max).map(Found::InMemory).or_else(|| block().map(Found::InFile))
+    }
+
+    /// The entries in memory after a point, up to `last` and to about `bytes_max`. `None` if the queue does not continue the point.
+    pub(super) fn after(&self, point: Point, last: u64, bytes_max: usize) -> Option<Vec<Queued>> {
         let mut bytes = 0;
         let fits = |queued: &&Queued| {
             let has_space = bytes < bytes_max;

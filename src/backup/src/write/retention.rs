@@ -1,48 +1,97 @@
 //! Deletes what no restore within the retention needs.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use synod_types::Result;
 
 use crate::bucket::Bucket;
-use crate::format::names::{Folder, Kind};
+use crate::format::messages::Hole;
+use crate::format::names::{Folder, Kind, Piece};
 use crate::read::catalog::{self, Catalog};
 use crate::store::in_parallel;
 
-/// Keeps the newest base at `horizon_ms` and everything after it. `current` is a timeline with a base, and always stays.
-///
-/// The newest `bases_min` bases and their segments stay in any case. So a clock that jumps ahead does not delete the whole window.
-///
-/// Bases go before their segments, and heads last. So an interruption leaves no window that cannot be restored.
-pub(crate) fn delete_old(
-    bucket: &Bucket,
-    folder: &Folder,
-    current: u64,
-    horizon_ms: u64,
-    bases_min: u64,
-) -> Result<()> {
-    let Catalog { timelines, .. } = Catalog::without_segments(bucket, folder.clone())?;
-    let mut times: Vec<_> = timelines.iter().flat_map(|it| &it.bases).map(|base| base.time_ms).collect();
-    times.sort_unstable();
-    let kept = times.iter().rev().take(usize::try_from(bases_min).unwrap_or(usize::MAX));
-    let horizon_ms = kept.copied().fold(horizon_ms, u64::min);
-    let mut segments = catalog::list(bucket, folder, Kind::Segment)?;
-    let (mut bases, mut heads, mut needed) = (Vec::new(), Vec::new(), Vec::new());
-    for timeline in timelines {
-        let times = segments.iter().filter(|it| it.timeline == timeline.id).map(|it| it.time_ms);
-        if timeline.id != current && times.fold(timeline.until_ms, u64::max) < horizon_ms {
-            bases.extend(timeline.bases);
-            heads.push(folder.head(timeline.id));
-            continue;
+/// One pass over the objects of a partition.
+pub(super) struct Retention {
+    pub(super) bucket: Bucket,
+    pub(super) folder: Folder,
+    /// A timeline with a base, which always stays.
+    pub(super) current: u64,
+    /// The newest intact base at this time stays, with everything after it.
+    pub(super) horizon_ms: u64,
+    /// This many bases and their segments stay in any case. So a clock that jumps ahead does not delete the whole window.
+    pub(super) bases_min: u64,
+    pub(super) unusable: BTreeSet<String>,
+    /// A file that was not written for this time will never be finished.
+    pub(super) unfinished: Duration,
+}
+
+impl Retention {
+    /// Returns the holes that it has seen.
+    ///
+    /// Bases go before their segments and packs, and heads last. So an interruption leaves no window that cannot be restored.
+    pub(super) fn run(&self) -> Result<Vec<Hole>> {
+        let Self { bucket, folder, current, bases_min, .. } = self;
+        let catalog = Catalog::without_segments(bucket, folder.clone())?;
+        let is_intact = |base: &Piece| !self.unusable.contains(&folder.object(base).name);
+        let mut times: Vec<_> =
+            catalog.bases().filter(|base| is_intact(base)).map(|base| base.time_ms).collect();
+        times.sort_unstable();
+        let kept = times.iter().rev().take(usize::try_from(*bases_min).unwrap_or(usize::MAX));
+        let horizon_ms = kept.copied().fold(self.horizon_ms, u64::min);
+        let mut segments = catalog::list(bucket, folder, Kind::Segment)?;
+        let (mut bases, mut heads, mut needed, mut holes) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (promised, timeline) in catalog.timelines.iter().zip(catalog.clone().with(&segments).timelines) {
+            let times = timeline.segments.iter().map(|it| it.time_ms);
+            if timeline.id != *current && times.fold(timeline.until_ms, u64::max) < horizon_ms {
+                bases.extend(timeline.bases);
+                heads.push(folder.head(timeline.id));
+                continue;
+            }
+            // A listing can miss a segment that is uploaded meanwhile.
+            holes.extend(timeline.holes.iter().filter(|hole| hole.after < promised.last));
+            let oldest =
+                timeline.bases.iter().rposition(|base| base.time_ms <= horizon_ms && is_intact(base));
+            bases.extend(timeline.bases.iter().take(oldest.unwrap_or_default()));
+            needed.push((
+                timeline.id,
+                timeline.bases.get(oldest.unwrap_or_default()).map_or(0, |base| base.last),
+            ));
         }
-        let oldest = timeline.bases.iter().rposition(|base| base.time_ms <= horizon_ms).unwrap_or_default();
-        bases.extend(timeline.bases.iter().take(oldest));
-        needed.push((timeline.id, timeline.bases.get(oldest).map_or(0, |base| base.last)));
+        segments.retain(|segment| match needed.iter().find(|(timeline, _)| *timeline == segment.timeline) {
+            Some((_, base)) => segment.last <= *base,
+            // The first base of its timeline can still be on its way.
+            None => segment.time_ms < horizon_ms,
+        });
+        bases.iter().try_for_each(|base| bucket.store.delete(&folder.object(base).name))?;
+        in_parallel(&segments, |segment| bucket.store.delete(&folder.object(segment).name))?;
+        self.delete_packs(catalog.bases().filter(|base| !bases.contains(base)), horizon_ms)?;
+        heads.iter().try_for_each(|head| bucket.store.delete(head))?;
+        for kind in [Kind::Base, Kind::Pack, Kind::Segment, Kind::Head] {
+            bucket.store.delete_unfinished(&folder.dir(kind), self.unfinished)?;
+        }
+        Ok(holes)
     }
-    segments.retain(|segment| match needed.iter().find(|(timeline, _)| *timeline == segment.timeline) {
-        Some((_, base)) => segment.last <= *base,
-        // The first base of its timeline can still be on its way.
-        None => segment.time_ms < horizon_ms,
-    });
-    bases.iter().try_for_each(|base| bucket.store.delete(&folder.object(base).name))?;
-    in_parallel(&segments, |segment| bucket.store.delete(&folder.object(segment).name))?;
-    heads.iter().try_for_each(|head| bucket.store.delete(head))
+
+    /// Deletes the packs from before the horizon that no base needs. A base that is on its way has only newer ones, and those of the
+    /// base before it.
+    fn delete_packs<'a>(&self, bases: impl Iterator<Item = &'a Piece>, horizon_ms: u64) -> Result<()> {
+        let Self { bucket, folder, .. } = self;
+        let mut packs = catalog::list_packs(bucket, folder)?;
+        packs.retain(|pack| pack.time_ms < horizon_ms);
+        for base in bases {
+            if packs.is_empty() {
+                break;
+            }
+            if let Ok((header, _)) = catalog::header(bucket, &folder.object(base))? {
+                let needed: BTreeSet<_> =
+                    header.packs.iter().map(|it| (it.time_ms, it.digest.get())).collect();
+                packs.retain(|pack| !needed.contains(&(pack.time_ms, pack.digest.get())));
+            } else {
+                // Someone else can have its key.
+                packs.retain(|pack| pack.time_ms > base.time_ms);
+            }
+        }
+        in_parallel(&packs, |pack| bucket.store.delete(&folder.pack(pack).name)).map(drop)
+    }
 }

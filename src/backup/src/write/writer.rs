@@ -1,23 +1,28 @@
 //! One round of the backup of a partition: the leader uploads what is due, and the others drop what it has stored.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
 use synod_proto::admin::v1::{BackupStatus, CreateBackupResponse};
 use synod_types::{Error, ErrorCode, Result};
 
+use super::base::Upload;
+use super::job::Job;
+use super::note::Note;
 use super::queue::Queued;
-use super::{Checkpoint, Reply, Shared, Source, lock, retention};
+use super::retention::Retention;
+use super::{Checkpoint, Reply, Shared, Source, lock};
 use crate::bucket::Bucket;
-use crate::format::frames::FRAME_BYTES;
+use crate::format::frames::{FRAME_BYTES, Version};
 use crate::format::keys::Keys;
-use crate::format::messages::{Entries, Header, LastBase, Step, Verification};
+use crate::format::messages::{Entries, Header, Hole, LastBase, Step, Verification};
 use crate::format::names::{Folder, Piece};
 use crate::read::catalog::Catalog;
-use crate::store::{Store, ended, spawn};
-use crate::{Settings, millis};
+use crate::read::search;
+use crate::store::{Object, Store};
+use crate::{Settings, millis, owner};
 
 /// The size of a segment at which the next one begins, and that of the queue at which a round begins early.
 pub(super) const SEGMENT_BYTES: usize = 4 << 20;
@@ -40,6 +45,9 @@ const BASE_RETRY_MS_MAX: u64 = 300_000;
 /// Objects stay this much longer than the retention, or twice as long, so that a restore that has begun can end.
 const GRACE: Duration = Duration::from_hours(24);
 
+/// Without new entries, the head is written at least this often, or in each round.
+const IDLE_MS_MAX: u64 = 60_000;
+
 /// A head that is further ahead of the clock would give its time to all later entries.
 const CLOCK_STEP_MS_MAX: u64 = 30_000;
 
@@ -54,51 +62,15 @@ struct Tail {
     stored: (u64, u64),
 }
 
-/// Work on another thread. If this is dropped, the work is asked to end.
-struct Job<T> {
-    result: mpsc::Receiver<Result<T>>,
-    is_cancelled: Arc<AtomicBool>,
-}
-
-impl<T: Send + 'static> Job<T> {
-    fn start(
-        shared: &Arc<Shared>,
-        work: impl FnOnce(&AtomicBool) -> Result<T> + Send + 'static,
-    ) -> Result<Self> {
-        let ((sender, result), is_cancelled) = (mpsc::channel(), Arc::new(AtomicBool::new(false)));
-        let (flag, shared) = (is_cancelled.clone(), shared.clone());
-        spawn("backup job", move || {
-            drop(sender.send(work(&flag)));
-            shared.wake();
-        })?;
-        Ok(Self { result, is_cancelled })
-    }
-
-    /// Takes the result of a job that has ended.
-    fn finish(job: &mut Option<Self>, waits: bool) -> Option<Result<T>> {
-        let result = &job.as_ref()?.result;
-        let received = if waits { result.recv().map_err(Into::into) } else { result.try_recv() };
-        if matches!(received, Err(mpsc::TryRecvError::Empty)) {
-            return None;
-        }
-        *job = None;
-        Some(received.unwrap_or_else(|_| Err(ended())))
-    }
-}
-
-impl<T> Drop for Job<T> {
-    fn drop(&mut self) {
-        self.is_cancelled.store(true, Ordering::Relaxed);
-    }
-}
-
 /// What a writer knows while its replica leads.
 #[derive(Default)]
 struct Leading {
     term: u64,
+    /// Whether the backup is known to belong to this group.
+    is_owner: bool,
     tail: Option<Tail>,
     /// The upload of a base of the tail's timeline.
-    base: Option<Job<LastBase>>,
+    base: Option<Job<(LastBase, u64)>>,
     /// The requests that wait for the next base, for the one in progress, and for the head after it.
     next_requests: Vec<Reply>,
     base_requests: Vec<Reply>,
@@ -106,7 +78,14 @@ struct Leading {
     base_problem: Option<Error>,
     base_retry_ms: u64,
     next_base_ms: u64,
-    retention: Option<Job<()>>,
+    retention: Option<Job<Vec<Hole>>>,
+    /// What the last retention has seen.
+    holes: Vec<Hole>,
+    /// Whether the tail cannot be restored from its newest base.
+    is_broken: bool,
+    /// The end and the ID of the backup of an earlier group with this name.
+    search: Option<Job<Option<(u64, String)>>>,
+    earlier: Option<(u64, String)>,
     retention_problem: Option<Error>,
     next_retention_ms: u64,
     catalog: Option<Catalog>,
@@ -115,6 +94,9 @@ struct Leading {
 }
 
 impl Leading {
+    fn unusable(&self) -> BTreeSet<String> {
+        self.verification.unusable.iter().cloned().collect()
+    }
     fn fail_requests(&mut self, error: &Error) {
         for requests in [&mut self.next_requests, &mut self.base_requests, &mut self.head_requests] {
             requests.drain(..).for_each(|reply| reply(Err(error.clone())));
@@ -131,6 +113,9 @@ pub(crate) struct Writer {
     /// Opened again after an error, which reads the credentials again.
     store: Option<Arc<dyn Store>>,
     leading: Leading,
+    note: Option<Note>,
+    /// The timeline and the last entry in the head that a follower has read last.
+    followed: Option<(u64, u64)>,
     /// Whether each round waits for its retention, and for the base of the previous one.
     pub(crate) is_eager: bool,
     /// Whether the store keeps nothing.
@@ -147,6 +132,8 @@ impl Writer {
     ) -> Self {
         let folder = Folder { id: settings.id.clone(), partition };
         Self {
+            note: Note::of(&settings),
+            followed: None,
             settings,
             folder,
             shared,
@@ -190,29 +177,54 @@ impl Writer {
     fn bucket(&mut self) -> Result<Bucket> {
         let store = self.store.take().map_or_else(&self.open, Ok)?;
         self.store = Some(store.clone());
-        Ok(Bucket { store, keys: Keys::read(self.settings.location.keys.as_deref())? })
+        Ok(Bucket::new(store, Keys::read(self.settings.location.keys.as_deref())?))
     }
 
     fn follow(&mut self, not_leader: &Error) {
         std::mem::take(&mut self.leading).fail_requests(not_leader);
         lock(&self.shared.status).of_leader = None;
-        if lock(&self.shared.queue).bytes() < FOLLOWER_BYTES {
-            return;
-        }
         // The leader reports errors of the store.
-        match self.bucket().and_then(|bucket| Catalog::without_segments(&bucket, self.folder.clone())) {
-            Ok(catalog) => {
-                if let Some(Ok(head)) = catalog.newest().map(|newest| newest.header()) {
-                    lock(&self.shared.queue).trim((head.log_index, head.hash));
-                }
-            }
-            Err(_) => self.store = None,
+        if self.note_beginning().and_then(|()| self.drop_stored()).is_err() {
+            (self.store, self.followed) = (None, None);
         }
     }
 
+    fn note_beginning(&mut self) -> Result<()> {
+        if self.note.as_ref().is_some_and(|note| !note.exists())
+            && !owner::list(&self.bucket()?, &self.folder.id)?.is_empty()
+        {
+            self.note.iter().for_each(Note::write);
+        }
+        Ok(())
+    }
+
+    fn drop_stored(&mut self) -> Result<()> {
+        let queue = lock(&self.shared.queue);
+        if queue.bytes() < FOLLOWER_BYTES && queue.block_bytes() == 0 {
+            return Ok(());
+        }
+        drop(queue);
+        let (bucket, mut found) = (self.bucket()?, None);
+        // A listing costs much more than a read. It is needed only if the head stands still.
+        if let Some((timeline, last)) = self.followed {
+            let object = Object { name: self.folder.head(timeline), bytes: 1 };
+            let (head, _) = bucket.first_message::<Header>(&object)?;
+            found = (head.log_index > last).then_some((timeline, head));
+        }
+        if found.is_none() {
+            let catalog = Catalog::without_segments(&bucket, self.folder.clone())?;
+            found = catalog.newest().and_then(|newest| Some((newest.id, newest.header().ok()?.clone())));
+        }
+        if let Some((timeline, head)) = found {
+            lock(&self.shared.queue).trim((head.log_index, head.hash));
+            self.followed = Some((timeline, head.log_index));
+        }
+        Ok(())
+    }
+
     fn lead(&mut self, bucket: &Bucket, mut checkpoint: Checkpoint, writes_head: bool) -> Result<()> {
-        if self.leading.catalog.is_none() {
-            self.find_tail(bucket, checkpoint.header.time_ms)?;
+        if !self.leading.is_owner {
+            self.take_over(bucket, &checkpoint)?;
             // The state must not be older than the head.
             checkpoint = (self.source)()?;
         }
@@ -226,42 +238,94 @@ impl Writer {
         if !is_continued && self.leading.base.is_none() {
             self.leading.tail = None;
         }
+        // A new timeline follows all that exist, and begins only when the store responds.
+        if now_ms >= self.leading.next_catalog_ms
+            || self.leading.tail.is_none() && self.is_base_due(bucket, now_ms)
+        {
+            self.read_catalog(bucket, now_ms)?;
+        }
+        if !self.leading.is_owner {
+            self.shared.wake();
+            return Ok(());
+        }
         if self.is_base_due(bucket, now_ms) {
-            if self.leading.tail.is_none() {
-                // A new timeline follows all that exist, and begins only when the store responds.
-                self.read_catalog(bucket, now_ms)?;
-            }
             self.start_base(bucket)?;
         }
         self.start_retention(bucket, now_ms)?;
-        if self.finish_retention(now_ms) || has_new_base || now_ms >= self.leading.next_catalog_ms {
+        if self.finish_retention(now_ms) {
             self.read_catalog(bucket, now_ms)?;
+        }
+        // The backup does not depend on it, and the credentials can be limited to its own ID.
+        if let Some(Ok(earlier)) = Job::finish(&mut self.leading.search, self.is_eager) {
+            self.leading.earlier = earlier;
         }
         Ok(())
     }
 
     fn read_catalog(&mut self, bucket: &Bucket, now_ms: u64) -> Result<()> {
-        self.leading.verification = bucket.verification(&self.folder.id)?;
-        let catalog = Catalog::without_segments(bucket, self.folder.clone())?;
-        // If someone has emptied the store, the backup begins again.
-        let is_lost = |tail: &mut Tail| {
-            tail.head.base.is_some() && catalog.bases().all(|it| it.timeline != tail.timeline)
-        };
-        if !self.is_export && self.leading.base.is_none() {
-            self.leading.tail.take_if(is_lost);
-        }
-        (self.leading.catalog, self.leading.next_catalog_ms) = (Some(catalog), now_ms + CATALOG_INTERVAL_MS);
+        let leading = &mut self.leading;
+        leading.verification = bucket.verification(&self.folder.id)?;
+        let mut catalog = Catalog::without_segments(bucket, self.folder.clone())?;
+        let has_bases = |catalog: &Catalog| catalog.bases().next().is_some();
+        // Someone has emptied the store.
+        leading.is_owner &= has_bases(&catalog) || !leading.catalog.as_ref().is_some_and(has_bases);
+        catalog.remove_bases(&leading.unusable());
+        catalog.add_holes(&leading.verification.holes);
+        catalog.add_holes(&leading.holes);
+        (leading.catalog, leading.next_catalog_ms) = (Some(catalog), now_ms + CATALOG_INTERVAL_MS);
+        self.check_tail();
         Ok(())
     }
 
-    fn find_tail(&mut self, bucket: &Bucket, now_ms: u64) -> Result<()> {
+    fn check_tail(&mut self) {
+        let Leading { tail, catalog, is_broken, .. } = &mut self.leading;
+        let own = tail.as_ref().and_then(|tail| Some((tail.timeline, tail.head.base?.time_ms)));
+        *is_broken = own.filter(|_| !self.is_export).is_some_and(|(id, base_ms)| {
+            let timeline = catalog.iter().flat_map(|it| &it.timelines).find(|it| it.id == id);
+            let run = timeline.and_then(|timeline| timeline.runs().pop());
+            run.is_none_or(|run| !run.holes.is_empty() || run.bases.iter().all(|it| it.time_ms < base_ms))
+        });
+    }
+
+    /// Makes sure that the backup belongs to this group, and finds its tail.
+    fn take_over(&mut self, bucket: &Bucket, checkpoint: &Checkpoint) -> Result<()> {
+        let (own, now_ms) = (checkpoint.owner(), checkpoint.header.time_ms);
+        let leading = &mut self.leading;
+        (leading.tail, leading.base, leading.catalog, leading.retention) = (None, None, None, None);
+        leading.next_requests.append(&mut leading.base_requests);
+        leading.next_requests.append(&mut leading.head_requests);
         self.read_catalog(bucket, now_ms)?;
-        let newest =
-            self.leading.catalog.as_ref().and_then(Catalog::newest).filter(|it| !it.bases.is_empty());
+        // The status must not show the backup of another group.
+        let (catalog, verification) =
+            (self.leading.catalog.take(), std::mem::take(&mut self.leading.verification));
+        if let Some(catalog) = catalog.as_ref().filter(|_| !self.is_export) {
+            let owners = owner::list(bucket, &self.folder.id)?;
+            let is_empty = owners.is_empty() && catalog.bases().next().is_none();
+            let may_begin = !self.leading.next_requests.is_empty();
+            if let Some(note) = self.note.as_ref().filter(|note| is_empty && !may_begin && note.exists()) {
+                return Err(note.vanished());
+            }
+            own.claim(bucket, catalog, &owners)?;
+            self.note.iter().filter(|note| !note.exists()).for_each(Note::write);
+            if own.partition == 0
+                && now_ms < own.bootstrapped_ms.saturating_add(millis(self.settings.retention))
+            {
+                let (bucket, group, id) =
+                    (bucket.clone(), checkpoint.header.group.clone(), self.folder.id.clone());
+                // A group on kept volumes has written that backup itself.
+                let is_earlier = move |(until_ms, _): &(u64, String)| *until_ms < own.bootstrapped_ms;
+                let work = move |_: &_| Ok(search::newest_of(&bucket, &group, &id)?.filter(is_earlier));
+                self.leading.search = Some(Job::start(&self.shared, work)?);
+            }
+        }
+        let newest = catalog.as_ref().and_then(Catalog::newest).filter(|it| !it.bases.is_empty());
         self.leading.tail = newest.and_then(|newest| {
             let head = newest.header().ok().filter(|head| head.base.is_some())?.clone();
             Some(Tail { timeline: newest.id, stored: (head.log_index, head.time_ms), head })
         });
+        (self.leading.catalog, self.leading.verification, self.leading.is_owner) =
+            (catalog, verification, true);
+        self.check_tail();
         Ok(())
     }
 
@@ -269,8 +333,9 @@ impl Writer {
     fn finish_base(&mut self, now_ms: u64) -> bool {
         let leading = &mut self.leading;
         match (Job::finish(&mut leading.base, self.is_eager), &mut leading.tail) {
-            (Some(Ok(base)), Some(tail)) => {
-                lock(&self.shared.status).uploaded_bytes += base.bytes;
+            (Some(Ok((base, uploaded_bytes))), Some(tail)) => {
+                lock(&self.shared.status).uploaded_bytes += uploaded_bytes;
+                leading.next_catalog_ms = 0;
                 (tail.head.base, tail.stored) = (Some(base), (0, 0));
                 (leading.base_problem, leading.base_retry_ms) = (None, 0);
                 leading.head_requests.append(&mut leading.base_requests);
@@ -297,7 +362,7 @@ impl Writer {
         }
         while (head.log_index, head.hash) != (until.log_index, until.hash) {
             let point = (head.log_index, head.hash);
-            let entries = lock(&self.shared.queue).after(point, until.log_index, SEGMENT_BYTES);
+            let entries = self.shared.entries_after(point, until.log_index);
             let Some((header, frames)) = entries.and_then(|entries| segment(head, until, entries)) else {
                 return Ok(false);
             };
@@ -306,7 +371,7 @@ impl Writer {
                 Piece { timeline: *timeline, after, last, time_ms, term: self.leading.term, bytes: 0 };
             let frames =
                 std::iter::once(header.encode_to_vec()).chain(frames.iter().map(Entries::encode_to_vec));
-            let bytes = bucket.write(&self.folder.object(&piece).name, 0, frames.map(Ok))?;
+            let bytes = bucket.write(&self.folder.object(&piece).name, Version::Plain, 0, frames.map(Ok))?;
             lock(&self.shared.status).uploaded_bytes += bytes;
             let base = head.base.map(|base| LastBase {
                 segments: base.segments + 1,
@@ -322,10 +387,14 @@ impl Writer {
     fn write_head(&mut self, bucket: &Bucket, is_urgent: bool) -> Result<()> {
         let Some(Tail { timeline, head, stored }) = &mut self.leading.tail else { return Ok(()) };
         if let Some(base) = head.base {
-            let idle_ms = IDLE_INTERVALS * millis(self.settings.upload_interval);
+            let interval_ms = millis(self.settings.upload_interval);
+            let idle_ms = IDLE_MS_MAX.min(IDLE_INTERVALS * interval_ms);
             // The window of the group opens only when all heads have passed the first bases of all partitions.
-            let idle_ms = if is_urgent || stored.1 < base.time_ms + idle_ms { 1 } else { idle_ms };
-            if head.log_index > stored.0 || head.time_ms >= stored.1 + idle_ms {
+            let is_first = stored.1 < base.time_ms + idle_ms;
+            // Some stores limit the writes to one name, and each one can leave a version.
+            let delay_ms = if head.log_index > stored.0 || is_first { interval_ms / 2 } else { idle_ms };
+            let has_changed = head.log_index > stored.0 || head.time_ms > stored.1;
+            if has_changed && is_urgent || head.time_ms >= stored.1 + delay_ms.max(1) {
                 bucket.write_message(&self.folder.head(*timeline), head)?;
                 *stored = (head.log_index, head.time_ms);
             }
@@ -339,7 +408,9 @@ impl Writer {
     fn is_base_due(&self, bucket: &Bucket, now_ms: u64) -> bool {
         let leading = &self.leading;
         let is_outdated = leading.tail.as_ref().and_then(|tail| tail.head.base).is_none_or(|base| {
-            now_ms >= base.time_ms.saturating_add(millis(self.settings.base_interval))
+            // A listing can lag behind.
+            leading.is_broken && now_ms >= base.time_ms + CATALOG_INTERVAL_MS
+                || now_ms >= base.time_ms.saturating_add(millis(self.settings.base_interval))
                 || base.key_id.to_be_bytes() != bucket.keys.current.id
                 || base.segments >= SEGMENTS_MAX
                 || base.segment_bytes > base.bytes.max(SEGMENT_BYTES_MIN)
@@ -366,16 +437,23 @@ impl Writer {
             }
         };
         checkpoint.header.time_ms = tail.head.time_ms;
-        let (name, bucket) = (self.folder.object(&checkpoint.base(tail.timeline)).name, bucket.clone());
-        self.leading.base = Some(Job::start(&self.shared, move |is_cancelled| {
-            let (time_ms, key_id) = (checkpoint.header.time_ms, u64::from_be_bytes(bucket.keys.current.id));
-            let expected_bytes = checkpoint.state.bytes() + checkpoint.state.disk_bytes();
-            let frames = checkpoint.into_frames()?;
-            let frames =
-                frames.map(|frame| if is_cancelled.load(Ordering::Relaxed) { Err(ended()) } else { frame });
-            let bytes = bucket.write(&name, expected_bytes, frames)?;
-            Ok(LastBase { time_ms, bytes, key_id, segments: 0, segment_bytes: 0 })
-        })?);
+        // The program that receives an export can be older.
+        checkpoint.has_packs &= !self.is_export;
+        let upload = Upload {
+            bucket: bucket.clone(),
+            folder: self.folder.clone(),
+            timeline: tail.timeline,
+            previous: self
+                .leading
+                .catalog
+                .iter()
+                .flat_map(Catalog::bases)
+                .max_by_key(|it| it.time_ms)
+                .copied(),
+            unusable: self.leading.unusable(),
+        };
+        self.leading.base =
+            Some(Job::start(&self.shared, move |is_cancelled| upload.run(checkpoint, is_cancelled))?);
         self.leading.base_requests.append(&mut self.leading.next_requests);
         Ok(())
     }
@@ -387,14 +465,18 @@ impl Writer {
             return Ok(());
         };
         if leading.retention.is_none() && now_ms >= leading.next_retention_ms {
-            leading.next_retention_ms = now_ms + RETENTION_INTERVAL_MS.min(millis(retention));
-            let horizon_ms = now_ms.saturating_sub(millis(retention.saturating_add(retention.min(GRACE))));
-            let (bucket, folder, timeline) = (bucket.clone(), self.folder.clone(), *timeline);
-            let bases_min = 1 + millis(retention) / millis(self.settings.base_interval).max(1);
-            let work = move |_: &AtomicBool| {
-                retention::delete_old(&bucket, &folder, timeline, horizon_ms, bases_min)
+            let interval_ms = RETENTION_INTERVAL_MS.min(millis(retention));
+            let pass = Retention {
+                bucket: bucket.clone(),
+                folder: self.folder.clone(),
+                current: *timeline,
+                horizon_ms: now_ms.saturating_sub(millis(retention.saturating_add(retention.min(GRACE)))),
+                bases_min: 1 + millis(retention) / millis(self.settings.base_interval).max(1),
+                unusable: leading.unusable(),
+                unfinished: Duration::from_millis(interval_ms),
             };
-            leading.retention = Some(Job::start(&self.shared, work)?);
+            leading.next_retention_ms = now_ms + interval_ms;
+            leading.retention = Some(Job::start(&self.shared, move |_| pass.run())?);
         }
         Ok(())
     }
@@ -403,7 +485,7 @@ impl Writer {
     fn finish_retention(&mut self, now_ms: u64) -> bool {
         let leading = &mut self.leading;
         let Some(result) = Job::finish(&mut leading.retention, self.is_eager) else { return false };
-        leading.retention_problem = result.err();
+        leading.retention_problem = result.map(|holes| leading.holes = holes).err();
         if leading.retention_problem.is_some() {
             lock(&self.shared.status).errors += 1;
             leading.next_retention_ms = leading.next_retention_ms.min(now_ms + RETENTION_RETRY_MS);
@@ -412,7 +494,9 @@ impl Writer {
     }
 
     fn publish(&mut self, error: Option<&Error>) {
-        let Leading { tail, catalog, verification, base_problem, retention_problem, .. } = &mut self.leading;
+        let Leading { tail, catalog, verification, base_problem, retention_problem, earlier, .. } =
+            &mut self.leading;
+        let (earlier_until_ms, earlier_id) = earlier.clone().unwrap_or_default();
         if let Some(tail) = tail
             && let Some(own) =
                 catalog.iter_mut().flat_map(|it| &mut it.timelines).find(|it| it.id == tail.timeline)
@@ -432,6 +516,8 @@ impl Writer {
             problem: problem.map(ToString::to_string).unwrap_or_default(),
             verified_ms: verification.time_ms,
             verification_problem: verification.problem.clone().unwrap_or_default(),
+            earlier_id,
+            earlier_until_ms,
         };
         let before = lock(&self.shared.status).of_leader.replace(status);
         let (backup, partition) = (&self.folder.id, self.folder.partition);

@@ -12,11 +12,6 @@ pub fn check(spec: &PartitionGroupSpec) -> Option<Problem> {
     });
     of_backup.or_else(|| {
         let from = spec.backup_to_restore()?;
-        if spec.storage.restore_from.is_some() {
-            let message =
-                "a group starts from a backup or from kept volumes: remove this field or spec.bootstrap";
-            return Some(Problem::new("spec.storage.restoreFrom", message));
-        }
         match location(&from.source).check() {
             Ok(()) => Some(Problem::new("spec.bootstrap.fromBackup.time", from.time_ms().err()?)),
             Err(error) => Some(Problem::new("spec.bootstrap.fromBackup.source", error.message())),
@@ -48,12 +43,5 @@ mod tests {
         assert_eq!(path("bootstrap", from).unwrap(), "spec.bootstrap.fromBackup.source");
         let from = json!({"fromBackup": {"source": file, "time": "2026-02-30T00:00:00Z"}});
         assert_eq!(path("bootstrap", from).unwrap(), "spec.bootstrap.fromBackup.time");
-    }
-
-    #[test]
-    fn backup_and_kept_volumes_exclude_each_other() {
-        let from = json!({"fromBackup": {"source": {"url": "file:///a"}}});
-        let spec = json!({"partitions": 1, "bootstrap": from, "storage": {"restoreFrom": "1234"}});
-        assert_eq!(check(&serde_json::from_value(spec).unwrap()).unwrap().path, "spec.storage.restoreFrom");
     }
 }

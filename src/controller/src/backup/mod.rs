@@ -8,4 +8,6 @@ pub mod variables;
 
 pub use check::check;
 pub use restore::{ABANDONED, Restore};
+#[doc(hidden)]
+pub use restores::Start;
 pub use restores::{Restores, Restoring, is_failure};

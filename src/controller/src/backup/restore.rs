@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
-use synod_api::FromBackupSpec;
+use synod_api::{FromBackupSpec, LATEST};
 use synod_proto::admin::v1::{
     BootstrapRequest, PlanRestoreRequest, RestorePlan, RestoreRequest, RestoreResponse,
 };
@@ -49,29 +49,56 @@ impl Restore {
     ) -> Result<Self, Error> {
         let time_ms = from.time_ms().map_err(|problem| Error::new(ErrorCode::Invalid, problem))?;
         let backup_id = from.id.clone().unwrap_or_default();
-        let request = PlanRestoreRequest { group: group.to_owned(), backup_id, time_ms };
+        let request = PlanRestoreRequest { group: group.to_owned(), backup_id, time_ms, if_exists: false };
         let plan =
             within(PLAN_TIMEOUT, nodes.client(node)?.plan_restore(request)).await?.plan.unwrap_or_default();
-        let stored = plan.cuts.len();
-        if u32::try_from(stored) != Ok(partitions) {
-            let message = format!(
-                "spec.partitions is {partitions}, but the backup has {stored}: delete this group, and create it with \
-                 partitions: {stored}"
-            );
-            return Err(Error::new(ErrorCode::Invalid, message));
+        check_partitions(&plan, partitions).map(|()| Self::new(from, &plan))
+    }
+
+    /// As [`Self::plan`], for the newest backup of an earlier group with this name. `None` if the store is known to have none.
+    pub(super) async fn plan_if_exists(
+        nodes: &Nodes,
+        node: &str,
+        group: &str,
+        partitions: u32,
+    ) -> Result<Option<Self>, Error> {
+        let request = PlanRestoreRequest { group: group.to_owned(), if_exists: true, ..Default::default() };
+        let Some(plan) = within(PLAN_TIMEOUT, nodes.client(node)?.plan_restore(request)).await?.plan else {
+            return Ok(None);
+        };
+        if plan.group != group {
+            let message = "the node does not support spec.backup.restoreIfExists: use a newer image";
+            return Err(Error::new(ErrorCode::NotSupported, message));
         }
-        Ok(Self::new(from, &plan))
+        check_partitions(&plan, partitions).map(|()| Some(Self::of(LATEST, &plan)))
     }
 
     /// The decision for a plan.
     pub fn new(from: &FromBackupSpec, plan: &RestorePlan) -> Self {
+        Self::of(&from.time, &RestorePlan { keeps_time: from.keep_time, ..plan.clone() })
+    }
+
+    fn of(requested: &str, plan: &RestorePlan) -> Self {
         let digits = plan.encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect();
-        Self { id: plan.backup_id.clone(), time_ms: plan.time_ms, requested: from.time.clone(), plan: digits }
+        Self {
+            id: plan.backup_id.clone(),
+            time_ms: plan.time_ms,
+            requested: requested.to_owned(),
+            plan: digits,
+        }
     }
 
     /// The time to which the group is restored, in RFC 3339.
     pub fn time(&self) -> String {
         synod_backup::format_time(self.time_ms)
+    }
+
+    /// Internal: the backup, the time, and how long before `now_ms` that is.
+    #[doc(hidden)]
+    pub fn describe(&self, now_ms: u64) -> String {
+        let age =
+            jiff::SignedDuration::from_secs((now_ms.saturating_sub(self.time_ms) / 1_000).cast_signed());
+        format!("the backup {} as of {}, which is {age:#} ago", self.id, self.time())
     }
 
     /// Why a spec is invalid after this decision: it requests something else.
@@ -105,6 +132,18 @@ impl Restore {
         let bytes: Option<Vec<u8>> = (0..self.plan.len()).step_by(2).map(byte).collect();
         RestorePlan::decode(bytes?.as_slice()).ok()
     }
+}
+
+fn check_partitions(plan: &RestorePlan, partitions: u32) -> Result<(), Error> {
+    let stored = plan.cuts.len();
+    if u32::try_from(stored) == Ok(partitions) {
+        return Ok(());
+    }
+    let message = format!(
+        "spec.partitions is {partitions}, but the backup has {stored}: delete this group, and create it with \
+         partitions: {stored}"
+    );
+    Err(Error::new(ErrorCode::Invalid, message))
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use synod_api::FromBackupSpec;
 use synod_api::conditions::restore::State;
+use synod_api::{FromBackupSpec, PartitionGroupSpec};
 use synod_proto::admin::v1::RestoreResponse;
 use synod_types::{Error, PartitionId};
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ const FAILURE_LIFETIME: Duration = Duration::from_secs(6 * 3_600);
 
 /// What to do about a failed restore.
 const NEXT: &str = "The restore is retried, and the group does not start without it. Correct the store, the Secrets or \
-                    spec.bootstrap.fromBackup";
+                    the spec, or select another backup or time in spec.bootstrap.fromBackup of a new group";
 
 /// The recent failures of restores. Without them, a restore only retries earlier.
 #[derive(Debug, Default)]
@@ -38,6 +38,15 @@ struct Failure {
     problem: String,
     at: Instant,
     delay: Duration,
+}
+
+/// Internal: how a group starts.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Start {
+    /// `None`: empty.
+    pub restore: Option<Restore>,
 }
 
 /// The restore of one partition.
@@ -81,11 +90,30 @@ impl Restoring<'_> {
         partitions: u32,
         members: &[NewMember],
     ) -> Option<Restore> {
-        let member = members.first().filter(|_| self.key.1 == PartitionId(0) && self.is_due())?;
-        let planned = Restore::plan(self.nodes, &member.node, self.group, from, partitions).await;
-        let restore = planned.inspect_err(|error| self.fail(&member.node, error)).ok()?;
+        let node = self.decider(members)?;
+        self.record(node, Restore::plan(self.nodes, node, self.group, from, partitions).await)
+    }
+
+    /// Internal: as [`Self::decide`], for a group that [needs a decision](crate::decide::bootstrap::needs_decision). The decision
+    /// can be to start empty.
+    #[doc(hidden)]
+    pub async fn decide_start(&self, spec: &PartitionGroupSpec, members: &[NewMember]) -> Option<Start> {
+        if let Some(from) = spec.backup_to_restore() {
+            return self.decide(from, spec.partitions, members).await.map(|it| Start { restore: Some(it) });
+        }
+        let node = self.decider(members)?;
+        let planned = Restore::plan_if_exists(self.nodes, node, self.group, spec.partitions).await;
+        self.record(node, planned).map(|restore| Start { restore })
+    }
+
+    fn decider<'m>(&self, members: &'m [NewMember]) -> Option<&'m str> {
+        Some(&members.first().filter(|_| self.key.1 == PartitionId(0) && self.is_due())?.node)
+    }
+
+    fn record<T>(&self, node: &str, planned: Result<T, Error>) -> Option<T> {
+        let decision = planned.inspect_err(|error| self.fail(node, error)).ok()?;
         self.restores.failures().remove(&self.key);
-        Some(restore)
+        Some(decision)
     }
 
     /// The step of a partition that could be bootstrapped if the group had a decision.

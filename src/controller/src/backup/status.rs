@@ -90,6 +90,38 @@ pub fn reason(
     }
 }
 
+/// Internal: as [`reason`], and whether the condition is true. `restored` is the ID of the backup from which the group has started.
+#[doc(hidden)]
+pub fn condition(
+    leaders: &Leaders<'_>,
+    status: &BackupStatus,
+    obstacle: Option<String>,
+    restored: Option<&str>,
+) -> (bool, &'static str, String) {
+    let (reason, message) = reason(leaders, status, obstacle);
+    let is_ignored =
+        |it: &&wire::BackupStatus| !it.earlier_id.is_empty() && Some(it.earlier_id.as_str()) != restored;
+    match leaders.iter().copied().flatten().find(is_ignored) {
+        Some(wire::BackupStatus { earlier_id, earlier_until_ms, .. }) if reason == reasons::CURRENT => {
+            let message = format!(
+                "the group has not started from the backup {earlier_id}, which an earlier group with this name has written until \
+                 {}: to use that data, create a group with spec.bootstrap.fromBackup and this ID; spec.backup.restoreIfExists \
+                 does that after each loss",
+                format_time(*earlier_until_ms)
+            );
+            (true, reasons::EARLIER_BACKUP, message)
+        }
+        _ => match status.gaps.last().filter(|_| reason == reasons::CURRENT) {
+            Some(gap) => (
+                true,
+                reason,
+                format!("{message}, but the backup has a gap from {} to {}", gap.from, gap.until),
+            ),
+            None => (reason == reasons::CURRENT, reason, message),
+        },
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -133,6 +165,24 @@ mod tests {
         assert_eq!(status(100, Some(&first)).restorable_until.unwrap(), "1970-01-01T00:01:40Z");
         assert_eq!(status(35, Some(&first)).restorable_until.unwrap(), "1970-01-01T00:00:35Z");
         assert_eq!(of("id", &[None, None], None, Some(&first)), first, "during an election");
+    }
+
+    #[test]
+    fn true_condition_names_a_gap_and_an_earlier_backup_that_was_not_restored() {
+        let message = |leader, restored| {
+            let (is_true, reason, message) =
+                condition(&[Some(leader)], &of("id", &[Some(leader)], None, None), None, restored);
+            format!("{is_true} {reason}: {message}")
+        };
+        let new = wire::BackupStatus { earlier_id: "old".into(), ..leader(&[(1, 2), (3, 4)]) };
+        for restored in [None, Some("older")] {
+            assert!(
+                message(&new, restored)
+                    .starts_with("true EarlierBackup: the group has not started from the backup old,")
+            );
+        }
+        let gap = "true Current: all partitions upload their writes, but the backup has a gap from 1970-01-01T00:00:02Z";
+        assert!(message(&new, Some("old")).starts_with(gap));
     }
 
     #[test]

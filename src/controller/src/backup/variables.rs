@@ -23,8 +23,11 @@ pub fn of_node(spec: &PartitionGroupSpec, id: &str, paths: &impl Paths) -> Vec<(
     let mut variables = Vec::new();
     if let Some(backup) = &spec.backup {
         variables.extend(of_verification(backup, id, paths));
-        let schedule =
-            [("BASE_INTERVAL_SECONDS", backup.base_interval()), ("RETENTION_SECONDS", backup.retention())];
+        let schedule = [
+            ("BASE_INTERVAL_SECONDS", backup.base_interval()),
+            ("RETENTION_SECONDS", backup.retention()),
+            ("UPLOAD_INTERVAL_SECONDS", backup.upload_interval()),
+        ];
         variables.extend(named(
             BACKUP,
             schedule.map(|(name, time)| (name, time.map(|it| it.as_secs().to_string()))),
@@ -54,6 +57,7 @@ fn of_store(
         ("URL", Some(directory.unwrap_or_else(|| store.full_url()))),
         ("CREDENTIALS", store.secret_name().map(|name| paths.secret(name)).or(identity)),
         ("KEYS", encryption.map(|encryption| paths.secret(&encryption.secret_name))),
+        ("REQUIRE_ENCRYPTION", encryption.filter(|it| it.required).map(|_| true.to_string())),
     ];
     named(prefix, values)
 }

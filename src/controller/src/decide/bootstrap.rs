@@ -14,6 +14,14 @@ pub fn undecided<'a>(spec: &'a PartitionGroupSpec, decided: Option<&Restore>) ->
     spec.backup_to_restore().filter(|_| decided.is_none())
 }
 
+/// Internal: whether the host must get a decision before it bootstraps any partition. `has_begun`: it has stored the configuration of
+/// a partition, and with it the decision of `spec.backup.restoreIfExists`.
+#[doc(hidden)]
+pub fn needs_decision(spec: &PartitionGroupSpec, decided: Option<&Restore>, has_begun: bool) -> bool {
+    undecided(spec, decided).is_some()
+        || !has_begun && spec.backup.as_ref().is_some_and(|it| it.restore_if_exists)
+}
+
 /// The configuration to store for a partition. Without members, it only records that the partition exists.
 pub fn configuration(
     spec: &PartitionGroupSpec,

@@ -12,7 +12,7 @@ use crate::message::{Problem, join_names, truncated};
 /// A volume gets no warning while more than 30 % of this is left. A large disk can be mostly full of other data.
 const WARNED_BYTES_MAX: u64 = 10 << 30;
 
-/// Maximum length of the names of lost data in a message, in bytes.
+/// Maximum length of the names of lost data or of a cause in a message, in bytes.
 const LOST_BYTES_MAX: usize = 400;
 
 const FREE_VOLUME: &str = "delete data, or raise spec.storage.size";
@@ -108,10 +108,26 @@ impl Usage {
                     own.max_by_key(|it| it.pressure).map(|it| format!("{}: {}", it.problem, it.next));
                 let is_damaged = self.of(&member.node).is_some_and(|replica| replica.damaged_pieces > 0);
                 let repair = is_damaged.then(|| "repairing damaged data from the other members".to_owned());
-                member.message = warning.or(repair).unwrap_or_default();
+                let backup =
+                    self.of(&member.node).and_then(|replica| backup_warning(replica.backup.as_ref()?));
+                member.message = warning.or(repair).or(backup).unwrap_or_default();
             }
         }
     }
+}
+
+/// What is wrong with the backup that a leader reports.
+fn backup_warning(backup: &admin::BackupStatus) -> Option<String> {
+    let problems = [
+        ("the backup fails", &backup.problem),
+        ("the backup has failed its verification", &backup.verification_problem),
+    ];
+    let problem = problems.into_iter().find(|(_, cause)| !cause.is_empty());
+    problem.map(|(what, cause)| format!("{what}: {}", truncated(cause, LOST_BYTES_MAX))).or_else(|| {
+        let [before, after] = backup.windows.last_chunk()?;
+        let [from, until] = [before.until_ms, after.from_ms].map(synod_backup::format_time);
+        Some(format!("the backup has a gap from {from} to {until}"))
+    })
 }
 
 /// The limit of the messages that a replica enforces.

@@ -194,11 +194,12 @@ impl Backups {
         status
     }
 
-    /// Updates the metrics, and forgets the exports that have ended.
-    pub(super) fn measure(&mut self, replica: &mut Replica) {
+    /// Updates the metrics and the limits of the queue, and forgets the exports that have ended.
+    pub(super) fn measure(&mut self, replica: &mut Replica, spare_bytes: u64) {
         let status = self.status(replica);
         if let Some((uploader, metrics)) = &mut self.continuous {
             uploader.follow_limits(replica.machine());
+            uploader.follow_volume(spare_bytes);
             metrics.observe(status);
         }
         self.exports.retain(|export| !export.has_ended());

@@ -536,7 +536,8 @@ impl Worker {
             let status = self.replica.status();
             let message_limit = synod_primitives::message_limit(self.replica.machine().store());
             metrics.observe_counts(&status, message_limit.ok().flatten());
-            self.backups.measure(&mut self.replica);
+            let spare_bytes = self.writer.free_bytes().saturating_sub(self.replica.reserve_bytes());
+            self.backups.measure(&mut self.replica, spare_bytes);
             let volume = self.writer.volume(self.replica.reserve_bytes());
             self.summary.send_if_modified(|summary| {
                 summary.volume = volume;

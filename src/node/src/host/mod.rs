@@ -230,7 +230,10 @@ impl Host {
         let writer = Writer::start(&handle.name(), opened.wal, self.volume(), inbox.clone(), metrics)
             .map_err(no_thread)?;
         let backup_metrics = || self.metrics.backups.of(handle.group(), handle.partition());
-        let backup = self.config.backup.clone().map(|settings| (settings, backup_metrics()));
+        let backup = self.config.backup.clone().map(|mut settings| {
+            settings.replica_dir = Some(handle.dir().path().to_owned());
+            (settings, backup_metrics())
+        });
         let backups = Backups::start(backup, &mut replica, inbox.clone())?;
         let health = self.metrics.health.of(handle.group(), handle.partition());
         let driver = Driver::start(inbox, replica, writer, backups, health, context);

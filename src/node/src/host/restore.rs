@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use synod_backup::{Progress, Repository, RestorePlan};
-use synod_proto::admin::v1::RestoreResponse;
+use synod_proto::admin::v1::{PlanRestoreRequest, RestoreResponse};
 use synod_replica::BootstrapConfiguration;
 use synod_types::{Error, ErrorCode};
 
@@ -30,13 +30,19 @@ impl Restoring {
 impl Host {
     fn restore_source(&self) -> Result<Repository, Error> {
         let message = "the node has no backup to restore from: start it with --restore-url";
-        Repository::open(
-            self.config.restore_from.as_ref().ok_or_else(|| Error::new(ErrorCode::Invalid, message))?,
-        )
+        let destination = self.config.backup.as_ref().map(|settings| &settings.location);
+        let source = self.config.restore_from.as_ref().or(destination);
+        Repository::open(source.ok_or_else(|| Error::new(ErrorCode::Invalid, message))?)
     }
 
-    pub(crate) fn plan_restore(&self, id: &str, time_ms: Option<u64>) -> Result<RestorePlan, Error> {
-        self.restore_source()?.plan(Some(id).filter(|id| !id.is_empty()), time_ms)
+    pub(crate) fn plan_restore(&self, request: &PlanRestoreRequest) -> Result<Option<RestorePlan>, Error> {
+        let id = Some(request.backup_id.as_str()).filter(|id| !id.is_empty());
+        if !request.if_exists {
+            return self.restore_source()?.plan(id, request.time_ms).map(Some);
+        }
+        let message = "the node has no backup destination: start it with --backup-url";
+        let settings = self.config.backup.as_ref().ok_or_else(|| Error::new(ErrorCode::Invalid, message))?;
+        Repository::plan_if_exists(settings, &request.group, id)
     }
 
     /// Starts the restore of a replica, or reports how it goes.

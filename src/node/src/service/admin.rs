@@ -35,7 +35,7 @@ use tonic::{Request, Response, Status};
 use crate::host::driver::{Mail, with_current_role};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
 use crate::host::{Host, backup};
-use crate::net::tls::PeerIdentity;
+use crate::net::tls::{PeerIdentity, Tls};
 use crate::service::access::Authenticator;
 use crate::service::status;
 
@@ -50,6 +50,7 @@ pub(crate) struct AdminService {
     pub(crate) host: Arc<Host>,
     /// Decides who can read data.
     pub(crate) authenticator: Authenticator,
+    pub(crate) tls: Option<Arc<Tls>>,
 }
 
 #[synod_proto::service]
@@ -71,7 +72,9 @@ impl Admin for AdminService {
         let node = self.host.config().name.clone();
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let stored_replicas = self.host.stored_replicas().to_vec();
-        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas }))
+        let expires = self.tls.as_ref().and_then(|tls| u64::try_from(tls.current().expires_at()?).ok());
+        let certificate_expires_ms = expires.unwrap_or_default().saturating_mul(1_000);
+        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas, certificate_expires_ms }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {
@@ -226,10 +229,9 @@ impl Admin for AdminService {
         &self,
         request: Request<PlanRestoreRequest>,
     ) -> Result<Response<PlanRestoreResponse>, Status> {
-        let PlanRestoreRequest { backup_id, time_ms, .. } = authorized(request, |request| &request.group)?;
-        let host = self.host.clone();
-        let plan = blocking(move || host.plan_restore(&backup_id, time_ms)).await?;
-        Ok(Response::new(PlanRestoreResponse { plan: Some(plan) }))
+        let (request, host) = (authorized(request, |request| &request.group)?, self.host.clone());
+        let plan = blocking(move || host.plan_restore(&request)).await?;
+        Ok(Response::new(PlanRestoreResponse { plan }))
     }
 
     async fn restore(&self, request: Request<RestoreRequest>) -> Result<Response<RestoreResponse>, Status> {

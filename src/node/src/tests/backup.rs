@@ -58,7 +58,7 @@ async fn restore(cluster: &Cluster, plan: &RestorePlan) -> Result<(), Status> {
 }
 
 async fn plan(cluster: &Cluster, time_ms: Option<u64>) -> Result<RestorePlan, Status> {
-    let request = PlanRestoreRequest { group: GROUP.into(), backup_id: String::new(), time_ms };
+    let request = PlanRestoreRequest { group: GROUP.into(), time_ms, ..Default::default() };
     Ok(cluster.admin(0).await.plan_restore(request).await?.into_inner().plan.unwrap())
 }
 

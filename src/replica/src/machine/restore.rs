@@ -60,17 +60,23 @@ impl Machine {
             Configuration { feature_level: level, ..bootstrap.configuration.clone() };
         self.context.configuration.save(&mut *self.store)?;
         let applied = &mut self.context.applied;
-        // The old group is ahead of the clock after a restore or a recovery. A later restore must still start above this one.
-        let since_start = now.get().saturating_sub(old_start.get()).saturating_mul(NUMBERS_PER_MS);
         let highest = highest.max(applied.index.get()).max(applied.position.get());
-        let floor = highest.saturating_add(since_start).max(now.get().saturating_mul(NUMBERS_PER_MS));
+        let clock = now.get().saturating_mul(NUMBERS_PER_MS);
+        let (floor, gap) = if level.has(Feature::NumbersByClock) && highest < clock.saturating_add(GAP) {
+            // A gap for each generation would put the restore of a restore above a later restore of the original.
+            (clock.saturating_add(GAP), 1)
+        } else {
+            // The old group is ahead of the clock. A later restore must still start above this one.
+            let since_start = now.get().saturating_sub(old_start.get()).saturating_mul(NUMBERS_PER_MS);
+            (highest.saturating_add(since_start).max(clock), GAP)
+        };
         (applied.index, applied.position) =
-            (Index(floor.saturating_add(GAP)), Position(floor.saturating_add(GAP)));
+            (Index(floor.saturating_add(gap)), Position(floor.saturating_add(gap)));
         self.history = History::after(applied.position);
         let environment = self.context.environment(self.context.applied.index, SessionId::default());
         primitives::release_all(&mut *self.store, environment)?;
         primitives::raise_floor(&mut *self.store, floor)?;
-        primitives::skip_numbers(&mut *self.store, environment, GAP)?;
+        primitives::skip_numbers(&mut *self.store, environment, gap)?;
         for (session, _) in self.session_timeouts_ms()? {
             self.context.applied.index = self.context.applied.index.next();
             self.entry_start = self.context.meter.total();
@@ -86,6 +92,13 @@ impl Machine {
             self.members.change(&mut *self.store, metadata.membership.clone(), &about)?;
         }
         Ok(self.finish(metadata.index, metadata.term)?)
+    }
+
+    /// Internal: call this before [`Self::start_new_group`], so that the time since this state does not count for its deadlines.
+    #[doc(hidden)]
+    pub const fn keep_time(&mut self) {
+        // The first leader then measures the offset, and log time continues.
+        self.context.applied.wall_offset_ms = None;
     }
 
     fn check_fits(&self, new: &Configuration) -> Result<(), Error> {

@@ -26,6 +26,13 @@ impl StatePairs {
         Self::of(state, others.chain([Table::Archive]).collect())
     }
 
+    /// Internal: the pairs of the tables that are always in memory, and those of the archive.
+    #[doc(hidden)]
+    pub fn without_contents(state: Box<dyn StateSnapshot>) -> Self {
+        let others = Table::ALL.into_iter().filter(|table| !table.is_in_files());
+        Self::of(state, others.chain([Table::Archive]).collect())
+    }
+
     /// The pairs of the tables that are always in memory.
     pub(crate) fn without_files(state: Box<dyn StateSnapshot>) -> Self {
         Self::of(state, Table::ALL.into_iter().filter(|table| !table.is_in_files()).collect())

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 use synod_api::conditions::restore::State;
@@ -17,7 +18,7 @@ use super::source::Source;
 use crate::exit::{Exit, Failure};
 use crate::output::Printing;
 use crate::target::Target;
-use crate::{kubectl, progress};
+use crate::{kubectl, output, progress};
 
 /// Interval of requests for the status of the group.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -52,6 +53,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "NAME")]
     service_account: Option<String>,
 
+    /// Let TTLs, delays and maximum ages continue from the restored time, so that data stays which would have expired since.
+    #[arg(long)]
+    keep_time: bool,
+
     /// Only print the manifest of the new group.
     #[arg(long)]
     dry_run: bool,
@@ -63,6 +68,8 @@ struct Restored {
     id: Option<String>,
     /// As requested.
     time: String,
+    /// The group has all writes before this time. Not set if this command has neither read the store nor a cluster.
+    restored_until: Option<String>,
 }
 
 impl Arguments {
@@ -73,12 +80,14 @@ impl Arguments {
         }
         let target = target.with_group_name(Some(self.name.clone()));
         self.source.location().check().map_err(super::failure)?;
+        let mut until = None;
         if self.partitions.is_none() {
             let source = self.source.clone();
             let plan = blocking(move || {
                 Repository::open(&source.location())?.plan(source.id.as_deref(), source.time.0)
             });
             let plan = plan.await?;
+            until = Some(format_time(plan.time_ms));
             (self.partitions, self.source.id) = (u32::try_from(plan.cuts.len()).ok(), Some(plan.backup_id));
         }
         let manifest = self.manifest(&target)?;
@@ -101,15 +110,25 @@ impl Arguments {
             _ => failure,
         })?;
         let Group { namespace, name, .. } = wait_until_ready(&target).await?;
+        if kubectl::has_cluster() {
+            until = Some(kubectl::group_field(&namespace, &name, ".status.restoredFrom.time").await?);
+        }
         // An operator of an earlier release ignores the field.
-        if kubectl::has_cluster()
-            && kubectl::group_field(&namespace, &name, ".status.restoredFrom").await?.is_empty()
-        {
+        if until.as_ref().is_some_and(String::is_empty) {
             let message = "the operator cannot restore backups, and has created an empty group";
             return Err(Failure::new(Exit::FAULT, message).hint("delete the group, and upgrade the operator"));
         }
-        let restored =
-            Restored { group: format!("{namespace}/{name}"), time: self.time(), id: self.source.id };
+        if let Some(time) = until.as_ref().and_then(|it| it.parse::<Timestamp>().ok()) {
+            let age = Duration::from_secs(
+                u64::try_from(Timestamp::now().duration_since(time).as_secs()).unwrap_or(0),
+            );
+            progress::notice(&format!(
+                "the group has the writes until {time}, which is {} ago",
+                output::duration(age)
+            ));
+        }
+        let (group, time) = (format!("{namespace}/{name}"), self.time());
+        let restored = Restored { group, time, id: self.source.id, restored_until: until };
         printing.printer().result(&restored, &format!("restored {}", restored.group))
     }
 
@@ -118,9 +137,14 @@ impl Arguments {
     }
 
     fn manifest(&self, target: &Target) -> Result<Value, Failure> {
-        let keys = self.source.secrets.keys.as_deref().map(|keys| secret("--keys", keys)).transpose()?;
-        let from =
-            json!({"source": self.store()?, "time": self.time(), "id": self.source.id, "encryption": keys});
+        let mut keys = self.source.secrets.keys.as_deref().map(|keys| secret("--keys", keys)).transpose()?;
+        if let Some(keys) =
+            keys.as_mut().and_then(Value::as_object_mut).filter(|_| self.source.require_encryption)
+        {
+            keys.insert("required".to_owned(), json!(true));
+        }
+        let (store, id, keeps_time) = (self.store()?, &self.source.id, self.keep_time.then_some(true));
+        let from = json!({"source": store, "time": self.time(), "id": id, "encryption": keys, "keepTime": keeps_time});
         let pod = self.service_account.as_ref().map(|name| json!({"serviceAccountName": name}));
         let namespace = Some(target.namespace_name()).filter(|namespace| !namespace.is_empty());
         let manifest = without_nulls(json!({

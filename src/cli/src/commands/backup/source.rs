@@ -52,11 +52,17 @@ pub(super) struct Source {
     /// Time to restore to, as in 2026-03-01T12:00:00Z, a duration before now, or latest.
     #[arg(long, value_name = "TIME", default_value = LATEST, value_parser = time)]
     pub(super) time: Time,
+
+    /// Reject objects that are not encrypted.
+    #[arg(long, env = "SYNOD_BACKUP_REQUIRE_ENCRYPTION", requires = "keys")]
+    pub(super) require_encryption: bool,
 }
 
 impl Source {
     pub(super) fn location(&self) -> Location {
-        self.secrets.location(&self.from)
+        let mut location = self.secrets.location(&self.from);
+        location.requires_encryption = self.require_encryption;
+        location
     }
 }
 

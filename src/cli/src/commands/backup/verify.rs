@@ -10,6 +10,7 @@ use super::source::Source;
 use super::{blocking, progress_display, scratch_in};
 use crate::exit::Failure;
 use crate::output::Printing;
+use crate::progress;
 use crate::stop::Stop;
 
 #[derive(clap::Args)]
@@ -31,6 +32,8 @@ struct Verified {
     partitions: Vec<Partition>,
     /// Whether the result is in the store, from which the group reports it.
     recorded: bool,
+    /// The damage that has not prevented the restore.
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -49,7 +52,9 @@ impl Arguments {
             let repository = Repository::open(&source.location())?;
             repository.verify(source.id.as_deref(), source.time.0, &path, &mut progress_display())
         });
-        let synod_backup::Verified { plan, partitions, is_recorded, .. } = Stop::new()?.or(verify).await?;
+        let synod_backup::Verified { plan, partitions, is_recorded, warnings, .. } =
+            Stop::new()?.or(verify).await?;
+        warnings.iter().for_each(|warning| progress::notice(&format!("warning: {warning}")));
         let partitions = partitions.into_iter();
         let verified = Verified {
             id: plan.backup_id,
@@ -60,6 +65,7 @@ impl Arguments {
                 .map(|it| Partition { log_index: it.log_index, keys: it.keys, state_hash: it.state_hash })
                 .collect(),
             recorded: is_recorded,
+            warnings,
         };
         let Verified { group, time, bytes, .. } = &verified;
         printing

@@ -5,6 +5,7 @@
 //!  <data>/replicas/<namespace>/<group>/<partition>/
 //!      identity        member ID, and whether the replica has data
 //!      protocol        name of the replication protocol; can be missing for Raft
+//!      backup          names the backup that has begun in a directory, if there is one
 //!      log/            the write-ahead log
 //!      snapshots/      the newest two snapshots
 //!      chunks/         objects, past versions and messages; durable if a snapshot refers to them

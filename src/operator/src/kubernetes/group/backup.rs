@@ -1,6 +1,6 @@
 //! `spec.backup`: the state of the backup in the status.
 
-use synod_api::conditions::{BACKED_UP, reasons};
+use synod_api::conditions::BACKED_UP;
 use synod_api::{PartitionGroupSpec, PartitionGroupStatus, RestoredFrom, StoreSpec, Verification};
 use synod_controller::backup::status;
 use synod_controller::decide::verification::can_start;
@@ -43,8 +43,9 @@ pub(super) async fn status(context: &Context, report: &Report<'_>) -> PartitionG
     let of_job = job.as_ref().ok().and_then(Option::as_ref);
     let of_job = of_job.map(|job| Verification::new(job.started.to_string(), job.problem.clone()));
     let backup = status::of(&scope.uid, &leaders, of_job, earlier);
-    let (reason, message) = status::reason(&leaders, &backup, job.err());
-    let condition = NewCondition::new(BACKED_UP, reason == reasons::CURRENT, reason, message);
+    let restored = status.restored_from.as_ref().map(|it| it.id.as_str());
+    let (is_true, reason, message) = status::condition(&leaders, &backup, job.err(), restored);
+    let condition = NewCondition::new(BACKED_UP, is_true, reason, message);
     let conditions = before.map_or(&[][..], |before| &before.conditions);
     status.conditions.extend(merge(conditions, vec![condition], group.metadata.generation, now));
     status.backup = Some(backup);

@@ -1,10 +1,11 @@
-//! `spec.bootstrap.fromBackup`: a new group that starts with the data of a backup.
+//! `spec.bootstrap.fromBackup` and `spec.backup.restoreIfExists`: a new group that starts with the data of a backup.
 
 use futures::future::join_all;
 use synod_api::conditions::reasons;
 use synod_api::{PartitionGroup, PartitionGroupSpec};
 use synod_controller::backup::variables::RESTORE;
 use synod_controller::backup::{Restore, Restoring, is_failure};
+use synod_controller::decide::bootstrap::needs_decision;
 use synod_controller::membership::Step;
 use synod_types::PartitionId;
 
@@ -17,6 +18,11 @@ use super::{Context, Scope};
 /// The stored decision.
 pub(super) fn decided(objects: &[PartitionObjects]) -> Option<&Restore> {
     objects.iter().find_map(|it| it.bootstrap_configuration.as_ref().ok()?.as_ref()?.restore.as_ref())
+}
+
+/// Whether a partition has its bootstrap configuration.
+pub(super) fn has_begun(objects: &[PartitionObjects]) -> bool {
+    objects.iter().any(|it| matches!(it.bootstrap_configuration, Ok(Some(_))))
 }
 
 /// Whether the pods were created for a restore, and no partition has started. An invalid spec does not change the
@@ -38,7 +44,7 @@ pub(super) fn reason(
 ) -> Option<&'static str> {
     let has_failed = plans.iter().any(|plan| is_failure(&plan.step));
     let reason = if has_failed { reasons::RESTORE_FAILED } else { reasons::RESTORING };
-    (spec.bootstrap.is_some() || decided(objects).is_some()).then_some(reason)
+    (has_failed || spec.bootstrap.is_some() || decided(objects).is_some()).then_some(reason)
 }
 
 /// The restore of a group, in one reconciliation.
@@ -67,7 +73,8 @@ impl<'a> FromBackup<'a> {
         plans: &mut [Plan],
         is_read_only: bool,
     ) {
-        if is_read_only || reason(&self.group.spec, objects, plans).is_none() {
+        let (spec, decided) = (&self.group.spec, decided(objects));
+        if is_read_only || decided.is_none() && !needs_decision(spec, decided, has_begun(objects)) {
             return;
         }
         let partitions = objects.iter().zip(observed).zip(plans);

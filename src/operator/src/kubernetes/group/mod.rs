@@ -208,9 +208,10 @@ async fn reconcile_objects(
     context: &Context,
     earlier_error: Option<GroupError>,
 ) -> Result<Next, GroupError> {
-    let adopted_from = adoption::adopted_from(&context.cache, &scope, group);
-    let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
     let mut objects = find_objects(&context.cache, group);
+    let adopted_from = adoption::adopted_from(&context.cache, &scope, group)
+        .or_else(|| restore::returning_data(group, &objects));
+    let scope = Scope { data_of: adopted_from.unwrap_or(scope.data_of), ..scope };
     let invalid = spec_problem(group, &objects);
     let kept_volumes = restore::kept_volumes(&scope, &objects, group.spec.partitions)
         .or_else(|| restore::other_protocol(&objects, &group.spec.protocol));
@@ -430,7 +431,8 @@ async fn bootstrap(
         owner: &owner,
     };
     let (spec, restores) = (&group.spec, FromBackup::new(context, scope, group));
-    let mut restore = from_backup::decided(objects).cloned();
+    let (mut restore, mut has_begun) =
+        (from_backup::decided(objects).cloned(), from_backup::has_begun(objects));
     for ((partition, plan), observed) in objects.iter_mut().zip(plans).zip(observed) {
         let has_leader = observed.observation.leader().is_some();
         let members = match plan.step {
@@ -438,18 +440,19 @@ async fn bootstrap(
             _ if partition.bootstrap_configuration == Ok(None) && has_leader => Vec::new(),
             _ => continue,
         };
-        if !has_leader && let Some(from) = decide::bootstrap::undecided(spec, restore.as_ref()) {
-            restore = restores.of(partition.id, observed).decide(from, spec.partitions, &members).await;
-            if restore.is_none() {
+        let decides = !has_leader && decide::bootstrap::needs_decision(spec, restore.as_ref(), has_begun);
+        if decides {
+            let Some(start) = restores.of(partition.id, observed).decide_start(spec, &members).await else {
                 continue;
-            }
+            };
+            restore = start.restore;
         }
         let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
         let limits = limits::limits(spec, partition, &observed.observation);
         let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
         let stored = store.create_or_read(partition.id, &new).await?;
         // Another operator might have decided first.
-        restore = stored.restore.clone().or(restore);
+        (restore, has_begun) = (stored.restore.clone().or(restore.filter(|_| !decides)), true);
         partition.bootstrap_configuration = Ok(Some(stored));
     }
     Ok(())
@@ -516,7 +519,8 @@ fn event_of(condition: Condition) -> Event {
             | conditions::ACCESS_CONTROLLED
             | conditions::BACKED_UP
     );
-    let is_problem = should_be_true != (condition.status == "True");
+    let is_problem =
+        should_be_true != (condition.status == "True") || condition.reason == reasons::EARLIER_BACKUP;
     let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED)
         || matches!(condition.reason.as_str(), reasons::APPLYING | reasons::RESTORING | reasons::STARTING);
     Event {

@@ -8,7 +8,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::{PartitionGroupSpec, ProtocolSpec, labels, names};
+use synod_api::{PartitionGroup, PartitionGroupSpec, ProtocolSpec, labels, names};
 use synod_proto::admin::v1::StoredReplica;
 
 use super::Scope;
@@ -25,6 +25,25 @@ pub(super) fn has_own_claims(scope: &Scope, objects: &PartitionObjects, spec: &P
     claims.all(|it| {
         problem(scope, it, spec.partitions).or_else(|| protocol_problem(it, &spec.protocol)).is_none()
     })
+}
+
+/// With `spec.backup.restoreIfExists`: the UID of the deleted group whose kept volumes a new one finds. They are newer than its backup.
+pub(super) fn returning_data(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
+    let spec = &group.spec;
+    let is_wanted = spec.backup.as_ref().is_some_and(|it| it.restore_if_exists)
+        && spec.bootstrap.is_none()
+        && spec.storage.restore_from.is_none();
+    let is_new = objects.iter().all(|it| it.set.is_none() && it.bootstrap_configuration == Ok(None));
+    let claims = objects.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.claim.as_deref());
+    let kept = claims.filter(|claim| !is_going(claim) && !was_never_bound(claim));
+    let mut owners = kept.filter_map(|claim| claim.annotations().get(labels::DATA_OF));
+    let first = owners.next().filter(|_| is_wanted && is_new)?;
+    owners.all(|owner| owner == first).then(|| first.clone())
+}
+
+/// Whether a claim is being deleted, or will be with its owner.
+fn is_going(claim: &PersistentVolumeClaim) -> bool {
+    claim.metadata.deletion_timestamp.is_some() || !claim.owner_references().is_empty()
 }
 
 /// Why a partition must not start, with the fix: none of its replicas has data, but a volume has other data.
@@ -112,8 +131,7 @@ fn problem(scope: &Scope, claim: &PersistentVolumeClaim, partitions: u32) -> Opt
         return None;
     }
     let claim_name = claim.name_any();
-    let is_deleted = claim.metadata.deletion_timestamp.is_some() || !claim.owner_references().is_empty();
-    if is_deleted || (owner != data_of && was_never_bound(claim)) {
+    if is_going(claim) || (owner != data_of && was_never_bound(claim)) {
         return Some(format!("waiting until {claim_name} of a deleted group with the same name is gone"));
     }
     Some(format!(

@@ -35,7 +35,11 @@ struct Run {
 
 impl Run {
     fn new(seed: u64, has_guard: bool) -> Self {
-        let world = World::new(1 + u32::from(seed % 5 == 0), [3, 1, 3, 5][seed as usize % 4], seed % 3 == 0);
+        let world = World::new(
+            1 + u32::from(seed.is_multiple_of(5)),
+            [3, 1, 3, 5][seed as usize % 4],
+            seed.is_multiple_of(3),
+        );
         Self { seed, draws: 0, cached: world.clone(), world, has_guard, trace: Vec::new() }
     }
 
@@ -55,14 +59,26 @@ impl Run {
         let (kind, class) = (self.below(40), ["a", "b", MISTYPED][self.below(3)]);
         let slot = &mut self.world.partitions[id].slots[ordinal];
         let name = match kind {
-            0..5 => slot.pod.as_mut().map(|pod| pod.is_paused = true).map(|()| "pause"),
-            5..13 => slot.pod.as_mut().map(|pod| pod.is_paused = false).map(|()| "resume"),
+            0..13 => slot.pod.as_mut().map(|pod| {
+                pod.is_paused = kind < 5;
+                if pod.is_paused { "pause" } else { "resume" }
+            }),
             13 => slot.claim.as_mut().map(|claim| claim.is_deleted = true).map(|()| "delete the claim"),
-            14 => Some(slot.remove_pod()).map(|()| "delete the pod"),
-            15..17 => Some(self.edit(Image::Works)).map(|()| "edit"),
-            17..19 => Some(self.edit(Image::NeverStarts)).map(|()| "bad image"),
-            19 => Some(self.world.class = class).map(|()| class),
-            20 if self.seed % 7 == 0 => {
+            14 => {
+                slot.remove_pod();
+                Some("delete the pod")
+            }
+            15..19 => {
+                let (image, name) =
+                    if kind < 17 { (Image::Works, "edit") } else { (Image::NeverStarts, "bad image") };
+                self.edit(image);
+                Some(name)
+            }
+            19 => {
+                self.world.class = class;
+                Some(class)
+            }
+            20 if self.seed.is_multiple_of(7) => {
                 self.world.revisions.last_mut().map(|it| *it = Image::Crashes).map(|()| "crashes")
             }
             _ => None,

@@ -1,0 +1,97 @@
+//! Bases are compressed and share their packs.
+
+use std::fs;
+use std::time::Duration;
+
+use super::*;
+
+const MESSAGE_BYTES: usize = 256 << 10;
+
+fn add_messages(leader: &Node, numbers: Range<u64>) {
+    numbers.for_each(|number| drop(leader.propose(message(number, MESSAGE_BYTES)).result.unwrap()));
+}
+
+/// The size of what a new base uploads.
+fn base_bytes(world: &World, leader: &mut Node) -> u64 {
+    world.pass(1_000);
+    leader.upload();
+    let before = lock(&leader.shared.status).uploaded_bytes;
+    leader.create_base().unwrap();
+    lock(&leader.shared.status).uploaded_bytes - before
+}
+
+fn assert_restores(world: &World, leader: &Node) {
+    let verified = world.verify(None).unwrap();
+    assert_eq!(verified.partitions[0].state_hash, lock(&leader.machine).state_hash().to_string());
+}
+
+/// `SYNOD_BASE_MIB` sets the size of the backlog.
+#[test]
+#[expect(clippy::print_stdout, reason = "the figure for the manual")]
+fn second_base_uploads_only_what_has_changed() {
+    let mebibytes: u64 = std::env::var("SYNOD_BASE_MIB").map_or(32, |it| it.parse().unwrap());
+    let (world, mut new) = (World::new(), bootstrap(0, 1, START_MS));
+    new.configuration.limits.object_bytes = u64::MAX;
+    let mut leader = world.node_with(state_of(&new), 1 << 20, 0);
+    add_messages(&leader, 0..4 * mebibytes);
+    leader.upload();
+    let first = lock(&leader.shared.status).uploaded_bytes;
+    let second = base_bytes(&world, &mut leader);
+    println!("the first base has uploaded {first} bytes, and the second {second}");
+    assert!(first > mebibytes << 20 && second < first / 100);
+    let packs = world.files("packs").len();
+    add_messages(&leader, 1_000_000..1_000_001);
+    base_bytes(&world, &mut leader);
+    assert!(packs > 2 && world.files("packs").len() == packs + 1, "{packs}");
+    assert_restores(&world, &leader);
+}
+
+#[test]
+fn base_is_compressed_once_no_replica_can_return_to_an_earlier_release() {
+    let sizes = [FeatureLevel(2), FeatureLevel::LATEST].map(|level| {
+        let (world, mut new) = (World::new(), bootstrap(0, 1, START_MS));
+        new.configuration.feature_level = level;
+        let mut leader = world.node_with(state_of(&new), 1 << 20, 0);
+        let set = synod_proto::value::v1::SetRequest { value: vec![7; 500_000].into(), ..Default::default() };
+        leader.propose(command("value", Write::ValueSet(set))).result.unwrap();
+        leader.propose(message(1, 100)).result.unwrap();
+        leader.upload();
+        assert_restores(&world, &leader);
+        (fs::metadata(&world.files("bases")[0]).unwrap().len() / 100_000, world.files("packs").len())
+    });
+    assert_eq!(sizes, [(5, 0), (0, 1)]);
+}
+
+#[test]
+fn bad_pack_is_uploaded_again() {
+    for is_removed in [true, false] {
+        let world = World::new();
+        let mut leader = world.node_with(initial_state(0, 1), 1 << 20, 0);
+        add_messages(&leader, 0..2);
+        base_bytes(&world, &mut leader);
+        let [pack] = &world.files("packs")[..] else { panic!("{:?}", world.files("packs")) };
+        let mut bytes = fs::read(pack).unwrap();
+        bytes[1_000] ^= 1;
+        if is_removed { fs::remove_file(pack) } else { fs::write(pack, bytes) }.unwrap();
+        assert_fails(world.verify(None), pack.file_name().unwrap().to_str().unwrap());
+        world.pass(30_000);
+        world.count(&mut leader, 1);
+        assert_restores(&world, &leader);
+    }
+}
+
+#[test]
+fn retention_deletes_a_pack_with_the_last_base_that_needs_it() {
+    let mut world = World::new();
+    (world.settings.base_interval, world.settings.retention) =
+        (Duration::from_secs(2), Duration::from_secs(2));
+    let mut leader = world.leader();
+    for number in 0..20 {
+        // Each new message changes the only pack.
+        leader.propose(message(number, 100)).result.unwrap();
+        let now_ms = world.count(&mut leader, if number < 19 { 1 } else { 20 });
+        assert_restores(&world, &leader);
+        assert!(number < 2 || world.hits_at(Some(now_ms - 2_000)).is_ok());
+    }
+    assert_eq!(world.files("packs").len(), 1);
+}

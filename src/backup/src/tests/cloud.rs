@@ -1,0 +1,89 @@
+//! The requests of the client for S3, as a proxy on loopback sees them. `tests/backup/run` uses real servers.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc;
+
+use super::*;
+use crate::Credentials;
+
+const OK: &str = "200 OK";
+const BUSY: &str = "503 Service Unavailable";
+
+/// The next request in lower case, without its body.
+fn request(stream: &mut BufReader<TcpStream>) -> String {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        assert!(stream.read_line(&mut head).unwrap() > 0, "{head}");
+    }
+    let head = head.to_lowercase();
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    stream.read_exact(&mut vec![0; length.unwrap_or_default()]).unwrap();
+    head
+}
+
+/// A store behind a proxy that answers its requests itself, with these statuses. Also returns the requests.
+fn open(query: &str, statuses: Vec<&'static str>) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
+    let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), mpsc::channel());
+    let url = format!(
+        "s3://bucket/p?endpoint=http://127.0.0.1:1&proxy=http://{}&{query}",
+        listener.local_addr().unwrap()
+    );
+    std::thread::spawn(move || {
+        for status in statuses {
+            let mut stream = BufReader::new(listener.accept().unwrap().0);
+            let tunnel = request(&mut stream);
+            stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+            sender.send(tunnel + &request(&mut stream)).unwrap();
+            let response =
+                format!("HTTP/1.1 {status}\r\nETag: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+            stream.get_mut().write_all(response.as_bytes()).unwrap();
+        }
+    });
+    let dir = tempfile::tempdir().unwrap();
+    for (name, value) in
+        [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("PROXY_AUTHORIZATION", "Basic x")]
+    {
+        std::fs::write(dir.path().join(name), value).unwrap();
+    }
+    let location = Location { credentials: Credentials::Directory(dir.path().into()), ..Location::new(url) };
+    (crate::store::open(&location, true).unwrap(), requests)
+}
+
+fn put(store: &dyn Store, expected_bytes: u64) -> Result<()> {
+    store.write("a", expected_bytes, &mut std::iter::once(Ok(Bytes::from("data"))))
+}
+
+#[test]
+fn bug_upload_has_a_checksum_and_the_options_of_its_store() {
+    let sent = |query| {
+        let (store, requests) = open(query, vec![OK]);
+        put(&*store, 0).unwrap();
+        requests.recv().unwrap()
+    };
+    let plain = sent("region=eu");
+    for part in [
+        "connect 127.0.0.1:1 ",
+        "proxy-authorization: basic x",
+        "put /bucket/p/a ",
+        "x-amz-checksum-sha256",
+        "/eu/s3/",
+    ] {
+        assert!(plain.contains(part), "{part}: {plain}");
+    }
+    let other = sent(
+        "endpoint=http://s3.invalid:1&addressing=VirtualHost&checksum=None&serverSideEncryption=aws:kms&kmsKeyId=alias/a",
+    );
+    for part in
+        ["connect bucket.s3.invalid:1 ", "put /p/a ", "side-encryption: aws:kms", "kms-key-id: alias/a"]
+    {
+        assert!(other.contains(part) && !other.contains("checksum"), "{part}: {other}");
+    }
+}
+
+#[test]
+fn bug_base_outlasts_an_outage_that_a_segment_reports() {
+    let (store, _requests) = open("", [vec![BUSY; 9], vec![OK]].concat());
+    assert_fails(put(&*store, 0), "503");
+    put(&*store, 4).unwrap();
+}

@@ -1,0 +1,112 @@
+//! Uploads a base, and those of its packs that the base before it does not have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use synod_storage::state::{KeyRange, Table};
+use synod_types::{Result, fnv1a32};
+
+use super::Checkpoint;
+use crate::bucket::Bucket;
+use crate::format::frames::{FRAME_BYTES, Version};
+use crate::format::messages::{Hash, LastBase, Pack};
+use crate::format::names::{Folder, Piece};
+use crate::format::state;
+use crate::read::catalog::{header, list_packs};
+use crate::store::ended;
+
+/// Between these sizes, a pack ends after 4 MiB on average.
+const PACK_BYTES_MIN: usize = 1 << 20;
+const PACK_BYTES_MAX: usize = 16 << 20;
+
+/// The upload of one base.
+pub(super) struct Upload {
+    pub(super) bucket: Bucket,
+    pub(super) folder: Folder,
+    pub(super) timeline: u64,
+    /// The newest base. The retention keeps it and its packs.
+    pub(super) previous: Option<Piece>,
+    pub(super) unusable: BTreeSet<String>,
+}
+
+/// Whether a pack ends after a pair. That depends only on the pair, so a change elsewhere does not move the end.
+fn ends_pack(key: &[u8], pair_bytes: usize) -> bool {
+    ((fnv1a32(key).wrapping_mul(0x9E37_79B1) >> 10) as usize) < pair_bytes
+}
+
+impl Upload {
+    /// Returns the base, and the size of what was uploaded for it.
+    pub(super) fn run(
+        &self,
+        mut checkpoint: Checkpoint,
+        is_cancelled: &AtomicBool,
+    ) -> Result<(LastBase, u64)> {
+        let Self { bucket, folder, .. } = self;
+        let go_on = || if is_cancelled.load(Ordering::Relaxed) { Err(ended()) } else { Ok(()) };
+        let (mut version, mut uploaded_bytes) = (Version::Plain, 0);
+        let mut expected_bytes = checkpoint.state.bytes() + checkpoint.state.disk_bytes();
+        let (time_ms, name) =
+            (checkpoint.header.time_ms, folder.object(&checkpoint.base(self.timeline)).name);
+        if checkpoint.has_packs {
+            let (stored, mut packs) = (self.stored()?, Vec::new());
+            each_pack(&checkpoint, |frames| {
+                go_on()?;
+                let (digest, bytes) =
+                    (bucket.keys.current.digest(&frames)?, frames.iter().map(Vec::len).sum::<usize>());
+                expected_bytes = expected_bytes.saturating_sub(bytes as u64);
+                let mut pack = Pack { time_ms, digest: Hash::new(digest), bytes: 0 };
+                if let Some(same) = stored.get(&digest) {
+                    pack = *same;
+                } else {
+                    let (name, frames) = (folder.pack(&pack).name, frames.into_iter().map(Ok));
+                    pack.bytes = bucket.write(&name, Version::Compressed, bytes as u64, frames)?;
+                    uploaded_bytes += pack.bytes;
+                }
+                packs.push(pack);
+                Ok(())
+            })?;
+            (checkpoint.header.packs, version) = (packs, Version::Compressed);
+        }
+        let pack_bytes: u64 = checkpoint.header.packs.iter().map(|pack| pack.bytes).sum();
+        let frames = checkpoint.into_frames()?.map(|frame| go_on().and(frame));
+        let bytes = bucket.write(&name, version, expected_bytes.max(1), frames)?;
+        let key_id = u64::from_be_bytes(bucket.keys.current.id);
+        let base = LastBase { time_ms, bytes: bytes + pack_bytes, key_id, segments: 0, segment_bytes: 0 };
+        Ok((base, uploaded_bytes + bytes))
+    }
+
+    /// The packs of the previous base that exist and are not known to be damaged, by their digest.
+    fn stored(&self) -> Result<BTreeMap<u128, Pack>> {
+        let Self { bucket, folder, previous, unusable, .. } = self;
+        let previous = previous.map(|base| header(bucket, &folder.object(&base))).transpose()?;
+        let Some(Ok((previous, _))) = previous else { return Ok(BTreeMap::new()) };
+        let identity = |pack: &Pack| (pack.time_ms, pack.digest.get(), pack.bytes);
+        let listed: BTreeSet<_> = list_packs(bucket, folder)?.iter().map(identity).collect();
+        let is_intact =
+            |it: &Pack| listed.contains(&identity(it)) && !unusable.contains(&folder.pack(it).name);
+        Ok(previous.packs.into_iter().filter(is_intact).map(|pack| (pack.digest.get(), pack)).collect())
+    }
+}
+
+/// Passes on the frames of each pack of a state.
+fn each_pack(checkpoint: &Checkpoint, mut add: impl FnMut(Vec<Vec<u8>>) -> Result<()>) -> Result<()> {
+    for table in [Table::Chunks, Table::Payloads] {
+        let (mut frames, mut bytes) = (Vec::<Vec<u8>>::new(), 0);
+        for pair in checkpoint.state.scan(table, KeyRange::all()) {
+            let (key, value) = pair?;
+            let mut frame = frames.pop_if(|frame| frame.len() < FRAME_BYTES).unwrap_or_default();
+            state::add(&mut frame, table, &key, &value);
+            frames.push(frame);
+            let pair_bytes = key.len() + value.len();
+            bytes += pair_bytes;
+            if bytes >= PACK_BYTES_MAX || bytes >= PACK_BYTES_MIN && ends_pack(&key, pair_bytes) {
+                add(std::mem::take(&mut frames))?;
+                bytes = 0;
+            }
+        }
+        if !frames.is_empty() {
+            add(frames)?;
+        }
+    }
+    Ok(())
+}
