@@ -170,7 +170,7 @@ async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
             json!({"destination": setup.store, "encryption": encryption, "restoreIfExists": restores});
         json!({"partitions": 2, "replicas": 1, "backup": backup})
     };
-    let mut last_fence = 0;
+    let mut last_fence = 0_u64;
     for life in 1..=3 {
         setup.create("shop", spec(true)).await;
         setup.wait_for("shop", None).await;
@@ -194,7 +194,7 @@ async fn bug_same_manifest_brings_a_group_back_after_each_loss() {
 #[tokio::test]
 async fn bug_restore_says_its_time_and_can_keep_what_has_expired_since() {
     let setup = Setup::start().await;
-    setup.ok("synod map put users alice 1 --ttl 30s && synod backup create --file sample.synod").await;
+    setup.ok("synod map put users alice 1 --ttl 60s && synod backup create --file sample.synod").await;
     eventually("the entry has expired", async || setup.run("synod map get users alice").await.code == 3)
         .await;
     let restored = setup.run("synod backup restore kept --from sample.synod --replicas 1 --keep-time").await;

@@ -1,6 +1,6 @@
 //! A store and its keys: reads and writes objects as frames.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
@@ -24,8 +24,8 @@ const FIRST_BLOCK_BYTES: u64 = 64 << 10;
 pub(crate) struct Bucket {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) keys: Keys,
-    /// The objects that this operation could not use.
-    unusable: Arc<Mutex<BTreeSet<String>>>,
+    /// The objects that this operation could not use, and why.
+    unusable: Arc<Mutex<BTreeMap<String, ErrorCode>>>,
 }
 
 /// Whether an error is the fault of an object, and not of the way to the store or of this host.
@@ -46,14 +46,22 @@ impl Bucket {
 
     /// Passes on the result of reading an object, and notes if that is unusable.
     pub(crate) fn noting<T>(&self, object: &Object, result: Result<T>) -> Result<T> {
-        if result.as_ref().is_err_and(is_damage) {
-            lock(&self.unusable).insert(object.name.clone());
+        if let Some(error) = result.as_ref().err().filter(|error| is_damage(error)) {
+            lock(&self.unusable).insert(object.name.clone(), error.code());
         }
         result
     }
 
     pub(crate) fn unusable(&self) -> BTreeSet<String> {
-        lock(&self.unusable).clone()
+        lock(&self.unusable).keys().cloned().collect()
+    }
+
+    /// The unusable objects that no other key, permission or version would read either.
+    pub(crate) fn damaged(&self) -> BTreeSet<String> {
+        let unusable = lock(&self.unusable);
+        let damaged =
+            unusable.iter().filter(|(_, code)| matches!(code, ErrorCode::Corrupt | ErrorCode::NotFound));
+        damaged.map(|(name, _)| name.clone()).collect()
     }
 
     /// Writes an object, and returns its size. `expected_bytes` is 0 unless it is a part of a base.

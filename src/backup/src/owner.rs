@@ -8,6 +8,8 @@ use synod_types::{Error, ErrorCode, Result};
 use crate::bucket::Bucket;
 use crate::read::catalog::Catalog;
 
+pub(crate) const DIR: &str = "owners";
+
 /// A partition of one group. A later group with the same name has another time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
@@ -25,14 +27,14 @@ pub(crate) fn digest(group: &str) -> u64 {
 }
 
 pub(crate) fn list(bucket: &Bucket, id: &str) -> Result<Vec<Owner>> {
-    let objects = bucket.store.list(&format!("{id}/owners"))?;
+    let objects = bucket.store.list(&format!("{id}/{DIR}"))?;
     Ok(objects.iter().filter_map(|object| Owner::parse(&object.name)).collect())
 }
 
 impl Owner {
     fn name(self, id: &str) -> String {
         let Self { group, partitions, partition, bootstrapped_ms } = self;
-        format!("{id}/owners/{group:016x}-{partitions}-{partition}-{bootstrapped_ms}")
+        format!("{id}/{DIR}/{group:016x}-{partitions}-{partition}-{bootstrapped_ms}")
     }
 
     fn parse(name: &str) -> Option<Self> {

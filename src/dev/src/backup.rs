@@ -99,7 +99,8 @@ impl Backups {
             self.earlier.clone_from(&first.earlier_id);
             if group.restore().is_none_or(|restore| restore.id != self.earlier) {
                 console::warn(format_args!(
-                    "{label} has not started from the backup {} of an earlier group with its name",
+                    "{label} has not started from the backup {} of an earlier group with its name: to use that data, \
+                     restore this ID with `synod backup restore`",
                     self.earlier
                 ));
             }

@@ -115,8 +115,7 @@ impl Keys {
     pub(crate) fn find(&self, id: KeyId, object: &str) -> Result<&Key> {
         std::iter::once(&self.current).chain(&self.others).find(|key| key.id == id).ok_or_else(|| {
             if id == PUBLIC {
-                let message =
-                    format!("\"{object}\" is not encrypted, but encryption is required: use a later time");
+                let message = format!("\"{object}\" is not encrypted, but encryption is required");
                 return Error::new(ErrorCode::Forbidden, message);
             }
             let cause = if self.current.id == PUBLIC { "no key was given" } else { "wrong key" };

@@ -315,7 +315,7 @@ impl Timeline {
             let (first, until) = (position + 1, segments.peek().map_or(last, |later| later.after));
             position = last;
             let message = format!(
-                "a segment in \"{dir}\" is missing: timeline {id} lacks the entries {first} to {until}"
+                "a segment in \"{dir}\" is missing or damaged: timeline {id} lacks the entries {first} to {until}"
             );
             Some(Err(Error::new(ErrorCode::NotFound, message)))
         })

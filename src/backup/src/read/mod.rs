@@ -28,6 +28,8 @@ use crate::location::{Address, Location};
 use crate::store::{in_parallel, local_error};
 use crate::{format_time, now_ms, store};
 
+const WARNINGS_MAX: usize = 20;
+
 /// How much of a backup was read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -301,22 +303,21 @@ impl Repository {
         let (id, scratch) = (self.choose(id)?, Scratch::new(scratch)?);
         let own = Self { bucket: self.bucket.afresh() };
         // A wrong key of the caller, an outage or an earlier time says nothing about the end of the backup.
-        let plan = match plan::plan(&own.bucket, &id, time_ms) {
-            Err(error) if error.code() == ErrorCode::Forbidden => return Err(error),
-            planned => planned,
-        };
+        let says_nothing = |error: &Error| error.is_retryable() || error.code() == ErrorCode::Forbidden;
+        let plan = plan::plan(&own.bucket, &id, time_ms);
         let restored = plan.and_then(|plan| Ok((own.restore_all(&plan, &scratch, progress)?, plan)));
         let (mut is_recorded, mut record) = (false, Verification::default());
-        if time_ms.is_none() && !restored.as_ref().is_err_and(Error::is_retryable) {
+        if time_ms.is_none() && !restored.as_ref().is_err_and(says_nothing) {
             let problem = restored.as_ref().err().map(ToString::to_string);
             let findings = scrub::scrub(&own.bucket, &id, &own.bucket.verification(&id)?)?;
             record = Verification { time_ms: now_ms(), problem, ..findings };
             is_recorded = own.bucket.write_message(&names::verification(&id), &record).is_ok();
-        } else {
-            record.unusable.extend(own.bucket.unusable());
         }
-        let unusable =
-            record.unusable.iter().map(|name| format!("the backup object \"{name}\" cannot be used"));
+        let mut unusable = own.bucket.unusable();
+        unusable.extend(record.unusable);
+        let unusable = unusable
+            .iter()
+            .map(|name| format!("the backup object \"{name}\" cannot be used: it is damaged, or needs a damaged pack or another key"));
         let holes = record.holes.iter().map(|hole| {
             format!(
                 "partition {} has a gap from {} until its next base",
@@ -324,7 +325,7 @@ impl Repository {
                 format_time(hole.time_ms)
             )
         });
-        let warnings = holes.chain(unusable).collect();
+        let warnings = holes.chain(unusable).take(WARNINGS_MAX).collect();
         restored.map(|(partitions, plan)| Verified { plan, partitions, is_recorded, warnings })
     }
 

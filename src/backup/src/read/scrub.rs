@@ -8,7 +8,7 @@ use synod_types::Result;
 use super::catalog::{Catalog, header, list_packs};
 use super::plan::catalogs;
 use crate::bucket::{Bucket, is_damage};
-use crate::format::messages::Verification;
+use crate::format::messages::{Pack, Verification};
 use crate::store::{Object, in_parallel};
 
 /// This many verifications read all objects.
@@ -43,14 +43,14 @@ pub(super) fn scrub(bucket: &Bucket, id: &str, earlier: &Verification) -> Result
     in_parallel(&small, |object| check(bucket, object))?;
     large.iter().try_for_each(|object| check(bucket, object))?;
 
-    let noted = bucket.unusable();
+    let noted = bucket.damaged();
     let (unusable, intact): (Vec<_>, Vec<_>) = objects.iter().partition(|it| noted.contains(&it.name));
     let mut unusable: BTreeSet<_> = unusable.into_iter().map(|it| it.name.clone()).collect();
     let intact: BTreeSet<_> = intact.into_iter().map(|it| &it.name).collect();
     for catalog in &mut all {
         for base in catalog.bases().map(|base| catalog.folder.object(base)) {
-            let has = |pack| intact.contains(&catalog.folder.pack(pack).name);
-            if !header(bucket, &base)?.as_ref().is_ok_and(|(header, _)| header.packs.iter().all(has)) {
+            let has = |pack: &Pack| intact.contains(&catalog.folder.pack(pack).name);
+            if header(bucket, &base)?.is_ok_and(|(header, _)| !header.packs.iter().all(has)) {
                 unusable.insert(base.name);
             }
         }

@@ -13,6 +13,10 @@ use crate::store::in_parallel;
 /// A group that is lost within this time, and before all its partitions had a base, has left no backup.
 const START_MS: u64 = 3_600_000;
 
+/// A restore starts at least here: this many numbers for each millisecond since 1970, and a gap.
+const NUMBERS_PER_MS: u64 = 1 << 10;
+const GAP: u64 = 1 << 32;
+
 /// No clock that is about right gives a higher number.
 const NUMBER_MAX: u64 = 1 << 52;
 
@@ -42,7 +46,10 @@ fn end_of(bucket: &Bucket, id: &str, group: &str) -> Result<Option<u64>> {
         None => newest().any(|it| it.header().is_ok_and(|header| header.group != group)),
         Some(Owner { partitions, bootstrapped_ms, .. }) => {
             let windows: Vec<_> = all.iter().map(Catalog::windows).collect();
-            let is_apart = windows.iter().all(|it| !it.is_empty()) && common_windows(&windows).is_empty();
+            // Without its head, a timeline looks shorter than it is.
+            let is_known = newest().all(|it| it.header().is_ok_and(|header| header.base.is_some()));
+            let is_apart =
+                is_known && windows.iter().all(|it| !it.is_empty()) && common_windows(&windows).is_empty();
             until_ms < Some(bootstrapped_ms.saturating_add(START_MS))
                 && (all.len() < *partitions as usize || is_apart)
         }
@@ -50,7 +57,8 @@ fn end_of(bucket: &Bucket, id: &str, group: &str) -> Result<Option<u64>> {
     Ok(until_ms.filter(|_| !is_out))
 }
 
-/// The highest number of the other groups in the store, as far as it can be read. Some of them can stem from the same backup.
+/// The highest number of the other groups in the store that can be read, if it is ahead of the clock. Some of them can stem from the
+/// same backup.
 pub(super) fn highest_number(bucket: &Bucket, except: &str) -> Result<u64> {
     let ids: Vec<_> = names(bucket)?.into_iter().filter(|id| id != except).collect();
     // A restore gives all partitions the same start.
@@ -58,5 +66,6 @@ pub(super) fn highest_number(bucket: &Bucket, except: &str) -> Result<u64> {
         |id: &String| Ok(Catalog::without_segments(bucket, Folder { id: id.clone(), partition: 0 }).ok());
     let catalogs = in_parallel(&ids, read)?;
     let headers = catalogs.iter().flatten().flat_map(|it| &it.timelines).filter_map(|it| it.header().ok());
-    Ok(headers.map(|header| header.number).filter(|number| *number < NUMBER_MAX).max().unwrap_or_default())
+    let ahead = crate::now_ms() * NUMBERS_PER_MS + GAP..NUMBER_MAX;
+    Ok(headers.map(|header| header.number).filter(|number| ahead.contains(number)).max().unwrap_or_default())
 }

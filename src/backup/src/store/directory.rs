@@ -12,13 +12,15 @@ use super::local_error;
 
 const OF_OTHERS: u32 = 0o007;
 
-/// Creates the directory of a backup, or closes an existing one, so that only its user and group can enter it.
-pub(super) fn make_private(dir: &Path) -> Result<()> {
-    let Ok(metadata) = fs::metadata(dir) else {
+/// Makes sure that only its user and group can enter the directory of a backup. Only the first object `creates` it: if it is
+/// missing later, the share is not mounted.
+pub(super) fn make_private(dir: &Path, creates: bool) -> Result<()> {
+    if creates && !dir.exists() {
         let created = DirBuilder::new().recursive(true).mode(0o777 & !OF_OTHERS).create(dir);
         let synced = created.and_then(|()| fs::File::open(super::parent(dir))?.sync_all());
-        return synced.map_err(|error| local_error("create", dir, &error));
-    };
+        synced.map_err(|error| local_error("create", dir, &error))?;
+    }
+    let metadata = fs::metadata(dir).map_err(|error| local_error("write into", dir, &error))?;
     let mode = metadata.permissions().mode();
     if mode & OF_OTHERS != 0 {
         // Some shares have fixed modes.

@@ -223,8 +223,8 @@ impl Store for Objects {
         expected_bytes: u64,
         blocks: &mut dyn Iterator<Item = Result<Bytes>>,
     ) -> Result<()> {
-        if let (Some(root), Some((id, _))) = (&self.directory, name.split_once('/')) {
-            directory::make_private(&root.join(id))?;
+        if let (Some(root), Some((id, rest))) = (&self.directory, name.split_once('/')) {
+            directory::make_private(&root.join(id), rest.starts_with(crate::owner::DIR))?;
         }
         let client = if expected_bytes > 0 { &self.patient } else { &self.hasty };
         // Some stores require that all parts except the last have the same size.

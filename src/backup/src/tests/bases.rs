@@ -54,7 +54,7 @@ fn base_is_compressed_once_no_replica_can_return_to_an_earlier_release() {
         let mut leader = world.node_with(state_of(&new), 1 << 20, 0);
         let set = synod_proto::value::v1::SetRequest { value: vec![7; 500_000].into(), ..Default::default() };
         leader.propose(command("value", Write::ValueSet(set))).result.unwrap();
-        leader.propose(message(1, 100)).result.unwrap();
+        leader.propose(message(1, 10_000)).result.unwrap();
         leader.upload();
         assert_restores(&world, &leader);
         (fs::metadata(&world.files("bases")[0]).unwrap().len() / 100_000, world.files("packs").len())
@@ -74,8 +74,12 @@ fn bad_pack_is_uploaded_again() {
         bytes[1_000] ^= 1;
         if is_removed { fs::remove_file(pack) } else { fs::write(pack, bytes) }.unwrap();
         assert_fails(world.verify(None), pack.file_name().unwrap().to_str().unwrap());
-        world.pass(30_000);
-        world.count(&mut leader, 1);
+        if is_removed {
+            world.pass(30_000);
+            world.count(&mut leader, 1);
+        } else {
+            base_bytes(&world, &mut leader);
+        }
         assert_restores(&world, &leader);
     }
 }
@@ -88,7 +92,7 @@ fn retention_deletes_a_pack_with_the_last_base_that_needs_it() {
     let mut leader = world.leader();
     for number in 0..20 {
         // Each new message changes the only pack.
-        leader.propose(message(number, 100)).result.unwrap();
+        leader.propose(message(number, 10_000)).result.unwrap();
         let now_ms = world.count(&mut leader, if number < 19 { 1 } else { 20 });
         assert_restores(&world, &leader);
         assert!(number < 2 || world.hits_at(Some(now_ms - 2_000)).is_ok());

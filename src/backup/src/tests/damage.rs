@@ -113,14 +113,14 @@ fn wrong_or_missing_key_is_named() {
 fn restore_that_requires_encryption_rejects_a_plain_object() {
     let mut world = World::new();
     let keys = world.settings.location.keys.take();
-    let plain_ms = world.count(&mut world.leader(), 1);
+    world.count(&mut world.leader(), 1);
     world.settings.location.requires_encryption = true;
     assert_fails(Repository::open(&world.settings.location), "no key was given");
     world.settings.location.keys = keys;
     world.pass(1_000);
     world.count(&mut world.leader(), 2);
     assert_eq!(world.hits_at(None), Ok(2));
-    assert_fails(world.hits_at(Some(plain_ms)), "is not encrypted, but encryption is required");
+    assert_fails(world.hits_at(Some(START_MS)), "is not encrypted, but encryption is required");
 }
 
 #[test]

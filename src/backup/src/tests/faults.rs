@@ -102,13 +102,12 @@ fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_req
     let (own, share) = (world.path("store").join(ID), world.path("share"));
     for returns in [true, false] {
         std::fs::rename(&own, &share).unwrap();
-        world.pass(30_000);
-        leader.round().unwrap();
+        world.pass(1_000);
         leader.propose(increment());
+        assert_fails(leader.round(), "No such file");
         assert_fails(leader.round(), "has vanished: mount the directory");
-        assert_eq!((world.files("bases").len(), leader.status().windows.len()), (0, 0));
+        assert_eq!((own.exists(), leader.status().windows.len()), (false, 0));
         if returns {
-            std::fs::remove_dir_all(&own).unwrap();
             std::fs::rename(&share, &own).unwrap();
             world.count(&mut leader, 1);
         } else {
@@ -231,6 +230,18 @@ fn next_leader_continues_wherever_an_upload_was_interrupted() {
 }
 
 #[test]
+fn leader_that_is_elected_again_continues_from_the_stored_head() {
+    let world = World::new();
+    let mut leader = world.leader();
+    leader.propose(increment());
+    world.pass(1);
+    leader.writer.round(Vec::new(), false).unwrap();
+    leader.term = Term(2);
+    world.count(&mut leader, 1);
+    assert_eq!((world.hits_at(None), world.files("heads").len()), (Ok(2), 1));
+}
+
+#[test]
 fn two_leaders_can_upload_at_once() {
     let world = World::new();
     let mut nodes = pair(&world);
@@ -300,9 +311,10 @@ fn other_history_with_the_same_indexes_begins_a_timeline() {
 
 #[test]
 fn emptied_store_gets_a_new_base() {
-    let world = World::new();
+    let mut world = World::new();
+    world.store = Faulty::new(Objects::new(object_store::memory::InMemory::new(), Vec::new()));
     let mut leader = world.leader();
-    std::fs::remove_dir_all(world.path("store").join(ID)).unwrap();
+    world.store.list(ID).unwrap().iter().for_each(|object| world.store.delete(&object.name).unwrap());
     world.pass(30_000);
     world.count(&mut leader, 2);
     assert_eq!(world.hits_at(None), Ok(2));
@@ -386,4 +398,6 @@ fn new_key_starts_a_base_and_old_objects_need_the_old_key() {
     std::fs::remove_file(world.path("keys/old")).unwrap();
     assert_eq!(world.hits_at(None), Ok(4));
     assert_fails(world.hits_at(Some(before_ms)), "wrong key");
+    assert!(!world.verify(None).unwrap().warnings.is_empty());
+    assert_eq!(world.windows()[0].0, 0, "a verification without a key does not shorten the window");
 }

@@ -64,7 +64,8 @@ fn bug_one_bad_object_costs_only_the_times_that_need_it_and_is_healed() {
                 fs::remove_file(file).unwrap();
             } else {
                 let mut bytes = fs::read(file).unwrap();
-                let position = random.below(bytes.len() as u64) as usize;
+                // An object with another version or key ID might be intact.
+                let position = random.between(17, bytes.len() as u64 - 1) as usize;
                 bytes[position] ^= 1 << random.below(8);
                 fs::write(file, bytes).unwrap();
             }

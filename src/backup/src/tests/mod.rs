@@ -239,8 +239,10 @@ impl World {
 
     /// A leader with a queue of this size, whose clock is ahead by `skew_ms`.
     fn node_with(&self, machine: Machine, queue_bytes: usize, skew_ms: u64) -> Node {
-        let (shared, partition) =
-            (Shared::new(Queue::new(&machine, queue_bytes)), machine.configuration().placement.partition);
+        let (shared, partition) = (
+            Shared::new(Queue::new(&machine, queue_bytes), Some(self.dir.path().to_owned())),
+            machine.configuration().placement.partition,
+        );
         let (term, clock, store) = (machine.applied().term, self.clock.clone(), self.store.clone());
         let now_ms: Arc<dyn Fn() -> u64 + Send + Sync> = Arc::new(move || clock.load(SeqCst) + skew_ms);
         let (machine, leads) = (Arc::new(Mutex::new(machine)), Arc::new(AtomicBool::new(true)));
@@ -342,7 +344,7 @@ impl Node {
         let (outcome, entry) = apply(&mut lock(&self.machine), self.term, proposal);
         lock(&self.shared.queue).push(&entry, (self.now_ms)(), true);
         if lock(&self.shared.queue).begin_spill() {
-            self.shared.spill(&std::env::temp_dir());
+            self.shared.spill();
         }
         outcome
     }

@@ -92,6 +92,8 @@ fn restored(world: &World, id: &str, kind: PrimitiveKind, now_ms: u64) -> (Machi
 fn bug_restore_of_the_original_is_above_earlier_restores_of_restores() {
     for (kind, is_clock_right) in NUMBERED.into_iter().flat_map(|kind| [(kind, true), (kind, false)]) {
         let mut world = World::new();
+        // The numbers in the store are ahead of the clock of this host, too.
+        world.pass(60 * 365 * 86_400_000);
         let mut leader = world.leader();
         leader.propose(write(kind, "before", 0));
         world.count(&mut leader, 1);

@@ -51,8 +51,12 @@ fn of_two_groups_that_begin_at_once_one_gives_way() {
     let first = Arc::new(Mutex::new(new_leader(&world, "default/first", (0, 1))));
     let (mut second, other) = (new_leader(&world, "default/second", (0, 1)), first.clone());
     // The first one claims the backup after the second has found it unused.
-    world.store.set(move |_| {
-        other.try_lock().into_iter().for_each(|mut first| first.round().unwrap());
+    world.store.set(move |name| {
+        if name.contains("/owners/")
+            && let Ok(mut first) = other.try_lock()
+        {
+            first.round().unwrap();
+        }
         Ok(())
     });
     assert_fails(second.round(), "belongs to another group");
@@ -88,6 +92,19 @@ fn new_group_finds_the_newest_complete_backup_of_its_name() {
     }
     fs::remove_dir_all(world.path("store/a/owners")).unwrap();
     assert_eq!(found(&world, GROUP), Ok(Some("a".to_owned())), "as release feb2c603 writes it");
+}
+
+#[test]
+fn backup_whose_heads_cannot_be_read_does_not_look_unfinished() {
+    let world = World::new();
+    let mut nodes = [0, 1].map(|partition| new_leader(&world, GROUP, (partition, 2)));
+    for partition in [0, 1, 0] {
+        world.pass(1_000);
+        nodes[partition].upload();
+    }
+    assert_eq!(found(&world, GROUP), Ok(Some(ID.to_owned())));
+    fs::write(world.path("keys/key"), "another key, with at least 32 bytes").unwrap();
+    assert_fails(found(&world, GROUP), "wrong key");
 }
 
 #[test]

@@ -19,6 +19,9 @@ use crate::store::ended;
 const PACK_BYTES_MIN: usize = 1 << 20;
 const PACK_BYTES_MAX: usize = 16 << 20;
 
+/// An older pack is uploaded again. Otherwise, damage that no verification finds would break all later bases.
+const PACK_AGE_MS_MAX: u64 = 7 * 86_400_000;
+
 /// The upload of one base.
 pub(super) struct Upload {
     pub(super) bucket: Bucket,
@@ -55,7 +58,7 @@ impl Upload {
                     (bucket.keys.current.digest(&frames)?, frames.iter().map(Vec::len).sum::<usize>());
                 expected_bytes = expected_bytes.saturating_sub(bytes as u64);
                 let mut pack = Pack { time_ms, digest: Hash::new(digest), bytes: 0 };
-                if let Some(same) = stored.get(&digest) {
+                if let Some(same) = stored.get(&digest).filter(|it| it.time_ms + PACK_AGE_MS_MAX > time_ms) {
                     pack = *same;
                 } else {
                     let (name, frames) = (folder.pack(&pack).name, frames.into_iter().map(Ok));

@@ -9,7 +9,7 @@ mod retention;
 mod spill;
 pub(crate) mod writer;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -136,6 +136,8 @@ pub(crate) struct Shared {
     pub(crate) status: Mutex<Status>,
     orders: Mutex<Orders>,
     changed: Condvar,
+    /// Where the queue can continue.
+    dir: Option<PathBuf>,
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -147,13 +149,13 @@ fn queue_bytes(machine: &Machine) -> usize {
 }
 
 impl Shared {
-    pub(crate) fn new(queue: Queue) -> Arc<Self> {
+    pub(crate) fn new(queue: Queue, dir: Option<PathBuf>) -> Arc<Self> {
         let (status, orders) = (Mutex::default(), Mutex::default());
-        Arc::new(Self { queue: Mutex::new(queue), status, orders, changed: Condvar::new() })
+        Arc::new(Self { queue: Mutex::new(queue), status, orders, changed: Condvar::new(), dir })
     }
 
-    fn for_state(machine: &Machine) -> Arc<Self> {
-        Self::new(Queue::new(machine, queue_bytes(machine)))
+    fn for_state(machine: &Machine, dir: Option<PathBuf>) -> Arc<Self> {
+        Self::new(Queue::new(machine, queue_bytes(machine)), dir)
     }
 
     /// As [`Queue::after`], also from files.
@@ -168,7 +170,8 @@ impl Shared {
     }
 
     /// Moves the oldest entries of the queue into files, after [`Queue::begin_spill`].
-    pub(crate) fn spill(&self, dir: &Path) {
+    pub(crate) fn spill(&self) {
+        let Some(dir) = &self.dir else { return };
         loop {
             let Some((previous, start, entries)) = lock(&self.queue).next_block(SEGMENT_BYTES) else {
                 return;
@@ -203,7 +206,7 @@ impl Shared {
 }
 
 /// The backup of one replica. No method waits for the store. If it is dropped, the thread ends after its current round.
-pub struct Uploader(Arc<Shared>, Option<PathBuf>);
+pub struct Uploader(Arc<Shared>);
 
 impl Uploader {
     /// Starts the backup of a replica that has this state, and pushes all later entries. `source` returns a [`Checkpoint`] whose
@@ -216,10 +219,12 @@ impl Uploader {
         machine: &Machine,
         source: impl Fn() -> Result<Checkpoint> + Send + 'static,
     ) -> Result<Self> {
-        let (shared, partition) =
-            (Shared::for_state(machine), machine.configuration().placement.partition.get());
+        let (shared, partition) = (
+            Shared::for_state(machine, settings.replica_dir.clone()),
+            machine.configuration().placement.partition.get(),
+        );
         let (location, interval) = (settings.location.clone(), settings.upload_interval);
-        let (open, dir) = (Box::new(move || store::open(&location, true)), settings.replica_dir.clone());
+        let open = Box::new(move || store::open(&location, true));
         let (mut writer, own) =
             (Writer::new(settings, partition, shared.clone(), Box::new(source), open), shared.clone());
         spawn("backup", move || {
@@ -229,7 +234,7 @@ impl Uploader {
                 flushes.into_iter().for_each(|done| done());
             }
         })?;
-        Ok(Self(shared, dir))
+        Ok(Self(shared))
     }
 
     /// As [`Uploader::start`], but passes the objects to `send`, unencrypted. Ends with the first error, which it also sends.
@@ -242,7 +247,7 @@ impl Uploader {
         send: impl Fn(Result<ExportBackupResponse>) -> Result<()> + Send + Sync + 'static,
     ) -> Result<Self> {
         let (shared, partition) =
-            (Shared::for_state(machine), machine.configuration().placement.partition.get());
+            (Shared::for_state(machine, None), machine.configuration().placement.partition.get());
         let (settings, pipe) = (Settings::new(Location::new(""), EXPORT_ID), Arc::new(Pipe(send)));
         let (store, own): (Arc<dyn Store>, _) = (pipe.clone(), shared.clone());
         let open = Box::new(move || Ok(store.clone()));
@@ -261,7 +266,7 @@ impl Uploader {
             }
             own.order(|orders| orders.is_stopped = true);
         })?;
-        Ok(Self(shared, None))
+        Ok(Self(shared))
     }
 
     /// Queues the next applied entry. `arrived_ms` is when it has arrived at this replica, or was proposed here if it `is_own`.
@@ -270,14 +275,14 @@ impl Uploader {
         let before = queue.bytes();
         queue.push(entry, arrived_ms, is_own);
         let has_segment = queue.bytes() / SEGMENT_BYTES > before / SEGMENT_BYTES;
-        let spills_to = self.1.as_ref().filter(|_| queue.begin_spill()).cloned();
+        let spills = self.0.dir.is_some() && queue.begin_spill();
         drop(queue);
         if has_segment {
             self.0.wake();
         }
         // The thread of the backup can be waiting for the store.
-        if let Some((dir, shared)) = spills_to.map(|dir| (dir, self.0.clone()))
-            && spawn("backup queue", move || shared.spill(&dir)).is_err()
+        if let Some(shared) = spills.then(|| self.0.clone())
+            && spawn("backup queue", move || shared.spill()).is_err()
         {
             lock(&self.0.queue).fail_spill();
         }

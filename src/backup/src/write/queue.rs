@@ -104,6 +104,10 @@ impl Queue {
         }
     }
 
+    pub(super) const fn is_filling(&self) -> bool {
+        self.bytes > self.bytes_max / 4
+    }
+
     const fn needs_spill(&self) -> bool {
         self.bytes > self.bytes_max / 2 && self.block_bytes + (self.bytes as u64) <= self.block_bytes_max
     }

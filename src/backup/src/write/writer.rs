@@ -168,6 +168,7 @@ impl Writer {
         if let Err(error) = &result {
             self.store = None;
             self.leading.fail_requests(error);
+            self.leading.is_owner &= error.code() != ErrorCode::NotFound;
             lock(&self.shared.status).errors += 1;
         }
         self.publish(result.as_ref().err());
@@ -238,10 +239,8 @@ impl Writer {
         if !is_continued && self.leading.base.is_none() {
             self.leading.tail = None;
         }
-        // A new timeline follows all that exist, and begins only when the store responds.
-        if now_ms >= self.leading.next_catalog_ms
-            || self.leading.tail.is_none() && self.is_base_due(bucket, now_ms)
-        {
+        // A base needs the latest findings. A new timeline follows all that exist, and begins only when the store responds.
+        if now_ms >= self.leading.next_catalog_ms || self.is_base_due(bucket, now_ms) {
             self.read_catalog(bucket, now_ms)?;
         }
         if !self.leading.is_owner {
@@ -387,6 +386,8 @@ impl Writer {
     fn write_head(&mut self, bucket: &Bucket, is_urgent: bool) -> Result<()> {
         let Some(Tail { timeline, head, stored }) = &mut self.leading.tail else { return Ok(()) };
         if let Some(base) = head.base {
+            // The queues of all replicas keep what the stored head lacks.
+            let is_urgent = is_urgent || lock(&self.shared.queue).is_filling();
             let interval_ms = millis(self.settings.upload_interval);
             let idle_ms = IDLE_MS_MAX.min(IDLE_INTERVALS * interval_ms);
             // The window of the group opens only when all heads have passed the first bases of all partitions.
@@ -401,7 +402,9 @@ impl Writer {
             let response = CreateBackupResponse { time_ms: base.time_ms, bytes: base.bytes };
             self.leading.head_requests.drain(..).for_each(|reply| reply(Ok(response)));
         }
-        lock(&self.shared.queue).trim((head.log_index, head.hash));
+        if head.base.is_none() || stored.0 == head.log_index {
+            lock(&self.shared.queue).trim((head.log_index, head.hash));
+        }
         Ok(())
     }
 

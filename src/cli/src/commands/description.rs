@@ -124,6 +124,9 @@ impl Row for PartitionRow<'_> {
         let lag = partition.members.iter().map(|member| member.lag).max().unwrap_or_default();
         let has_message = |member: &&Member| !member.message.is_empty();
         let worst = partition.members.iter().filter(has_message).min_by_key(|member| member.ready);
+        // Only the leader warns of the limits and the backup.
+        let leader = partition.members.iter().filter(has_message).find(|it| it.ready && it.role == "leader");
+        let shown = worst.into_iter().chain(leader.filter(|_| worst.is_some_and(|worst| !worst.ready)));
         vec![
             format!("{}/{}", group.namespace, group.name),
             partition.id.to_string(),
@@ -131,7 +134,7 @@ impl Row for PartitionRow<'_> {
             partition.term.to_string(),
             format!("{ready}/{}", group.replicas),
             lag.to_string(),
-            worst.map(|member| format!("{}: {}", member.node, member.message)).unwrap_or_default(),
+            shown.map(|member| format!("{}: {}", member.node, member.message)).collect::<Vec<_>>().join("; "),
         ]
     }
 }

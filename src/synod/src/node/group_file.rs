@@ -14,7 +14,7 @@ use super::{Access, Arguments};
 use crate::backup;
 
 /// The options that the file replaces.
-const REPLACED: [&str; 31] = [
+const REPLACED: [&str; 34] = [
     "client_listen",
     "peer_listen",
     "admin_listen",
@@ -43,9 +43,12 @@ const REPLACED: [&str; 31] = [
     "backup_keys",
     "backup_base_interval_seconds",
     "backup_retention_seconds",
+    "backup_upload_interval_seconds",
+    "backup_require_encryption",
     "restore_url",
     "restore_credentials",
     "restore_keys",
+    "restore_require_encryption",
 ];
 
 #[derive(clap::Args)]
