@@ -80,9 +80,10 @@ fn bug_same_manifest_starts_empty_or_from_kept_volumes_or_from_the_backup() {
     }
 
     delete_group(&cluster);
-    cluster.plane.kubectl(&["delete", "persistentvolumeclaims", "--all"]);
+    // The claims stay, as after a loss during a restore.
+    members.forget_group("default/sample");
     cluster.create_group_with(spec);
-    assert_eq!(origin(), (None, Some("old".to_owned())));
+    assert_eq!(origin(), (first, Some("old".to_owned())));
     assert_eq!(members.with_store(|store| store.restored.len()), 1, "all partitions get the same plan");
 }
 

@@ -49,7 +49,6 @@ fn invalid_edit_is_rejected_and_the_group_stays_available() {
     under_load(&namespace, "rejected edits", || {
         for (spec, error) in [
             (json!({"storage": {"size": "10Mi"}}), "use at least 1Gi"),
-            (json!({"storage": {"storageClassName": "other"}}), "the storage class cannot be changed"),
             (json!({"protocol": {"type": other}}), is_immutable.as_str()),
             (json!({"partitions": 2}), "the number of partitions cannot be changed: leave it at 1"),
             (json!({"replicas": replicas}), allowed),

@@ -67,7 +67,8 @@ fn bug_volumes_outlive_their_stateful_set_and_go_with_their_group() {
     namespace.wait_ready("one");
     let uid = |object: &Value| object["metadata"]["uid"].clone();
     let claim = "persistentvolumeclaim/data-one-p0-0";
-    namespace.wait(claim, |claim| claim["metadata"]["ownerReferences"][0]["kind"] == "PartitionGroup");
+    namespace
+        .wait("partitiongroup/one", |group| group["metadata"]["finalizers"][0] == "synod.dev/delete-volumes");
     let (volume, pod) = (uid(&namespace.get(claim)), uid(&namespace.get("pod/one-p0-0")));
     namespace.kubectl(&["delete", "statefulset/one-p0"]);
     namespace.wait("pods", |pods| {

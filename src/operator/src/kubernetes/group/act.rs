@@ -47,7 +47,7 @@ pub(super) struct Task<'a> {
 }
 
 impl Task<'_> {
-    fn action(&self) -> Option<(&Action, &str)> {
+    pub(super) fn action(&self) -> Option<(&Action, &str)> {
         match (&self.plan.step, &self.plan.rollout) {
             // A member that rejects the limits must not block its own update.
             (
@@ -66,8 +66,7 @@ impl Task<'_> {
         let (group, partition) = (scope.label(), objects.id);
         let (mut acted, mut rejected) = (false, None);
         if let Some((action, reason)) = self.action()
-            // Without the API server, the permission for the cached objects stands.
-            && destroyer.permits(self.partition, action).await.unwrap_or(true)
+            && destroyer.permits(self.partition, action).await
         {
             acted = true;
             tracing::info!(group, %partition, reason, ?action, "executing membership action");

@@ -62,18 +62,15 @@ impl Destroyer<'_> {
     }
 
     /// Whether a membership action can be executed.
-    pub(super) async fn permits(
-        self,
-        partition: Partition<'_>,
-        action: &Action,
-    ) -> Result<bool, kube::Error> {
-        if !matches!(action, Action::Discard { .. } | Action::Remove { .. }) {
-            return Ok(permit(Destruction::Action(partition, action)).is_ok());
+    pub(super) async fn permits(self, partition: Partition<'_>, action: &Action) -> bool {
+        let is_safe =
+            |objects| permit(Destruction::Action(Partition { objects, ..partition }, action)).is_ok();
+        if !partition.loses_data(action) {
+            return is_safe(partition.objects);
         }
-        // Members must also be replaced while the StatefulSet is.
-        let current = self.current(partition.objects).await?;
-        let objects = current.as_ref().unwrap_or(partition.objects);
-        Ok(permit(Destruction::Action(Partition { objects, ..partition }, action)).is_ok())
+
+        let current = self.current(partition.objects).await;
+        current.as_ref().is_ok_and(|current| current.as_ref().is_some_and(is_safe))
     }
 
     /// Removes a pod if it has not changed since it was observed, and returns whether it has. Its StatefulSet creates a new one.

@@ -16,7 +16,7 @@ pub(super) fn describe(
 ) -> String {
     // A replica whose claim was deleted does not survive a restart.
     let tolerated = objects.iter().zip(observed).map(|(objects, observed)| {
-        let deleted = objects.replicas.iter().filter(|it| it.desired && it.is_claim_deleted()).count();
+        let deleted = objects.replicas.iter().filter(|it| it.is_claim_deleted()).count();
         Some(tolerated_failures(&observed.observation)?.saturating_sub(deleted))
     });
     let replicas = describe_minimum(protocol, stored, tolerated);

@@ -188,7 +188,8 @@ impl<'a> Partition<'a> {
         let missing = self.others(pod).find(|other| !other.exists).map(|other| other.node);
         if let Some(failing) = failing.as_deref().or(missing.as_deref()).or(self.failing) {
             return Err(format!(
-                "keeping {node} with its earlier spec, because {failing} is not ready with the current one"
+                "keeping {node} with its earlier spec, because {failing} is not ready with the current one: to update it \
+                 anyway, delete its pod"
             ));
         }
         let is_proven = self.others(pod).any(|other| !other.is_outdated);
@@ -215,6 +216,16 @@ impl<'a> Partition<'a> {
         self.is_no_claim_deleted()
     }
 
+    /// Whether an action gives up a copy of the data.
+    pub(super) fn loses_data(self, action: &Action) -> bool {
+        match action {
+            Action::Remove { member, .. } => {
+                self.observed.observation.running().any(|(_, it)| it.member == *member)
+            }
+            other => matches!(other, Action::Discard { .. }),
+        }
+    }
+
     fn can_execute(self, action: &Action) -> Result<(), String> {
         let observation = &self.observed.observation;
         match action {
@@ -226,8 +237,7 @@ impl<'a> Partition<'a> {
                 let votes = observation
                     .leader()
                     .is_some_and(|(_, it)| it.members.iter().any(|it| it.id == *member && it.votes));
-                let has_data = observation.running().any(|(_, running)| running.member == *member);
-                if votes && has_data { self.is_no_claim_deleted() } else { Ok(()) }
+                if votes && self.loses_data(action) { self.is_no_claim_deleted() } else { Ok(()) }
             }
             // The user has accepted the loss in `spec.recovery`.
             Action::Recover { .. }

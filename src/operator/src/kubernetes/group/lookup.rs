@@ -112,7 +112,7 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
             replicas,
             bootstrap_configuration: config_map.map(|config_map| read_configuration(&config_map)).transpose(),
             set,
-            moves_volumes: group.spec.storage.when_scaled == VolumePolicy::Delete,
+            moves_volumes: group.spec.storage.when_scaled == VolumePolicy::Delete && group.spec.replicas > 1,
         }
     };
     (0..group.spec.partitions).map(PartitionId).map(find).collect()

@@ -395,9 +395,11 @@ fn plan_all(
         objects.replicas.iter().any(|replica| pod_state::pod_state(scope, objects, replica).is_outdated)
     });
     let level_max = if is_updating { Some(FeatureLevel::FIRST) } else { group.spec.feature_level_max() };
+    let expects_data =
+        scope.data_of != scope.uid && !restore::backup_stands_in(&group.spec, objects, observed);
     let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {
         let is_this = |id: u32| id == objects.id.get();
-        let bootstrapped = scope.data_of != scope.uid
+        let bootstrapped = expects_data
             || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
         let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
         let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);

@@ -97,7 +97,7 @@ pub(super) fn plan(
     if bootstrap_configuration.is_none() && bootstrapped && matches!(step, Step::Bootstrap { .. }) {
         step = Step::Stuck {
             problem: "the partition was bootstrapped before, but no replica has its data".to_owned(),
-            next: "bind the volumes that have its data to the volume claims again".to_owned(),
+            next: "bind the volumes that have its data to the volume claims again, or restore a backup with new claims".to_owned(),
         };
     }
     if matches!(step, Step::Stuck { .. } | Step::Wait(_)) && observation.leader().is_none() {
@@ -200,11 +200,13 @@ fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Ro
         Some(Replica::Unreachable) | None => pod.is_ready,
         Some(_) => true,
     };
-    // Those that might return by themselves are last.
+    // Those that might return by themselves are late, and those whose data would go with them are last.
     let stopped = outdated.iter().filter(|pod| !is_running(pod));
     let is_silent =
         |pod: &PodState| observation.node(&pod.node).is_none_or(|it| it.replica == Replica::Unreachable);
-    if let Some(pod) = stopped.min_by_key(|pod| (pod.has_worked, pod.is_started && is_silent(pod))) {
+    if let Some(pod) =
+        stopped.min_by_key(|pod| (pod.is_claim_deleted, pod.has_worked, pod.is_started && is_silent(pod)))
+    {
         let reason = format!("{} is not running and differs from the spec", pod.node);
         return Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason };
     }

@@ -25,6 +25,8 @@ pub(super) struct PodState {
     pub(super) is_outdated: bool,
     /// Whether the operator must replace its volume claim, for another storage class.
     pub(super) needs_new_claim: bool,
+    /// Whether its volume goes with it.
+    pub(super) is_claim_deleted: bool,
 }
 
 pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &ReplicaObjects) -> PodState {
@@ -36,16 +38,21 @@ pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &Rep
     };
     let Some(pod) = pod else { return state };
     let mut all = objects.replicas.iter().filter_map(|replica| replica.pod.as_deref());
-    let needs_new_claim =
-        storage_class::differs(objects, replica) && (objects.moves_volumes || replica.is_empty());
+    let has_old_template = |pod: &Pod| objects.set.as_deref().is_some_and(|set| is_outdated(pod, set));
+    // Updates and repairs go first: the guard can refuse a move, and would then hold them up.
+    let is_settled =
+        |it: &ReplicaObjects| it.pod.as_deref().is_some_and(|pod| is_ready(pod) && !has_old_template(pod));
+    let moves = objects.moves_volumes && objects.replicas.iter().filter(|it| it.desired).all(is_settled);
+    let needs_new_claim = storage_class::differs(objects, replica) && (moves || replica.is_empty());
     PodState {
         exists: true,
         is_started: is_started(pod),
-        is_ready: ready(pod).is_some_and(|ready| ready.status == "True"),
+        is_ready: is_ready(pod),
         has_worked: all
             .any(|other| other.labels().get(REVISION) == pod.labels().get(REVISION) && was_ready(other)),
-        is_outdated: needs_new_claim || objects.set.as_deref().is_some_and(|set| is_outdated(pod, set)),
+        is_outdated: needs_new_claim || has_old_template(pod),
         needs_new_claim,
+        is_claim_deleted: replica.is_claim_deleted(),
         ..state
     }
 }
@@ -53,6 +60,10 @@ pub(super) fn pod_state(scope: &Scope, objects: &PartitionObjects, replica: &Rep
 /// The condition `Ready` of a pod.
 pub(super) fn ready(pod: &Pod) -> Option<&PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == "Ready")
+}
+
+fn is_ready(pod: &Pod) -> bool {
+    ready(pod).is_some_and(|ready| ready.status == "True")
 }
 
 /// The kubelet reports `Ready` as false when it starts a pod. So a later transition comes from true.

@@ -11,9 +11,9 @@ use kube::ResourceExt as _;
 use synod_api::{PartitionGroup, PartitionGroupSpec, ProtocolSpec, labels, names};
 use synod_proto::admin::v1::StoredReplica;
 
-use super::Scope;
 use super::lookup::{PartitionObjects, was_never_bound};
 use super::observe::ObservedPartition;
+use super::{Scope, from_backup};
 use synod_controller::membership::{Node, Replica};
 
 /// How to start empty without a loss of data.
@@ -29,16 +29,32 @@ pub(super) fn has_own_claims(scope: &Scope, objects: &PartitionObjects, spec: &P
 
 /// With `spec.backup.restoreIfExists`: the UID of the deleted group whose kept volumes a new one finds. They are newer than its backup.
 pub(super) fn returning_data(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<String> {
-    let spec = &group.spec;
-    let is_wanted = spec.backup.as_ref().is_some_and(|it| it.restore_if_exists)
-        && spec.bootstrap.is_none()
-        && spec.storage.restore_from.is_none();
     let is_new = objects.iter().all(|it| it.set.is_none() && it.bootstrap_configuration == Ok(None));
     let claims = objects.iter().flat_map(|it| &it.replicas).filter_map(|replica| replica.claim.as_deref());
     let kept = claims.filter(|claim| !is_going(claim) && !was_never_bound(claim));
     let mut owners = kept.filter_map(|claim| claim.annotations().get(labels::DATA_OF));
-    let first = owners.next().filter(|_| is_wanted && is_new)?;
+    let first = owners.next().filter(|_| is_new && takes_what_exists(&group.spec))?;
     owners.all(|owner| owner == first).then(|| first.clone())
+}
+
+/// With `spec.backup.restoreIfExists`: whether all kept volumes have turned out to be empty, as after a loss during a restore.
+pub(super) fn backup_stands_in(
+    spec: &PartitionGroupSpec,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> bool {
+    let mut nodes = observed.iter().flat_map(|it| &it.observation.nodes).filter(|node| node.desired);
+    takes_what_exists(spec) && (from_backup::decided(objects).is_some() || nodes.all(is_empty))
+}
+
+fn takes_what_exists(spec: &PartitionGroupSpec) -> bool {
+    spec.backup.as_ref().is_some_and(|it| it.restore_if_exists)
+        && spec.bootstrap.is_none()
+        && spec.storage.restore_from.is_none()
+}
+
+const fn is_empty(node: &Node) -> bool {
+    matches!(node.replica, Replica::Uninitialized | Replica::Waiting { .. })
 }
 
 /// Whether a claim is being deleted, or will be with its owner.
@@ -52,7 +68,6 @@ pub(super) fn unused_data(
     objects: &PartitionObjects,
     observed: &ObservedPartition,
 ) -> Option<String> {
-    let is_empty = |node: &Node| matches!(node.replica, Replica::Uninitialized | Replica::Waiting { .. });
     let is_own = |it: &StoredReplica| {
         it.directory == scope.data_of && it.group == scope.label() && it.partition == objects.id.get()
     };

@@ -145,6 +145,23 @@ pub(super) async fn reconcile(
     certificates
 }
 
+/// The next content of a Secret and the time from which it counts, if one is due. `in_use` is as in [`CertificateStore`].
+pub(super) fn next_content(
+    source: &Source,
+    (current, since): (Option<&TlsCredentials>, i64),
+    subject: &(dyn Subject + Sync),
+    in_use: &CaBundle,
+    now: i64,
+) -> Result<Option<(TlsCredentials, i64)>, rcgen::Error> {
+    let Some(next) = source.next_version(current, since, subject, now)? else { return Ok(None) };
+    let trusted = CaBundle::of(&next.ca);
+    if current.is_some() || trusted.contains(in_use) {
+        return Ok(Some((next, now)));
+    }
+    // Until the operator has switched to the new CA, and its earlier grants have expired.
+    Ok(Some((TlsCredentials { ca: trusted.with(in_use).pem(), ..next }, now + PROPAGATION_SECONDS)))
+}
+
 /// Reads and writes the certificates of one group.
 struct CertificateStore<'a> {
     scope: &'a Scope,
@@ -224,13 +241,9 @@ impl CertificateStore<'_> {
         let secret = self.owned(name);
         let current = secret.as_deref().and_then(|secret| TlsCredentials::read(secret).ok());
         let Some(source) = source else { return Ok(current) };
-        let next = source.next_version(current.as_ref(), changed_at(secret.as_deref()), subject, self.now)?;
-        let Some(mut next) = next else { return Ok(current) };
-        let (trusted, mut changed) = (CaBundle::of(&next.ca), self.now);
-        if current.is_none() && !trusted.contains(&self.in_use) {
-            // Until the operator has switched to the new CA, and its earlier grants have expired.
-            (next.ca, changed) = (trusted.with(&self.in_use).pem(), self.now + PROPAGATION_SECONDS);
-        }
+        let since = changed_at(secret.as_deref());
+        let next = next_content(source, (current.as_ref(), since), subject, &self.in_use, self.now)?;
+        let Some((next, changed)) = next else { return Ok(current) };
         let metadata = self.metadata(name, labels, secret.as_deref());
         tracing::info!(group = self.scope.label(), secret = name, "renewing certificate");
         let stored = self.store(certificate_secret(metadata, &next, changed)).await?;

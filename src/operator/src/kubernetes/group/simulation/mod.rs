@@ -1,17 +1,19 @@
-//! Runs the decisions of the operator against a [model](world), during random edits, deletions, bad images and pauses, and with an
+//! Runs the decisions of the operator against a [model](world), during random edits, scaling, deletions, bad images and pauses, and with an
 //! outdated cache. The decisions keep no state, so each reconciliation is also that of a restarted operator.
 //!
 //! `SYNOD_OPERATOR_SEEDS` searches longer.
 
+mod secrets;
 mod world;
 
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::{self, reasons};
 use synod_api::{PartitionGroupStatus, VolumePolicy};
-use synod_controller::membership::Step;
+
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::world::{Image, MISTYPED, World, scope};
+use self::secrets::Secrets;
+use self::world::{Image, MISTYPED, SLOTS, World, scope};
 use super::act::Task;
 use super::certificates::Certificates;
 use super::guard::{self, Destruction, Partition, permit};
@@ -29,6 +31,8 @@ struct Run {
     world: World,
     /// The world as the cache of the operator has it.
     cached: World,
+    /// Only some runs have them, because certificates are slow.
+    secrets: Option<Secrets>,
     has_guard: bool,
     trace: Vec<String>,
 }
@@ -40,7 +44,8 @@ impl Run {
             [3, 1, 3, 5][seed as usize % 4],
             seed.is_multiple_of(3),
         );
-        Self { seed, draws: 0, cached: world.clone(), world, has_guard, trace: Vec::new() }
+        let secrets = seed.is_multiple_of(11).then(Secrets::default);
+        Self { seed, draws: 0, cached: world.clone(), world, secrets, has_guard, trace: Vec::new() }
     }
 
     fn below(&mut self, end: usize) -> usize {
@@ -55,7 +60,7 @@ impl Run {
 
     fn inject_fault(&mut self) {
         let (id, ordinal) =
-            (self.below(self.world.partitions.len()), self.below(self.world.partitions[0].slots.len()));
+            (self.below(self.world.partitions.len()), self.below(self.world.partitions[0].pods));
         let (kind, class) = (self.below(40), ["a", "b", MISTYPED][self.below(3)]);
         let slot = &mut self.world.partitions[id].slots[ordinal];
         let name = match kind {
@@ -81,6 +86,14 @@ impl Run {
             20 if self.seed.is_multiple_of(7) => {
                 self.world.revisions.last_mut().map(|it| *it = Image::Crashes).map(|()| "crashes")
             }
+            21..23 if self.seed % 4 >= 2 => {
+                self.world.group.spec.replicas = [1, 3, SLOTS as u32][self.below(3)];
+                *self.world.group.metadata.generation.get_or_insert_default() += 1;
+                self.trace.push(format!("scale to {}", self.world.replicas()));
+                None
+            }
+            23..29 => self.secrets.as_mut().map(|secrets| secrets.delete(kind % 3)),
+            29..34 => self.secrets.as_mut().map(Secrets::mount).map(|()| "mount the Secret"),
             _ => None,
         };
         self.trace.extend(name.map(|name| format!("{name} ({id}, {ordinal})")));
@@ -100,7 +113,8 @@ impl Run {
             (scope(), self.cached.group.clone(), Timestamp::from_second(self.world.now).unwrap());
         let ids = 0..self.world.partitions.len();
         let objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
-        let observed: Vec<_> = ids.map(|id| self.world.observe(id)).collect();
+        let is_trusted = self.secrets.as_mut().is_none_or(|secrets| secrets.reconcile(self.world.now));
+        let observed: Vec<_> = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
         let mut plans = plan_all(&scope, &group, &objects, &observed);
         canary::hold_for_first(&scope, &objects[0], &mut plans, now);
         let (failing, proposed) = (guard::failing_node(&scope, &objects, &observed), plans.clone());
@@ -132,25 +146,45 @@ impl Run {
             now,
         };
         let status = report.status();
+        self.world.group.status = Some(status.clone());
         check_status(&before, &self.cached, &status).map(|()| status)
     }
 
     /// Follows `destroy`, and the API server.
-    fn execute(&mut self, id: usize, Task { partition, plan }: &Task<'_>) -> Result<(), String> {
+    fn execute(&mut self, id: usize, task: &Task<'_>) -> Result<(), String> {
+        let Task { partition, plan } = task;
         if self.world.partitions[id].set.1 != self.world.class {
             self.world.partitions[id].set = (self.world.next_id(), self.world.class);
         }
-        match (&plan.step, &plan.rollout) {
-            (Step::Act { action, .. }, _) => self.world.carry_out(id, action),
-            (_, Rollout::TransferLeadership { action, .. }) => self.world.carry_out(id, action),
-            _ => {}
+        let (current, before) = (&self.world.objects(id), self.world.clone());
+        let is_current = current.set == partition.objects.set
+            && self.world.group.metadata.generation == self.cached.group.metadata.generation;
+        let permits = |destruction| is_current && permit(destruction).is_ok();
+        let fresh = Partition { objects: current, ..*partition };
+        if is_current {
+            for ordinal in (plan.pods..).take(SLOTS).filter(|it| permits(Destruction::Claim(fresh, *it))) {
+                self.world.partitions[id].slots[ordinal as usize]
+                    .claim
+                    .iter_mut()
+                    .for_each(|it| it.is_deleted = true);
+            }
+            self.world.partitions[id].pods = plan.pods as usize;
+        }
+        if let Some((action, _)) = task.action()
+            && (!partition.loses_data(action) || permits(Destruction::Action(fresh, action)))
+        {
+            self.trace.push(format!("operator: {action:?}"));
+            self.world.carry_out(id, action);
+        }
+        if before.partitions[id].lasting() > 0 && self.world.partitions[id].lasting() == 0 {
+            return Err("last copy: no member keeps the data".to_owned());
         }
         let Rollout::Replace { ordinal, is_running, reason } = &plan.rollout else { return Ok(()) };
         let (objects, at) = (&self.world.objects(id), *ordinal as usize);
         let (current, cached) = (&self.world.partitions[id], &self.cached.partitions[id]);
         let uid = |partition: &world::Partition| partition.slots[at].pod.as_ref().map(|pod| pod.uid);
         let is_unchanged = uid(current) == uid(cached) && objects.set == partition.objects.set;
-        let has_budget = !is_running || (0..current.slots.len()).all(|it| self.world.is_ready(current, it));
+        let has_budget = !is_running || (0..current.pods).all(|it| self.world.is_ready(current, it));
         let is_permitted = !self.has_guard
             || permit(Destruction::Pod(Partition { objects, ..*partition }, *ordinal)).is_ok();
         if !(is_unchanged && has_budget && is_permitted) {
@@ -166,6 +200,11 @@ impl Run {
     }
 
     fn run(&mut self) -> Result<(), String> {
+        for _ in 0..2 {
+            self.secrets.iter_mut().for_each(Secrets::mount);
+            self.reconcile()?;
+            self.cached = self.world.clone();
+        }
         for _ in 0..FAULTY_TURNS {
             self.inject_fault();
             if self.below(4) > 0 {
@@ -181,6 +220,7 @@ impl Run {
         for _ in 0..QUIET_TURNS {
             self.world.advance();
             self.cached = self.world.clone();
+            self.secrets.iter_mut().for_each(Secrets::mount);
             status = self.reconcile()?;
             if has_converged(&self.world) && is_ready(&status) {
                 return Ok(());
@@ -197,8 +237,7 @@ fn is_ready(status: &PartitionGroupStatus) -> bool {
 /// The operator has removed a pod.
 fn check_removal(before: &World, after: &World, id: usize) -> Result<(), String> {
     let (old, new) = (&before.partitions[id], &after.partitions[id]);
-    let lasting = new.copies().filter(|slot| !slot.is_deleted()).count();
-    if new.copies().count() < old.copies().count() && lasting < new.majority() {
+    if new.copies().count() < old.copies().count() && new.lasting() < new.majority() {
         return Err("last copy: the data is left on no majority".to_owned());
     }
     // Those that work when all pauses have ended, and Kubernetes has created the missing pods.
@@ -208,7 +247,7 @@ fn check_removal(before: &World, after: &World, id: usize) -> Result<(), String>
         world.partitions[id].copies().filter(|slot| world.is_started(slot)).count()
     };
     // A single replica must be interrupted, and nothing shows in advance whether its new image works.
-    if old.slots.len() > 1 && returning(before) >= old.majority() && returning(after) < new.majority() {
+    if old.majority() > 1 && returning(before) >= old.majority() && returning(after) < new.majority() {
         return Err("quorum: no majority can return".to_owned());
     }
     Ok(())
@@ -217,9 +256,10 @@ fn check_removal(before: &World, after: &World, id: usize) -> Result<(), String>
 fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) -> Result<(), String> {
     let tolerated =
         status.fault_tolerance.strip_prefix("the loss of ").map(|it| it[..1].parse::<usize>().unwrap());
+    let replicas = cached.replicas();
     for (partition, cached) in world.partitions.iter().zip(&cached.partitions) {
-        let ready = (0..partition.slots.len()).filter(|ordinal| world.is_ready(partition, *ordinal));
-        if is_ready(status) && ready.clone().count() < partition.slots.len() {
+        let ready = (0..SLOTS).filter(|ordinal| world.is_ready(partition, *ordinal));
+        if is_ready(status) && ready.clone().count() < replicas {
             return Err("status: Ready, although a member is not".to_owned());
         }
         let lasting = ready.filter(|ordinal| !cached.slots[*ordinal].is_deleted()).count();
@@ -231,29 +271,30 @@ fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) ->
 }
 
 fn has_converged(world: &World) -> bool {
-    let moves = world.group.spec.storage.when_scaled == VolumePolicy::Delete;
-    world.partitions.iter().flat_map(|partition| &partition.slots).all(|slot| {
-        slot.pod.as_ref().is_some_and(|pod| pod.revision + 1 == world.revisions.len())
-            && slot
-                .claim
-                .as_ref()
-                .is_some_and(|claim| !claim.is_deleted && (!moves || claim.class == world.class))
-    })
+    let moves = world.group.spec.storage.when_scaled == VolumePolicy::Delete && world.group.spec.replicas > 1;
+    let is_scaled =
+        world.partitions.iter().all(|it| (it.pods, it.members.len()) == (world.replicas(), world.replicas()));
+    is_scaled
+        && world.partitions.iter().flat_map(|partition| &partition.slots[..partition.pods]).all(|slot| {
+            slot.pod.as_ref().is_some_and(|pod| pod.revision + 1 == world.revisions.len())
+                && slot
+                    .claim
+                    .as_ref()
+                    .is_some_and(|claim| !claim.is_deleted && (!moves || claim.class == world.class))
+        })
 }
 
 /// The group has not converged. Only the user can continue, and the status says why.
 fn check_cause(world: &World, status: &PartitionGroupStatus) -> Result<(), String> {
     let has = |reason| status.conditions.iter().any(|it| it.reason == reason);
+    let names_deleted_claim = status.conditions.iter().any(|it| it.message.contains(" was deleted"));
     let is_named = world.partitions.iter().any(|partition| {
         let is_lost = partition.copies().count() < partition.majority();
-        (is_lost
-            && (has(reasons::MAJORITY_LOST)
-                || has(reasons::PODS_BLOCKED)
-                || status.partitions.iter().any(|it| it.leader.is_none())))
-            || (partition.slots.iter().any(|slot| slot.is_deleted()) && has(reasons::VOLUMES_DELETED))
-            || (partition.slots.len() == 1 && has(reasons::VOLUMES_NOT_MOVED))
+        (is_lost && (has(reasons::MAJORITY_LOST) || has(reasons::PODS_BLOCKED) || has(reasons::NO_QUORUM)))
+            || (partition.slots.iter().any(|slot| slot.is_deleted()) && names_deleted_claim)
     });
-    if is_named { Ok(()) } else { Err(format!("convergence: {:#?}", status.conditions)) }
+    let ready = status.conditions.first().map(|it| (&it.reason, &it.message));
+    if is_named { Ok(()) } else { Err(format!("convergence: {ready:?}")) }
 }
 
 /// The seeds that violate an invariant, with the violation and the trace.

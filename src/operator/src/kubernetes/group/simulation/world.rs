@@ -16,6 +16,9 @@ use super::super::pod_state::REVISION;
 /// The storage class for which no volume is ever provisioned.
 pub(super) const MISTYPED: &str = "mistyped";
 
+/// The largest number of replicas.
+pub(super) const SLOTS: usize = 5;
+
 /// What the image of a revision does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Image {
@@ -52,6 +55,8 @@ pub(super) struct Slot {
 pub(super) struct Partition {
     /// When the StatefulSet was created, and the class of its claims.
     pub(super) set: (i64, &'static str),
+    /// The number of pods of the StatefulSet.
+    pub(super) pods: usize,
     pub(super) slots: Vec<Slot>,
     /// The ID and ordinal of each member, and whether it votes.
     pub(super) members: Vec<(MemberId, usize, bool)>,
@@ -84,6 +89,11 @@ fn object<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
 impl Partition {
     pub(super) fn majority(&self) -> usize {
         self.members.iter().filter(|(.., votes)| *votes).count() / 2 + 1
+    }
+
+    /// The number of copies that no deleted claim takes with it.
+    pub(super) fn lasting(&self) -> usize {
+        self.copies().filter(|slot| !slot.is_deleted()).count()
     }
 
     /// The slots that have the data of a voter.
@@ -132,12 +142,22 @@ impl World {
                 has_data: true,
             }),
         };
-        let partition =
-            Partition { set: (0, "a"), slots: members.iter().map(slot).collect(), members, leader: None };
+        let slots =
+            members.iter().map(slot).chain(std::iter::repeat_with(Slot::default)).take(SLOTS).collect();
+        let partition = Partition { set: (0, "a"), pods: replicas, slots, members, leader: None };
         let partitions = vec![partition; partitions as usize];
         let mut world = Self { group, revisions: vec![Image::Works], class: "a", partitions, now: 100 };
         world.advance();
         world
+    }
+
+    pub(super) const fn replicas(&self) -> usize {
+        self.group.spec.replicas as usize
+    }
+
+    /// The slots that the operator looks at.
+    fn known<'a>(&self, partition: &'a Partition) -> impl Iterator<Item = (usize, &'a Slot)> {
+        partition.slots.iter().take(partition.pods.max(self.replicas())).enumerate()
     }
 
     pub(super) fn next_id(&mut self) -> i64 {
@@ -174,7 +194,8 @@ impl World {
     pub(super) fn advance(&mut self) {
         for id in 0..self.partitions.len() {
             let (mut partition, now) = (self.partitions[id].clone(), self.next_id());
-            for slot in &mut partition.slots {
+            partition.slots[partition.pods..].iter_mut().for_each(Slot::remove_pod);
+            for slot in &mut partition.slots[..partition.pods] {
                 if !slot.is_bound() {
                     slot.claim.take_if(|claim| claim.is_deleted);
                 }
@@ -191,6 +212,9 @@ impl World {
             }
             partition.leader = self.leader(&partition).map(|(id, _)| id);
             for (member, ordinal, _) in partition.members.clone() {
+                if ordinal >= partition.pods {
+                    continue;
+                }
                 let can_catch_up = partition.leader.is_some() && self.responds(&partition.slots[ordinal]);
                 let claim = partition.slots[ordinal].claim.as_mut().unwrap();
                 claim.has_data |= can_catch_up && claim.member == Some(member);
@@ -212,6 +236,10 @@ impl World {
                         Some(MemberId(new + ordinal as u64));
                 }
             }
+            Action::Discard { node, .. } => {
+                let claim = partition.slots[ordinal(node)].claim.as_mut().unwrap();
+                (claim.member, claim.has_data) = (None, false);
+            }
             Action::Remove { member, .. } => partition.members.retain(|(id, ..)| id != member),
             Action::AddLearner { learner, .. } => {
                 partition.members.push((learner.id, ordinal(&learner.node), false))
@@ -229,7 +257,7 @@ impl World {
         let (partition, partition_id) = (&self.partitions[id], PartitionId(id as u32));
         let set = json!({
             "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(partition.set.0)},
-            "spec": {"selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": partition.set.1}}]},
+            "spec": {"replicas": partition.pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": partition.set.1}}]},
             "status": {"replicas": 0, "observedGeneration": self.revisions.len(), "updateRevision": (self.revisions.len() - 1).to_string()},
         });
         let replica = |(ordinal, slot): (usize, &Slot)| {
@@ -261,21 +289,28 @@ impl World {
                 }))
             };
             let (pod, claim) = (slot.pod.as_ref().map(pod), slot.claim.as_ref().map(claim));
-            ReplicaObjects { ordinal: ordinal as u32, pod, claim, desired: true, warning: None }
+            ReplicaObjects {
+                ordinal: ordinal as u32,
+                pod,
+                claim,
+                desired: ordinal < self.replicas(),
+                warning: None,
+            }
         };
         PartitionObjects {
             id: partition_id,
             set: Some(object(set)),
-            replicas: partition.slots.iter().enumerate().map(replica).collect(),
+            replicas: self.known(partition).map(replica).collect(),
             bootstrap_configuration: Ok(Some(
                 BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap(),
             )),
-            moves_volumes: self.group.spec.storage.when_scaled == VolumePolicy::Delete,
+            moves_volumes: self.group.spec.storage.when_scaled == VolumePolicy::Delete
+                && self.group.spec.replicas > 1,
         }
     }
 
-    /// What the replicas of a partition report.
-    pub(super) fn observe(&self, id: usize) -> ObservedPartition {
+    /// What the replicas of a partition report to an operator that has the objects of `cached`.
+    pub(super) fn observe(&self, id: usize, cached: &Self, is_trusted: bool) -> ObservedPartition {
         let (partition, log) = (&self.partitions[id], LogIndex(5_000));
         let (name, leader) =
             (|ordinal| scope().node(PartitionId(id as u32), ordinal as u32), self.leader(partition));
@@ -292,8 +327,9 @@ impl World {
             }
         };
         let mut observed = ObservedPartition::default();
-        for (ordinal, slot) in partition.slots.iter().enumerate() {
-            let replica = match slot.claim.as_ref().filter(|_| self.responds(slot)) {
+        for (ordinal, _) in cached.known(&cached.partitions[id]) {
+            let slot = &partition.slots[ordinal];
+            let replica = match slot.claim.as_ref().filter(|_| is_trusted && self.responds(slot)) {
                 None => Replica::Unreachable,
                 Some(Claim { member: None, .. }) => Replica::Uninitialized,
                 Some(Claim { member: Some(member), has_data: false, .. }) => {
@@ -315,7 +351,7 @@ impl World {
                 name: name(ordinal),
                 peer_address,
                 client_address,
-                desired: true,
+                desired: ordinal < cached.replicas(),
                 replica,
             });
         }
