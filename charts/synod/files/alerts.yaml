@@ -179,7 +179,7 @@ groups:
     annotations:
       summary: The backup of {{ $labels.group }} has a new gap.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodbackupgap
-- alert: SynodBackupUnverified
+  - alert: SynodBackupUnverified
     expr: |
       time() - max by (group) (max_over_time(synod_backup_last_verification_timestamp_seconds[15m])) > 7 * 86400
     for: 2d

@@ -1,1 +1,27 @@
-../../../config/rbac/installations-role.yaml
+# Allows the operator to detect other installations that manage the same groups, by their Leases, and to read the zones
+# of Kubernetes nodes.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: synod-operator-installations
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: [synod-operator]
+  verbs: [list]
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: synod-operator-installations
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: synod-operator-installations
+subjects:
+- kind: ServiceAccount
+  name: synod-operator
+  namespace: synod-system
