@@ -88,6 +88,20 @@ spec:
                         x-kubernetes-validations:
                         - message: 'invalid name: use letters, digits, dashes and underscores'
                           rule: self.matches('^[0-9a-zA-Z_-]+$')
+                      addressing:
+                        description: 'Where a request to S3 has the name of the bucket: `Path`, or `VirtualHost` for the name of the server. Defaults to Path.'
+                        maxLength: 16
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid value: use Path or VirtualHost'
+                          rule: self in ['Path', 'VirtualHost']
+                      checksum:
+                        description: 'Checksum of uploads to S3, which Object Lock requires: `SHA256`, or `None` for a server that rejects it. Defaults to SHA256.'
+                        maxLength: 16
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid value: use SHA256 or None'
+                          rule: self in ['SHA256', 'None']
                       credentials:
                         description: How the replicas authenticate to the store. Required, except for a directory.
                         properties:
@@ -117,6 +131,20 @@ spec:
                         x-kubernetes-validations:
                         - message: 'invalid endpoint: use https://HOST:PORT or http://HOST:PORT, without credentials or a query'
                           rule: self.matches('^https?://[^/?#@&%+ ][^?#@&%+ ]*$')
+                      kmsKeyId:
+                        description: ID or ARN of the key for `aws:kms` and `aws:kms:dsse`. Defaults to the key that AWS manages.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid key: use its ID, alias or ARN'
+                          rule: self.matches('^[0-9a-zA-Z_:/-]+$')
+                      proxy:
+                        description: URL of an HTTP proxy that accepts CONNECT, for example `http://proxy.example:3128`. The optional key `PROXY_AUTHORIZATION` in the Secret of the credentials has the header for it, such as `Basic dXNlcjpwYXNz`.
+                        maxLength: 512
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid proxy: use http://HOST:PORT, and put its credentials into the Secret'
+                          rule: self.matches('^http://[^/?#@&%+ ]+/?$')
                       region:
                         description: Region of an S3 bucket. Defaults to us-east-1.
                         maxLength: 64
@@ -124,6 +152,13 @@ spec:
                         x-kubernetes-validations:
                         - message: 'invalid name: use letters, digits, dashes and underscores'
                           rule: self.matches('^[0-9a-zA-Z_-]+$')
+                      serverSideEncryption:
+                        description: 'Encryption that uploads request from S3: `AES256`, `aws:kms` or `aws:kms:dsse`. Defaults to that of the bucket.'
+                        maxLength: 16
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'invalid value: use AES256 or aws:kms or aws:kms:dsse'
+                          rule: self in ['AES256', 'aws:kms', 'aws:kms:dsse']
                       url:
                         description: '`s3://BUCKET/PREFIX` for S3 and compatible stores, `gs://BUCKET/PREFIX` for Google Cloud Storage, `az://CONTAINER/PREFIX` for Azure Blob Storage, or `file:///PATH` for a directory. The prefix is optional.'
                         maxLength: 512
@@ -155,9 +190,20 @@ spec:
                     - fieldPath: .volumeClaimName
                       message: 'only a directory can be on a volume: remove the claim, or use a URL that starts with file:///'
                       rule: '!has(self.volumeClaimName) || self.url.startsWith(''file:'')'
+                    - fieldPath: .proxy
+                      message: 'a directory has no proxy: remove it'
+                      rule: '!has(self.proxy) || !self.url.startsWith(''file:'')'
+                    - message: 'only s3:// has addressing, checksum and serverSideEncryption: remove them'
+                      rule: '!(has(self.addressing) || has(self.checksum) || has(self.serverSideEncryption)) || self.url.startsWith(''s3:'')'
+                    - fieldPath: .kmsKeyId
+                      message: 'a key needs serverSideEncryption: aws:kms'
+                      rule: '!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption.startsWith(''aws:kms''))'
                   encryption:
                     description: Encryption of the backups. Without the key, they cannot be restored. Disabled by default.
                     properties:
+                      required:
+                        description: Whether restores and verifications reject objects that are not encrypted. Otherwise, whoever can write to the store can forge a backup. Defaults to false.
+                        type: boolean
                       secretName:
                         description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
                         maxLength: 253
@@ -168,6 +214,9 @@ spec:
                     required:
                     - secretName
                     type: object
+                  restoreIfExists:
+                    description: Whether a new group starts with the newest backup in the destination that a group with this namespace and name has written. Without such a backup, it starts empty. While the store cannot be read, it does not start. Kept volumes and `spec.bootstrap` take precedence. Has no effect on a group that has started. Defaults to false.
+                    type: boolean
                   retention:
                     default: 7d
                     description: How far back a restore can go. Older backups are deleted. A number with the unit s, m, h or d. Defaults to 7d.
@@ -176,6 +225,13 @@ spec:
                     x-kubernetes-validations:
                     - messageExpression: '''"%s" is not a duration: use 1 to 99999 with the unit s, m, h or d, for example 24h''.format([self])'
                       rule: self.matches('^[1-9][0-9]{0,4}[smhd]$')
+                  uploadInterval:
+                    description: Time between two uploads of new writes. A restore can lack the writes of this time, and the number of requests to the store follows it. 1s to 5m. Defaults to 2s.
+                    maxLength: 8
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''"%s" is not an interval for uploads: use 1s to 300s, or 1m to 5m''.format([self])'
+                      rule: self.matches('^(([1-9][0-9]?|[12][0-9]{2}|300)s|[1-5]m)$')
                   verifyInterval:
                     description: Time between verifications. Each one restores the latest backup in a Job, and compares it with the hashes of the original state. A number with the unit s, m, h or d. Disabled by default.
                     maxLength: 8
@@ -195,6 +251,9 @@ spec:
                       encryption:
                         description: The keys, if the backup is encrypted.
                         properties:
+                          required:
+                            description: Whether restores and verifications reject objects that are not encrypted. Otherwise, whoever can write to the store can forge a backup. Defaults to false.
+                            type: boolean
                           secretName:
                             description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
                             maxLength: 253
@@ -212,6 +271,9 @@ spec:
                         x-kubernetes-validations:
                         - messageExpression: '''"%s" is not the ID of a backup: use one from synod backup list''.format([self])'
                           rule: self.matches('^[0-9a-zA-Z][0-9a-zA-Z._-]*$')
+                      keepTime:
+                        description: Whether TTLs, delays and maximum ages continue from the restored time, so that data stays which would have expired since. Defaults to false.
+                        type: boolean
                       source:
                         description: 'Store of the backup: the `destination` of the original group. A URL that ends in `.synod` is a file from `synod backup create --file`. The restore only reads the store.'
                         properties:
@@ -222,6 +284,20 @@ spec:
                             x-kubernetes-validations:
                             - message: 'invalid name: use letters, digits, dashes and underscores'
                               rule: self.matches('^[0-9a-zA-Z_-]+$')
+                          addressing:
+                            description: 'Where a request to S3 has the name of the bucket: `Path`, or `VirtualHost` for the name of the server. Defaults to Path.'
+                            maxLength: 16
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid value: use Path or VirtualHost'
+                              rule: self in ['Path', 'VirtualHost']
+                          checksum:
+                            description: 'Checksum of uploads to S3, which Object Lock requires: `SHA256`, or `None` for a server that rejects it. Defaults to SHA256.'
+                            maxLength: 16
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid value: use SHA256 or None'
+                              rule: self in ['SHA256', 'None']
                           credentials:
                             description: How the replicas authenticate to the store. Required, except for a directory.
                             properties:
@@ -251,6 +327,20 @@ spec:
                             x-kubernetes-validations:
                             - message: 'invalid endpoint: use https://HOST:PORT or http://HOST:PORT, without credentials or a query'
                               rule: self.matches('^https?://[^/?#@&%+ ][^?#@&%+ ]*$')
+                          kmsKeyId:
+                            description: ID or ARN of the key for `aws:kms` and `aws:kms:dsse`. Defaults to the key that AWS manages.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid key: use its ID, alias or ARN'
+                              rule: self.matches('^[0-9a-zA-Z_:/-]+$')
+                          proxy:
+                            description: URL of an HTTP proxy that accepts CONNECT, for example `http://proxy.example:3128`. The optional key `PROXY_AUTHORIZATION` in the Secret of the credentials has the header for it, such as `Basic dXNlcjpwYXNz`.
+                            maxLength: 512
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid proxy: use http://HOST:PORT, and put its credentials into the Secret'
+                              rule: self.matches('^http://[^/?#@&%+ ]+/?$')
                           region:
                             description: Region of an S3 bucket. Defaults to us-east-1.
                             maxLength: 64
@@ -258,6 +348,13 @@ spec:
                             x-kubernetes-validations:
                             - message: 'invalid name: use letters, digits, dashes and underscores'
                               rule: self.matches('^[0-9a-zA-Z_-]+$')
+                          serverSideEncryption:
+                            description: 'Encryption that uploads request from S3: `AES256`, `aws:kms` or `aws:kms:dsse`. Defaults to that of the bucket.'
+                            maxLength: 16
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'invalid value: use AES256 or aws:kms or aws:kms:dsse'
+                              rule: self in ['AES256', 'aws:kms', 'aws:kms:dsse']
                           url:
                             description: '`s3://BUCKET/PREFIX` for S3 and compatible stores, `gs://BUCKET/PREFIX` for Google Cloud Storage, `az://CONTAINER/PREFIX` for Azure Blob Storage, or `file:///PATH` for a directory. The prefix is optional.'
                             maxLength: 512
@@ -289,6 +386,14 @@ spec:
                         - fieldPath: .volumeClaimName
                           message: 'only a directory can be on a volume: remove the claim, or use a URL that starts with file:///'
                           rule: '!has(self.volumeClaimName) || self.url.startsWith(''file:'')'
+                        - fieldPath: .proxy
+                          message: 'a directory has no proxy: remove it'
+                          rule: '!has(self.proxy) || !self.url.startsWith(''file:'')'
+                        - message: 'only s3:// has addressing, checksum and serverSideEncryption: remove them'
+                          rule: '!(has(self.addressing) || has(self.checksum) || has(self.serverSideEncryption)) || self.url.startsWith(''s3:'')'
+                        - fieldPath: .kmsKeyId
+                          message: 'a key needs serverSideEncryption: aws:kms'
+                          rule: '!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption.startsWith(''aws:kms''))'
                       time:
                         default: latest
                         description: Time to restore to, with its offset, for example `2026-03-01T12:00:00Z`, or `latest`. Cannot change after the restore has started. Defaults to latest.
@@ -1849,13 +1954,13 @@ spec:
                     - messageExpression: '''%s is too small: use at least 1Gi''.format([self])'
                       rule: '!self.matches(''^[0-9]{1,15}([.][0-9]{1,3})?( ?([KMGTPE]iB?|[kMGTPE]B?|KB))?$'') || quantity(self.replace('' '', '''').replace(''KB'', ''k'').replace(''B'', '''')).compareTo(quantity(''1Gi'')) >= 0'
                   storageClassName:
-                    description: StorageClass of the volumes. Defaults to the cluster's default StorageClass. Immutable.
+                    description: 'StorageClass of the volumes. Defaults to the cluster''s default StorageClass. A change applies to new volumes. With `whenScaled: Delete`, the operator also moves the existing members to new volumes, one at a time.'
                     maxLength: 253
                     minLength: 1
                     type: string
                   whenDeleted:
                     default: Retain
-                    description: 'Whether to keep the volumes when the group is deleted. `Retain`: keep them with all data. `Delete`: delete them. Defaults to Retain.'
+                    description: 'Whether to keep the volumes when the group is deleted. `Retain`: keep them with all data. `Delete`: delete them. The value at the time of the deletion decides. With `Delete`, the deletion waits for the operator. Defaults to Retain.'
                     enum:
                     - Retain
                     - Delete
@@ -1869,9 +1974,6 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - fieldPath: .storageClassName
-                  message: 'the storage class cannot be changed: leave it as it was, or create another group'
-                  rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
                 - fieldPath: .restoreFrom
                   message: 'restoreFrom applies only to new groups: leave it as it was, or delete the group and create it again'
                   rule: has(self.restoreFrom) == has(oldSelf.restoreFrom) && (!has(self.restoreFrom) || self.restoreFrom == oldSelf.restoreFrom)
@@ -1913,6 +2015,9 @@ spec:
             - fieldPath: .bootstrap
               message: 'a restore never overwrites a group: create a group with another name, or delete this one first'
               rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
+            - fieldPath: .storage.restoreFrom
+              message: 'a group starts from a backup or from kept volumes: remove this field or spec.bootstrap'
+              rule: '!has(self.bootstrap) || !has(self.storage) || !has(self.storage.restoreFrom)'
           status:
             default:
               observedGeneration: -1
