@@ -24,7 +24,7 @@ const REMEDIES = {
   MajorityLost:
     "Bring the original data back if you can. Otherwise, recover from the survivor in the message, which can lose acknowledged writes. Delete no volume before that.",
   EarlierBackup: "If the group should have the earlier data, stop its clients, and restore the backup in the message.",
-MembersFailed:
+  MembersFailed:
     "Fix the cause in the message, such as a full disk. Replace a volume only while a majority of its partition is ready.",
   NoQuorum:
     "Find out why the replicas in the message do not run, and start them again. The partitions then recover by themselves. Do not delete their data.",
