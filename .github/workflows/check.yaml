@@ -1,4 +1,4 @@
-# The default stages of .ci/run and the upgrade, in parallel groups that share their builds.
+# The default stages of .ci/run, the connection threads and the upgrade, in parallel groups that share their builds.
 name: Check
 on:
   pull_request:
