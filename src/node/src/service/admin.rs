@@ -351,9 +351,11 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
             let of_running = base.clone();
             match running.with(|core| inspect(core, of_running)).await {
                 Ok(mut replica) => {
-                    if replica.problem.is_empty() {
+                    // A full disk can also prevent its own snapshot, but this is why the replica does not catch up.
+                    if let Some(error) = handle.receive_error(LogIndex(replica.applied_log_index)) {
+                        let separator = if replica.problem.is_empty() { "" } else { "; " };
                         replica.problem =
-                            problem_text(handle.receive_error(LogIndex(replica.applied_log_index)).as_ref());
+                            format!("{}{separator}{}", replica.problem, problem_text(Some(&error)));
                     }
                     let volume = running.summary().borrow().volume;
                     Replica { volume, backup: backup::status(&running).await, ..replica }
