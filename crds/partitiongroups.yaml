@@ -202,7 +202,7 @@ spec:
                     description: Encryption of the backups. Without the key, they cannot be restored. Disabled by default.
                     properties:
                       required:
-                        description: Whether restores and verifications reject objects that are not encrypted. Otherwise, whoever can write to the store can forge a backup. Defaults to false.
+                        description: Whether restores and verifications reject objects that are not encrypted. Otherwise, anyone who can write to the store can forge a backup. Defaults to false.
                         type: boolean
                       secretName:
                         description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.
@@ -252,7 +252,7 @@ spec:
                         description: The keys, if the backup is encrypted.
                         properties:
                           required:
-                            description: Whether restores and verifications reject objects that are not encrypted. Otherwise, whoever can write to the store can forge a backup. Defaults to false.
+                            description: Whether restores and verifications reject objects that are not encrypted. Otherwise, anyone who can write to the store can forge a backup. Defaults to false.
                             type: boolean
                           secretName:
                             description: Name of a Secret in the namespace of the group. Its entry `key` has at least 32 random bytes, and encrypts new backups. Its other entries are earlier keys, which only decrypt.

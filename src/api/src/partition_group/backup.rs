@@ -230,7 +230,7 @@ pub struct EncryptionSpec {
     #[x_kube(validation = secret_name_is_valid())]
     pub secret_name: String,
 
-    /// Whether restores and verifications reject objects that are not encrypted. Otherwise, whoever can write to the store can
+    /// Whether restores and verifications reject objects that are not encrypted. Otherwise, anyone who can write to the store can
     /// forge a backup. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub required: bool,
