@@ -71,30 +71,6 @@ fn unreachable_store_loses_nothing_until_the_queue_is_full() {
 }
 
 #[test]
-fn bug_queue_continues_in_files_as_far_as_the_volume_allows() {
-    for (bytes_max, has_gap) in [(1 << 20, false), (3_000, true)] {
-        let world = World::new();
-        let mut leader = world.node_with(initial_state(0, 1), 3_000, 0);
-        leader.upload();
-        lock(&leader.shared.queue).limit_blocks(1 << 20);
-        world.store.is_unreachable.store(true, SeqCst);
-        for _ in 0..100 {
-            world.pass(1_000);
-            leader.propose(increment());
-            assert!(lock(&leader.shared.queue).bytes() <= 3_000);
-        }
-        lock(&leader.shared.queue).limit_blocks(bytes_max);
-        assert!((1..=bytes_max).contains(&lock(&leader.shared.queue).block_bytes()));
-        world.store.is_unreachable.store(false, SeqCst);
-        world.pass(1_000);
-        leader.upload();
-        assert_eq!((world.hits_at(Some(START_MS + 5_001)), world.hits_at(None)), (Ok(5), Ok(100)));
-        assert_eq!(world.hits_at(Some(START_MS + 90_001)).ok(), (!has_gap).then_some(90));
-        assert_eq!(lock(&leader.shared.queue).block_bytes(), 0);
-    }
-}
-
-#[test]
 fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_requested() {
     let mut world = World::new();
     world.settings.replica_dir = Some(world.dir.path().to_owned());

@@ -9,6 +9,7 @@ mod faults;
 mod holes;
 mod new_group;
 mod owners;
+mod queue;
 mod releases;
 mod settings;
 
@@ -342,11 +343,16 @@ struct Node {
 impl Node {
     fn propose(&self, proposal: Proposal) -> Outcome {
         let (outcome, entry) = apply(&mut lock(&self.machine), self.term, proposal);
-        lock(&self.shared.queue).push(&entry, (self.now_ms)(), true);
-        if lock(&self.shared.queue).begin_spill() {
-            self.shared.spill();
-        }
+        self.change_queue(|queue| queue.push(&entry, (self.now_ms)(), true));
         outcome
+    }
+
+    /// Also waits for the files of the queue.
+    fn change_queue(&self, change: impl FnOnce(&mut Queue)) {
+        self.shared.change_queue(change);
+        while lock(&self.shared.queue).is_spilling {
+            std::thread::yield_now();
+        }
     }
 
     fn round(&mut self) -> Result<()> {

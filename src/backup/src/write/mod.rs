@@ -20,7 +20,7 @@ use synod_storage::state::{StatePairs, StateSnapshot};
 use synod_types::{Error, ErrorCode, Feature, Result};
 
 use self::export::Pipe;
-use self::queue::{Found, Point, Queue, Queued};
+use self::queue::{Found, Point, Queue, Queued, Spill};
 use self::spill::Block;
 use self::writer::{SEGMENT_BYTES, Writer};
 use crate::format::messages::{Header, Step};
@@ -169,18 +169,39 @@ impl Shared {
         }
     }
 
-    /// Moves the oldest entries of the queue into files, after [`Queue::begin_spill`].
-    pub(crate) fn spill(&self) {
+    fn trim(&self, stored: Point) {
+        let blocks = lock(&self.queue).trim(stored);
+        drop(blocks);
+    }
+
+    /// Changes the queue, and adapts its files on a thread of their own: that of the backup can be waiting for the store.
+    pub(crate) fn change_queue<T>(self: &Arc<Self>, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queue = lock(&self.queue);
+        let (result, spills) = (change(&mut queue), self.dir.is_some() && queue.begin_spill());
+        drop(queue);
+        if let Some(shared) = spills.then(|| self.clone())
+            && spawn("backup queue", move || shared.spill()).is_err()
+        {
+            lock(&self.queue).fail_spill();
+        }
+        result
+    }
+
+    fn spill(&self) {
         let Some(dir) = &self.dir else { return };
         loop {
-            let Some((previous, start, entries)) = lock(&self.queue).next_block(SEGMENT_BYTES) else {
-                return;
-            };
-            match Block::write(dir, previous, start, entries) {
-                Ok(block) => lock(&self.queue).add_block(block),
-                Err(error) => {
-                    tracing::warn!(%error, "the queue of the backup stays in memory");
-                    return lock(&self.queue).fail_spill();
+            let next = lock(&self.queue).next_spill(SEGMENT_BYTES);
+            match next {
+                None => return,
+                Some(Spill::Discard(block)) => block.discard(),
+                Some(Spill::Write(previous, start, entries)) => {
+                    match Block::write(dir, previous, start, entries) {
+                        Ok(block) => lock(&self.queue).add_block(block),
+                        Err(error) => {
+                            tracing::warn!(%error, "the queue of the backup stays in memory");
+                            return lock(&self.queue).fail_spill();
+                        }
+                    }
                 }
             }
         }
@@ -271,29 +292,23 @@ impl Uploader {
 
     /// Queues the next applied entry. `arrived_ms` is when it has arrived at this replica, or was proposed here if it `is_own`.
     pub fn push(&self, entry: &AppliedEntry, arrived_ms: u64, is_own: bool) {
-        let mut queue = lock(&self.0.queue);
-        let before = queue.bytes();
-        queue.push(entry, arrived_ms, is_own);
-        let has_segment = queue.bytes() / SEGMENT_BYTES > before / SEGMENT_BYTES;
-        let spills = self.0.dir.is_some() && queue.begin_spill();
-        drop(queue);
+        let has_segment = self.0.change_queue(|queue| {
+            let before = queue.bytes();
+            queue.push(entry, arrived_ms, is_own);
+            queue.bytes() / SEGMENT_BYTES > before / SEGMENT_BYTES
+        });
         if has_segment {
             self.0.wake();
-        }
-        // The thread of the backup can be waiting for the store.
-        if let Some(shared) = spills.then(|| self.0.clone())
-            && spawn("backup queue", move || shared.spill()).is_err()
-        {
-            lock(&self.0.queue).fail_spill();
         }
     }
 
     /// Internal: adapts the files of the queue to the space that the volume has beyond its reserve.
     #[doc(hidden)]
     pub fn follow_volume(&self, spare_bytes: u64) {
-        let mut queue = lock(&self.0.queue);
-        let share = spare_bytes.saturating_add(queue.block_bytes()) / VOLUME_SHARE;
-        queue.limit_blocks(share.min(QUEUE_FILE_BYTES_MAX));
+        self.0.change_queue(|queue| {
+            let share = spare_bytes.saturating_add(queue.block_bytes()) / VOLUME_SHARE;
+            queue.limit_blocks(share.min(QUEUE_FILE_BYTES_MAX));
+        });
     }
 
     /// Adapts the size of the queue to the current limits of the partition.

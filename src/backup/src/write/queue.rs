@@ -47,7 +47,16 @@ pub(crate) struct Queue {
     blocks: VecDeque<Block>,
     block_bytes: u64,
     block_bytes_max: u64,
-    is_spilling: bool,
+    /// Whether a thread works on the files. Only that one changes them.
+    pub(crate) is_spilling: bool,
+    has_spill_failed: bool,
+}
+
+/// The next work on the files.
+pub(super) enum Spill {
+    /// The block before, the start and the entries of the next block.
+    Write(Option<Block>, Point, Vec<Queued>),
+    Discard(Block),
 }
 
 /// Where the entries after a point are.
@@ -79,6 +88,7 @@ impl Queue {
             block_bytes: 0,
             block_bytes_max: 0,
             is_spilling: false,
+            has_spill_failed: false,
         }
     }
 
@@ -92,16 +102,9 @@ impl Queue {
         self.block_bytes
     }
 
-    /// Limits the files. The oldest entries stay, because only they continue the backup.
-    pub(crate) fn limit_blocks(&mut self, bytes_max: u64) {
-        self.block_bytes_max = bytes_max;
-        while self.block_bytes > bytes_max
-            && !self.is_spilling
-            && let Some(newest) = self.blocks.pop_back()
-        {
-            self.block_bytes -= newest.bytes;
-            newest.discard();
-        }
+    /// Limits the files, and allows another attempt after an error.
+    pub(crate) const fn limit_blocks(&mut self, bytes_max: u64) {
+        (self.block_bytes_max, self.has_spill_failed) = (bytes_max, false);
     }
 
     pub(super) const fn is_filling(&self) -> bool {
@@ -109,21 +112,26 @@ impl Queue {
     }
 
     const fn needs_spill(&self) -> bool {
-        self.bytes > self.bytes_max / 2 && self.block_bytes + (self.bytes as u64) <= self.block_bytes_max
+        let fits = self.block_bytes + (self.bytes as u64) <= self.block_bytes_max;
+        self.bytes > self.bytes_max / 2 && fits && !self.has_spill_failed
     }
 
-    /// Whether the caller must now move entries into files, until [`Self::next_block`] returns none.
-    pub(crate) const fn begin_spill(&mut self) -> bool {
-        let begins = !self.is_spilling && self.needs_spill();
+    /// Whether the caller must now work on the files, until [`Self::next_spill`] returns none.
+    pub(super) const fn begin_spill(&mut self) -> bool {
+        let begins = !self.is_spilling && (self.needs_spill() || self.block_bytes > self.block_bytes_max);
         self.is_spilling |= begins;
         begins
     }
 
-    /// The block before, the start and the entries of the next block.
-    pub(super) fn next_block(&mut self, bytes_max: usize) -> Option<(Option<Block>, Point, Vec<Queued>)> {
+    /// Above the limit, the oldest entries stay, because only they continue the backup.
+    pub(super) fn next_spill(&mut self, bytes_max: usize) -> Option<Spill> {
+        if let Some(newest) = self.blocks.pop_back_if(|_| self.block_bytes > self.block_bytes_max) {
+            self.block_bytes -= newest.bytes;
+            return Some(Spill::Discard(newest));
+        }
         self.is_spilling = self.needs_spill();
         let entries = self.is_spilling.then(|| self.after(self.start, u64::MAX, bytes_max))??;
-        Some((self.blocks.back().cloned(), self.start, entries))
+        Some(Spill::Write(self.blocks.back().cloned(), self.start, entries))
     }
 
     pub(super) fn add_block(&mut self, block: Block) {
@@ -132,9 +140,9 @@ impl Queue {
         self.blocks.push_back(block);
     }
 
-    /// Ends the spill after an error. The next limit allows another attempt.
+    /// Ends the spill after an error.
     pub(super) const fn fail_spill(&mut self) {
-        (self.is_spilling, self.block_bytes_max) = (false, 0);
+        (self.is_spilling, self.has_spill_failed) = (false, true);
     }
 
     /// Adds the next entry. `arrived_ms` is when it has arrived at this replica, or was proposed here if it `is_own`.
@@ -185,12 +193,13 @@ impl Queue {
         (own == hash).then_some(count)
     }
 
-    /// Drops the entries up to a point.
-    pub(crate) fn trim(&mut self, stored: Point) {
-        while let Some(oldest) = self.blocks.pop_front_if(|block| block.end.0 <= stored.0) {
-            self.block_bytes -= oldest.bytes;
-        }
+    /// Drops the entries up to a point. Returns their blocks, because closing a file can take long.
+    pub(super) fn trim(&mut self, stored: Point) -> Vec<Block> {
+        let dropped: Vec<_> =
+            std::iter::from_fn(|| self.blocks.pop_front_if(|block| block.end.0 <= stored.0)).collect();
+        self.block_bytes -= dropped.iter().map(|block| block.bytes).sum::<u64>();
         self.trim_memory(stored);
+        dropped
     }
 
     fn trim_memory(&mut self, stored: Point) {

@@ -217,7 +217,7 @@ impl Writer {
             found = catalog.newest().and_then(|newest| Some((newest.id, newest.header().ok()?.clone())));
         }
         if let Some((timeline, head)) = found {
-            lock(&self.shared.queue).trim((head.log_index, head.hash));
+            self.shared.trim((head.log_index, head.hash));
             self.followed = Some((timeline, head.log_index));
         }
         Ok(())
@@ -403,7 +403,7 @@ impl Writer {
             self.leading.head_requests.drain(..).for_each(|reply| reply(Ok(response)));
         }
         if head.base.is_none() || stored.0 == head.log_index {
-            lock(&self.shared.queue).trim((head.log_index, head.hash));
+            self.shared.trim((head.log_index, head.hash));
         }
         Ok(())
     }
