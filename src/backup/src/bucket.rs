@@ -1,6 +1,7 @@
 //! A store and its keys: reads and writes objects as frames.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
@@ -11,11 +12,12 @@ use crate::format::frames::{Blocks, Frames, Version, damaged, seal};
 use crate::format::keys::{KeyId, Keys};
 use crate::format::messages::Verification;
 use crate::format::names;
-use crate::store::{Object, Store, spawn};
+use crate::store::{Object, Store, TRANSFERS_AT_ONCE, in_parallel, spawn};
 use crate::write::lock;
 
-/// The size of one read of a large object.
+/// How much of a large object is read at once, and with one request.
 pub(crate) const BLOCK_BYTES: u64 = 8 << 20;
+const RANGE_BYTES: u64 = BLOCK_BYTES / TRANSFERS_AT_ONCE as u64;
 
 /// The size of one read if only the first frame is needed. A head is smaller.
 const FIRST_BLOCK_BYTES: u64 = 64 << 10;
@@ -109,8 +111,11 @@ impl Bucket {
 
     fn blocks(&self, object: &Object, block_bytes: u64) -> Blocks {
         let (store, Object { name, bytes }) = (self.store.clone(), object.clone());
-        let starts = (0..bytes).step_by(block_bytes as usize);
-        Box::new(starts.map(move |start| store.read(&name, start..bytes.min(start + block_bytes))))
+        Box::new(ranges(0..bytes, block_bytes).map(move |block| {
+            let parts = Vec::from_iter(ranges(block, RANGE_BYTES));
+            let parts = in_parallel(&parts, |range| store.read(&name, range.clone()))?;
+            Ok(if let [only] = &parts[..] { only.clone() } else { parts.concat().into() })
+        }))
     }
 
     /// The last verification of a backup. If its record is unreadable, that is its problem.
@@ -126,6 +131,11 @@ impl Bucket {
             read => read.map(|(verification, _)| verification),
         }
     }
+}
+
+fn ranges(whole: Range<u64>, bytes: u64) -> impl Iterator<Item = Range<u64>> {
+    let end = whole.end;
+    whole.step_by(bytes as usize).map(move |start| start..end.min(start + bytes))
 }
 
 /// Produces the next items on another thread while the caller works. That ends after an error, or when the result is dropped.

@@ -137,6 +137,9 @@ impl Store for FileReader {
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
         let place =
             self.index.objects.iter().find(|place| place.name == name).ok_or_else(|| missing(name))?;
+        if range.start >= place.bytes {
+            return Ok(Bytes::new());
+        }
         self.store.read(&self.name, place.offset + range.start..place.offset + range.end.min(place.bytes))
     }
 

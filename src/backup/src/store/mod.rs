@@ -23,6 +23,9 @@ use crate::location::{Address, FILE_SUFFIX, Location};
 /// Number of requests that one task sends at once.
 pub(crate) const REQUESTS_AT_ONCE: usize = 16;
 
+/// The same for requests with much data, which is in memory meanwhile.
+pub(crate) const TRANSFERS_AT_ONCE: usize = 4;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Object {
     pub(crate) name: String,
@@ -45,7 +48,7 @@ pub(crate) trait Store: Send + Sync {
     /// The last parts of the names of the directories in a directory.
     fn children(&self, dir: &str) -> Result<Vec<String>>;
 
-    /// A part of an object, shorter at its end. It must start within the object.
+    /// A part of an object, shorter or empty at its end.
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
 
     /// Creates or replaces an object of roughly `expected_bytes`, atomically and durably. With 0, it does not wait for an outage to end.

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt as _;
+use futures::future::try_join_all;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error as StoreError, MultipartUpload, ObjectStore, ObjectStoreExt as _};
 use synod_types::{Error, ErrorCode, Result};
 use tokio::runtime::{Builder, Handle};
 
-use super::{IsLast, Object, Store, directory, ended, local_error, missing, spawn};
+use super::{IsLast, Object, Store, TRANSFERS_AT_ONCE, directory, ended, local_error, missing, spawn};
 
 /// Minimum size of the parts of a large upload.
 const PART_BYTES_MIN: u64 = 8 << 20;
@@ -110,7 +111,11 @@ impl Objects {
 
     /// The size of an object.
     pub(crate) fn size(&self, name: &str) -> Result<u64> {
-        self.call(self.for_reads(), "read", name, |it, path| async move {
+        self.size_with(self.for_reads(), name)
+    }
+
+    fn size_with(&self, client: &Client, name: &str) -> Result<u64> {
+        self.call(client, "read", name, |it, path| async move {
             Ok(it.limited(0, it.store.head(&path)).await?.size)
         })
     }
@@ -147,18 +152,21 @@ impl Objects {
         client: &Client,
         name: &str,
         upload: &mut Option<Box<dyn MultipartUpload>>,
-        parts: impl Iterator<Item = Result<Bytes>>,
+        mut parts: impl Iterator<Item = Result<Bytes>>,
     ) -> Result<()> {
-        for part in parts {
-            let part = part?;
-            let (bytes, request) = (part.len() as u64, upload.as_mut().ok_or_else(ended)?);
+        loop {
+            let batch: Vec<_> = parts.by_ref().take(TRANSFERS_AT_ONCE).collect::<Result<_>>()?;
+            if batch.is_empty() {
+                break;
+            }
+            let bytes = batch.iter().map(|part| part.len() as u64).sum();
             // A directory would write at once outside of the runtime, and without a limit on the time.
-            let request = {
-                let runtime = runtime()?;
+            let requests = {
+                let (runtime, upload) = (runtime()?, upload.as_mut().ok_or_else(ended)?);
                 let _entered = runtime.enter();
-                request.put_part(part.into())
+                try_join_all(batch.into_iter().map(|part| upload.put_part(part.into())))
             };
-            self.call(client, "write", name, |it, _| async move { it.limited(bytes, request).await })?;
+            self.call(client, "write", name, |it, _| async move { it.limited(bytes, requests).await })?;
         }
         let mut upload = upload.take().ok_or_else(ended)?;
         self.call(client, "write", name, |it, _| async move {
@@ -212,9 +220,15 @@ impl Store for Objects {
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
-        self.call(self.for_reads(), "read", name, |it, path| async move {
+        let start = range.start;
+        let read = self.call(self.for_reads(), "read", name, |it, path| async move {
             it.limited(range.end - range.start, it.store.get_range(&path, range)).await
-        })
+        });
+        // Stores reject a range after the end. The object is then truncated, which is no outage.
+        let is_after_end = || self.size_with(&self.hasty, name).is_ok_and(|bytes| bytes <= start);
+        read.or_else(
+            |error| if error.is_retryable() && is_after_end() { Ok(Bytes::new()) } else { Err(error) },
+        )
     }
 
     fn write(

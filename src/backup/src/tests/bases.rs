@@ -47,6 +47,26 @@ fn second_base_uploads_only_what_has_changed() {
 }
 
 #[test]
+fn packs_are_uploaded_several_at_once() {
+    let world = World::new();
+    let mut leader = world.node_with(initial_state(0, 1), 1 << 20, 0);
+    add_messages(&leader, 0..80);
+    let (begun, changed) = (Mutex::new(0), std::sync::Condvar::new());
+    world.store.set(move |name| {
+        if name.contains("/packs/") {
+            *lock(&begun) += 1;
+            changed.notify_all();
+            let waited =
+                changed.wait_timeout_while(lock(&begun), Duration::from_secs(60), |count| *count < 2);
+            assert!(!waited.unwrap().1.timed_out(), "the first pack is uploaded alone");
+        }
+        Ok(())
+    });
+    leader.upload();
+    assert_restores(&world, &leader);
+}
+
+#[test]
 fn base_is_compressed_once_no_replica_can_return_to_an_earlier_release() {
     let sizes = [FeatureLevel(2), FeatureLevel::LATEST].map(|level| {
         let (world, mut new) = (World::new(), bootstrap(0, 1, START_MS));
@@ -64,7 +84,7 @@ fn base_is_compressed_once_no_replica_can_return_to_an_earlier_release() {
 
 #[test]
 fn bad_pack_is_uploaded_again() {
-    for is_removed in [true, false] {
+    for fault in ["removed", "emptied", "changed"] {
         let world = World::new();
         let mut leader = world.node_with(initial_state(0, 1), 1 << 20, 0);
         add_messages(&leader, 0..2);
@@ -72,9 +92,15 @@ fn bad_pack_is_uploaded_again() {
         let [pack] = &world.files("packs")[..] else { panic!("{:?}", world.files("packs")) };
         let mut bytes = fs::read(pack).unwrap();
         bytes[1_000] ^= 1;
-        if is_removed { fs::remove_file(pack) } else { fs::write(pack, bytes) }.unwrap();
+        match fault {
+            "removed" => fs::remove_file(pack),
+            "emptied" => fs::write(pack, []),
+            _ => fs::write(pack, bytes),
+        }
+        .unwrap();
         assert_fails(world.verify(None), pack.file_name().unwrap().to_str().unwrap());
-        if is_removed {
+        assert!(world.repository().list().unwrap()[0].verification_problem.is_some(), "{fault}");
+        if fault == "removed" {
             world.pass(30_000);
             world.count(&mut leader, 1);
         } else {

@@ -13,7 +13,7 @@ use crate::format::messages::{Hash, LastBase, Pack};
 use crate::format::names::{Folder, Piece};
 use crate::format::state;
 use crate::read::catalog::{header, list_packs};
-use crate::store::ended;
+use crate::store::{TRANSFERS_AT_ONCE, ended, in_parallel};
 
 /// Between these sizes, a pack ends after 4 MiB on average.
 const PACK_BYTES_MIN: usize = 1 << 20;
@@ -21,6 +21,13 @@ const PACK_BYTES_MAX: usize = 16 << 20;
 
 /// An older pack is uploaded again. Otherwise, damage that no verification finds would break all later bases.
 const PACK_AGE_MS_MAX: u64 = 7 * 86_400_000;
+
+/// The frames of a pack.
+type Content = Vec<Vec<u8>>;
+
+fn content_bytes(content: &Content) -> usize {
+    content.iter().map(Vec::len).sum()
+}
 
 /// The upload of one base.
 pub(super) struct Upload {
@@ -52,20 +59,16 @@ impl Upload {
             (checkpoint.header.time_ms, folder.object(&checkpoint.base(self.timeline)).name);
         if checkpoint.has_packs {
             let (stored, mut packs) = (self.stored()?, Vec::new());
-            each_pack(&checkpoint, |frames| {
+            each_batch(&checkpoint, |batch| {
                 go_on()?;
-                let (digest, bytes) =
-                    (bucket.keys.current.digest(&frames)?, frames.iter().map(Vec::len).sum::<usize>());
-                expected_bytes = expected_bytes.saturating_sub(bytes as u64);
-                let mut pack = Pack { time_ms, digest: Hash::new(digest), bytes: 0 };
-                if let Some(same) = stored.get(&digest).filter(|it| it.time_ms + PACK_AGE_MS_MAX > time_ms) {
-                    pack = *same;
-                } else {
-                    let (name, frames) = (folder.pack(&pack).name, frames.into_iter().map(Ok));
-                    pack.bytes = bucket.write(&name, Version::Compressed, bytes as u64, frames)?;
-                    uploaded_bytes += pack.bytes;
+                expected_bytes =
+                    expected_bytes.saturating_sub(batch.iter().map(content_bytes).sum::<usize>() as u64);
+                for (pack, is_new) in
+                    in_parallel(batch, |content| self.store_pack(content, time_ms, &stored))?
+                {
+                    uploaded_bytes += if is_new { pack.bytes } else { 0 };
+                    packs.push(pack);
                 }
-                packs.push(pack);
                 Ok(())
             })?;
             (checkpoint.header.packs, version) = (packs, Version::Compressed);
@@ -76,6 +79,23 @@ impl Upload {
         let key_id = u64::from_be_bytes(bucket.keys.current.id);
         let base = LastBase { time_ms, bytes: bytes + pack_bytes, key_id, segments: 0, segment_bytes: 0 };
         Ok((base, uploaded_bytes + bytes))
+    }
+
+    /// Returns the pack with this content, and whether it had to be uploaded.
+    fn store_pack(
+        &self,
+        content: &Content,
+        time_ms: u64,
+        stored: &BTreeMap<u128, Pack>,
+    ) -> Result<(Pack, bool)> {
+        let digest = self.bucket.keys.current.digest(content)?;
+        if let Some(same) = stored.get(&digest).filter(|it| it.time_ms + PACK_AGE_MS_MAX > time_ms) {
+            return Ok((*same, false));
+        }
+        let pack = Pack { time_ms, digest: Hash::new(digest), bytes: 0 };
+        let (name, frames) = (self.folder.pack(&pack).name, content.iter().cloned().map(Ok));
+        let bytes = self.bucket.write(&name, Version::Compressed, content_bytes(content) as u64, frames)?;
+        Ok((Pack { bytes, ..pack }, true))
     }
 
     /// The packs of the previous base that exist and are not known to be damaged, by their digest.
@@ -91,10 +111,24 @@ impl Upload {
     }
 }
 
-/// Passes on the frames of each pack of a state.
-fn each_pack(checkpoint: &Checkpoint, mut add: impl FnMut(Vec<Vec<u8>>) -> Result<()>) -> Result<()> {
+/// Passes on the packs of a state, in groups that are uploaded at once.
+fn each_batch(checkpoint: &Checkpoint, mut upload: impl FnMut(&[Content]) -> Result<()>) -> Result<()> {
+    let mut batch = Vec::new();
+    each_pack(checkpoint, |content| {
+        batch.push(content);
+        if batch.len() == TRANSFERS_AT_ONCE
+            || batch.iter().map(content_bytes).sum::<usize>() >= PACK_BYTES_MAX
+        {
+            upload(&std::mem::take(&mut batch))?;
+        }
+        Ok(())
+    })?;
+    upload(&batch)
+}
+
+fn each_pack(checkpoint: &Checkpoint, mut add: impl FnMut(Content) -> Result<()>) -> Result<()> {
     for table in [Table::Chunks, Table::Payloads] {
-        let (mut frames, mut bytes) = (Vec::<Vec<u8>>::new(), 0);
+        let (mut frames, mut bytes) = (Content::new(), 0);
         for pair in checkpoint.state.scan(table, KeyRange::all()) {
             let (key, value) = pair?;
             let mut frame = frames.pop_if(|frame| frame.len() < FRAME_BYTES).unwrap_or_default();
