@@ -1,6 +1,7 @@
 //! Questions about all backups in a store.
 
-use synod_types::Result;
+use synod_replica::machine::number_by_clock;
+use synod_types::{LogTime, Result};
 
 use super::catalog::{Catalog, common_windows};
 use super::plan::catalogs;
@@ -12,10 +13,6 @@ use crate::store::in_parallel;
 
 /// A group that is lost within this time, and before all its partitions had a base, has left no backup.
 const START_MS: u64 = 3_600_000;
-
-/// A restore starts at least here: this many numbers for each millisecond since 1970, and a gap.
-const NUMBERS_PER_MS: u64 = 1 << 10;
-const GAP: u64 = 1 << 32;
 
 /// No clock that is about right gives a higher number.
 const NUMBER_MAX: u64 = 1 << 52;
@@ -66,6 +63,6 @@ pub(super) fn highest_number(bucket: &Bucket, except: &str) -> Result<u64> {
         |id: &String| Ok(Catalog::without_segments(bucket, Folder { id: id.clone(), partition: 0 }).ok());
     let catalogs = in_parallel(&ids, read)?;
     let headers = catalogs.iter().flatten().flat_map(|it| &it.timelines).filter_map(|it| it.header().ok());
-    let ahead = crate::now_ms() * NUMBERS_PER_MS + GAP..NUMBER_MAX;
+    let ahead = number_by_clock(LogTime(crate::now_ms()))..NUMBER_MAX;
     Ok(headers.map(|header| header.number).filter(|number| ahead.contains(number)).max().unwrap_or_default())
 }

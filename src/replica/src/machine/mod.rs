@@ -38,6 +38,8 @@ pub use meta::{
     feature_level_of, stored_feature_level,
 };
 pub use restore::AppliedEntry;
+#[doc(hidden)]
+pub use restore::number_by_clock;
 pub use sessions::check_client_name;
 pub(crate) use sessions::check_open;
 pub(crate) use step::{Step, Wait};

@@ -5,7 +5,7 @@ use prost::Message as _;
 use synod_primitives::{self as primitives, TransactionStep};
 use synod_protocol::{EntryKind, Membership};
 use synod_storage::state::StateHash;
-use synod_types::{Error, ErrorCode, Feature, Index, Position, SessionId};
+use synod_types::{Error, ErrorCode, Feature, Index, LogTime, Position, SessionId};
 
 use super::meta::NUMBERS_PER_MS;
 use super::{
@@ -26,6 +26,12 @@ pub struct AppliedEntry {
     pub applied: Applied,
     /// The hash of the state after the entry.
     pub state_hash: StateHash,
+}
+
+/// Internal: from feature level 3 on, the numbers of a group that is restored at this time begin at least here.
+#[doc(hidden)]
+pub const fn number_by_clock(now: LogTime) -> u64 {
+    now.get().saturating_mul(NUMBERS_PER_MS).saturating_add(GAP)
 }
 
 impl Machine {
@@ -62,9 +68,9 @@ impl Machine {
         let applied = &mut self.context.applied;
         let highest = highest.max(applied.index.get()).max(applied.position.get());
         let clock = now.get().saturating_mul(NUMBERS_PER_MS);
-        let (floor, gap) = if level.has(Feature::NumbersByClock) && highest < clock.saturating_add(GAP) {
+        let (floor, gap) = if level.has(Feature::NumbersByClock) && highest < number_by_clock(now) {
             // A gap for each generation would put the restore of a restore above a later restore of the original.
-            (clock.saturating_add(GAP), 1)
+            (number_by_clock(now), 1)
         } else {
             // The old group is ahead of the clock. A later restore must still start above this one.
             let since_start = now.get().saturating_sub(old_start.get()).saturating_mul(NUMBERS_PER_MS);
