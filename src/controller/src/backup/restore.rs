@@ -12,7 +12,8 @@ use synod_types::{Error, ErrorCode};
 
 use crate::membership::{Nodes, within};
 
-/// Timeout of a plan, for which a node lists the store and reads the headers of many objects.
+/// Timeout of a plan, for which a node lists the store and reads the headers of many objects. After it, the node continues,
+/// and a later attempt gets the result.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout of a call that starts a restore or returns its progress.

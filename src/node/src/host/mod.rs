@@ -14,6 +14,7 @@ pub(crate) mod driver;
 pub(crate) mod handle;
 mod identity;
 pub(crate) mod inbox;
+mod planner;
 mod rebuild;
 mod recovery;
 mod repair;
@@ -72,6 +73,7 @@ pub(crate) struct Host {
     clients: AtomicU64,
     is_loading: AtomicBool,
     stored_replicas: OnceLock<Vec<StoredReplica>>,
+    planner: planner::Planner,
 }
 
 impl Host {
@@ -98,6 +100,7 @@ impl Host {
             clients: AtomicU64::new(1),
             is_loading: AtomicBool::new(true),
             stored_replicas: OnceLock::new(),
+            planner: planner::Planner::default(),
         }
     }
 

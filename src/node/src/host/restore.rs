@@ -12,6 +12,7 @@ use synod_types::{Error, ErrorCode};
 
 use super::Host;
 use super::handle::ReplicaHandle;
+use super::planner::Planned;
 use crate::clock::SystemRandom;
 
 /// Numbers above this one would not fit into JSON for long.
@@ -35,7 +36,12 @@ impl Host {
         Repository::open(source.ok_or_else(|| Error::new(ErrorCode::Invalid, message))?)
     }
 
-    pub(crate) fn plan_restore(&self, request: &PlanRestoreRequest) -> Result<Option<RestorePlan>, Error> {
+    pub(crate) async fn plan_restore(self: &Arc<Self>, request: PlanRestoreRequest) -> Planned {
+        let host = self.clone();
+        self.planner.run(request, move |request| host.read_plan(request)).await
+    }
+
+    fn read_plan(&self, request: &PlanRestoreRequest) -> Planned {
         let id = Some(request.backup_id.as_str()).filter(|id| !id.is_empty());
         if !request.if_exists {
             return self.restore_source()?.plan(id, request.time_ms).map(Some);

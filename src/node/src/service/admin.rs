@@ -229,8 +229,8 @@ impl Admin for AdminService {
         &self,
         request: Request<PlanRestoreRequest>,
     ) -> Result<Response<PlanRestoreResponse>, Status> {
-        let (request, host) = (authorized(request, |request| &request.group)?, self.host.clone());
-        let plan = blocking(move || host.plan_restore(&request)).await?;
+        let request = authorized(request, |request| &request.group)?;
+        let plan = self.host.plan_restore(request).await.map_err(status)?;
         Ok(Response::new(PlanRestoreResponse { plan }))
     }
 
