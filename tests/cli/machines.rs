@@ -196,6 +196,9 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
 #[tokio::test]
 async fn wiped_majority_forms_no_second_group() {
     let mut machines = Machines::new(1).await;
+    let store = machines.dir.path().join("store");
+    let backup = format!("backup: {{id: one, destination: {{url: 'file://{}'}}}}", store.display());
+    machines.write("group.yaml", "abc", &backup);
     machines.start("abc").await;
     machines.ok("group init").await;
     machines.ok("value set motto kept").await;
@@ -210,6 +213,8 @@ async fn wiped_majority_forms_no_second_group() {
     admin.snapshot(ReplicaName { group: "default/main", partition: PartitionId(0) }).await.unwrap();
 
     machines.kill("a").await;
+    machines.ok("value set motto later --timeout 60s").await;
+    machines.ok("backup create").await;
     machines.wipe_and_start("b").await;
     machines.wipe_and_start("c").await;
     for command in ["group init", "member recover --accept-data-loss"] {
@@ -224,9 +229,22 @@ async fn wiped_majority_forms_no_second_group() {
     machines.fails("group init", 4, "node a has its data").await;
     machines.fails("member replace b c --timeout 1s", 5, "majority is permanently lost").await;
     machines.assert_no_member_id("bc").await;
-    machines.ok("member recover --accept-data-loss").await;
+    let recovery = machines.run("member recover --accept-data-loss").await;
+    assert!(
+        recovery.code == 0 && recovery.err.contains("\"one\" is newer than the surviving"),
+        "{recovery:?}"
+    );
     assert_eq!(machines.members().await, ["abc"]);
     assert_eq!(machines.ok("value get motto").await, "kept\n");
+
+    // The advice still holds when the recovered group has written the backup.
+    machines.ok("backup create").await;
+    let (_, time) = recovery.err.lines().find_map(|line| line.split_once("time: ")).unwrap();
+    let source = format!("source: {{url: 'file://{}'}}", store.display());
+    machines.write("group.yaml", "a", &format!("bootstrap: {{fromBackup: {{{source}, time: {time}}}}}"));
+    machines.wipe_and_start("a").await;
+    machines.ok("group init").await;
+    assert_eq!(machines.ok("value get motto").await, "later\n");
 }
 
 /// The first node has the configuration of an earlier command, with another time and other limits.

@@ -10,8 +10,8 @@ use crate::file::GroupFile;
 use crate::invalid;
 use crate::survey::Machines;
 
-/// Time limit for a plan, for which a node lists the store and reads the headers of many objects.
-const PLAN_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit for a look into the destination, for which a node lists the store and reads the headers of many objects.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Paths for GroupFile {
     fn secret(&self, name: &str) -> String {
@@ -40,19 +40,25 @@ impl Machines {
         id: &str,
         time_ms: Option<u64>,
         if_exists: bool,
+        time_limit: Duration,
     ) -> Result<RestorePlan, Error> {
         let first = self.listed.first_key_value().map(|(node, address)| (node.clone(), address.clone()));
         let (node, address) = first.ok_or_else(|| invalid("the group has no node"))?;
         let request =
             PlanRestoreRequest { group: self.group.clone(), backup_id: id.to_owned(), time_ms, if_exists };
-        let planned = self.channel(&address)?.plan_restore(request, PLAN_TIMEOUT).await;
+        let planned = self.channel(&address)?.plan_restore(request, time_limit).await;
         planned.map_err(|error| Error::new(error.code(), format!("node {node}: {}", error.message())))
+    }
+
+    /// The end of the backup with an ID in the destination. It has no cuts if there is none.
+    pub(crate) async fn end_of_backup(&mut self, id: &str) -> Result<RestorePlan, Error> {
+        self.plan_restore(id, None, true, CHECK_TIMEOUT).await
     }
 
     /// Under the ID of an earlier group, a new one would get no backup.
     pub(crate) async fn check_backup_id_is_unused(&mut self, file: &GroupFile) -> Result<(), Error> {
         let Some(id) = &file.backup_id else { return Ok(()) };
-        let earlier = match self.plan_restore(id, None, true).await {
+        let earlier = match self.end_of_backup(id).await {
             Ok(plan) if plan.cuts.is_empty() => return Ok(()),
             Ok(plan) => format!("\"{}\"", plan.group),
             // The response of release `feb2c603`.

@@ -171,7 +171,7 @@ impl GroupFile {
         Ok(Some(done))
     }
 
-    /// The certificate of a node is also valid for a server at its host.
+    /// The certificate of a node is also valid for a server at its host, and at those that all nodes share.
     fn issue(
         &self,
         ca: &Signer,
@@ -181,7 +181,8 @@ impl GroupFile {
     ) -> Result<Issued, rcgen::Error> {
         let host = self.nodes.get(name).filter(|_| holder == Holder::Node).map(Address::host);
         let scope = if holder == Holder::EtcdClient { "/etcd" } else { "" };
-        let mut names = CertificateParams::new(Vec::from_iter(host.map(str::to_owned)))?.subject_alt_names;
+        let hosts = host.map(|own| [&[own.to_owned()], &self.certificate_hosts[..]].concat());
+        let mut names = CertificateParams::new(hosts.unwrap_or_default())?.subject_alt_names;
         names.push(SanType::URI(format!("synod://{}{scope}", self.group()).try_into()?));
         ca.issue(name, names, host.is_some(), period)
     }
@@ -222,6 +223,26 @@ mod tests {
         let third = issue(true).replace(&new, "");
         fs::rename(file.dir.join(CA), file.dir.join(PREVIOUS_CA)).unwrap();
         assert_eq!(issue(false), format!("{third}{new}"));
+    }
+
+    #[test]
+    fn certificates_of_nodes_have_the_hosts_that_all_share() {
+        let (dir, text) =
+            (tempfile::tempdir().unwrap(), "{group: main, nodes: {a: a}, certificateHosts: [lb, 127.0.0.1]}");
+        let file = GroupFile::parse(text, dir.path().to_owned()).unwrap();
+        file.issue_certificates(&Issuing::new(DAY, Vec::new(), Vec::new(), false)).unwrap();
+        let names = |dir: &str| {
+            let text = read(&file.dir.join(dir).join("tls.crt")).unwrap();
+            let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).unwrap();
+            let certificate = pem.parse_x509().unwrap();
+            let names = &certificate.subject_alternative_name().unwrap().unwrap().value.general_names;
+            names.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(
+            names("nodes/a"),
+            "DNSName(a) DNSName(lb) IPAddress(7f:00:00:01) URI(synod://default/main)"
+        );
+        assert_eq!(names("tls"), "URI(synod://default/main)");
     }
 
     #[test]

@@ -15,7 +15,9 @@ use crate::invalid;
 const BYTES_MAX: usize = 64 << 10;
 
 /// The fields that only the file has.
-const OWN: [&str; 5] = ["group", "nodes", "tls", "access", "audit"];
+const OWN: [&str; 6] = ["group", "nodes", "tls", "certificateHosts", "access", "audit"];
+
+const CERTIFICATE_HOSTS_MAX: usize = 32;
 
 /// The fields that are the same as in the spec of a PartitionGroup.
 const OF_SPEC: [&str; 7] =
@@ -79,6 +81,8 @@ pub struct GroupFile {
     pub nodes: BTreeMap<String, Address>,
     /// Whether connections use TLS.
     pub has_tls: bool,
+    /// The hosts for which the certificate of each node is valid, in addition to its own.
+    pub(crate) certificate_hosts: Vec<String>,
     /// Whether clients need no certificate.
     pub is_open: bool,
     /// The settings, with their defaults. Of `security`, only `audit` applies.
@@ -132,10 +136,11 @@ impl GroupFile {
         };
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         let nodes = nodes(fields.get("nodes"))?;
+        let certificate_hosts = fields.get("certificateHosts").map(hosts).transpose()?.unwrap_or_default();
         let backup_id = fields.get_mut("backup").map(take_backup_id).transpose()?;
         let spec = spec(&fields, &name, nodes.len())?;
         check_backups_differ(&spec, backup_id.as_deref())?;
-        Ok(Self { dir, namespace, name, nodes, has_tls, is_open, spec, backup_id })
+        Ok(Self { dir, namespace, name, nodes, has_tls, certificate_hosts, is_open, spec, backup_id })
     }
 }
 
@@ -223,6 +228,16 @@ fn nodes(field: Option<&Value>) -> Result<BTreeMap<String, Address>, Problem> {
         nodes.insert(name.to_owned(), address);
     }
     Ok(nodes)
+}
+
+fn hosts(field: &Value) -> Result<Vec<String>, Problem> {
+    let wrong = |message: String| Problem::new("certificateHosts", message);
+    let listed = field.as_sequence().filter(|hosts| hosts.len() <= CERTIFICATE_HOSTS_MAX).ok_or_else(|| {
+        wrong(format!("use a list of at most {CERTIFICATE_HOSTS_MAX} DNS names or IP addresses, for example [127.0.0.1]"))
+    })?;
+    let host =
+        |it: &Value| Ok(it.as_str().unwrap_or_default().parse::<Address>().map_err(wrong)?.host().to_owned());
+    listed.iter().map(host).collect()
 }
 
 fn mapping<const COUNT: usize>(fields: [(&str, Value); COUNT]) -> Mapping {
@@ -324,6 +339,8 @@ mod tests {
             (more("protocol: {type: Log}"), "protocol.type: Log needs the operator"),
             (more("tls: maybe"), "tls: use true or false"),
             (more("tls: false\naccess: Restricted"), "access: "),
+            (more("certificateHosts: localhost"), "certificateHosts: use a list"),
+            (more("certificateHosts: ['*.example']"), "certificateHosts: invalid address"),
             (more("audit: Some"), "audit: "),
         ] {
             let problem = GroupFile::parse(&text, PathBuf::new()).unwrap_err().to_string();

@@ -1,5 +1,6 @@
 //! Recovery of a group that has permanently lost its majority.
 
+use synod_controller::backup::format_time;
 use synod_controller::membership::{
     Action, Node, Observation, Replica, Step, most_up_to_date, plan_recovery,
 };
@@ -20,8 +21,36 @@ impl Machines {
     /// # Errors
     /// If a node that might have data does not respond, or no node has data.
     pub async fn recover(&mut self, lost: &[String], pace: Pace) -> Result<bool, Error> {
-        self.survey_with(pace, |_, _| true, ALL_NODES).await?;
+        let survey = self.survey_with(pace, |_, _| true, ALL_NODES).await?;
+        if let Some(advice) = self.compare_with_backup(&survey).await {
+            (pace.report)(&advice);
+        }
         self.converge(pace, |_: &Survey, observation: &Observation| step(observation, lost)).await
+    }
+
+    /// What the user must know if the backup can have writes that the survivors lack. A recovery leaves them in the backup.
+    async fn compare_with_backup(&mut self, survey: &Survey) -> Option<String> {
+        let survivor = |it: &Observation| Some(most_up_to_date(it).filter(|_| it.leader().is_none())?.1.last);
+        let ends: Vec<_> = survey.partitions.iter().map(survivor).collect();
+        let id = self.backup_id.clone().filter(|_| ends.iter().any(Option::is_some))?;
+        let plan = match self.end_of_backup(&id).await {
+            Ok(plan) => plan,
+            Err(error) => {
+                return Some(format!(
+                    "warning: cannot check whether the backup is newer: {}",
+                    error.message()
+                ));
+            }
+        };
+        let is_newer =
+            plan.cuts.iter().zip(ends).any(|(cut, end)| end.is_some_and(|end| end.get() < cut.log_index));
+        is_newer.then(|| {
+            format!(
+                "warning: the backup \"{id}\" is newer than the surviving nodes: to get its later writes, restore it into a \
+                 new group with time: \"{}\"",
+                format_time(plan.time_ms)
+            )
+        })
     }
 }
 

@@ -78,6 +78,7 @@ impl Machines {
             from.id.as_deref().unwrap_or_default(),
             from.time_ms().map_err(invalid)?,
             false,
+            pace.limit,
         );
         let planned = planned.await.map_err(|error| error.context("bootstrap.fromBackup"))?;
         let (stored, spec) = (planned.cuts.len(), &file.spec);

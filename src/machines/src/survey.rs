@@ -47,6 +47,8 @@ pub struct Machines {
     pub(crate) protocol: String,
     /// The nodes that should have members.
     pub(crate) listed: BTreeMap<String, Address>,
+    /// The ID of the continuous backup, if the file has one.
+    pub(crate) backup_id: Option<String>,
     pub(crate) tls: Option<NodeTls>,
     /// By name, for the steps of the planner.
     pub(crate) nodes: Nodes,
@@ -98,13 +100,14 @@ impl Machines {
             partitions: file.spec.partitions,
             protocol: format!("{:?}", file.spec.protocol.protocol),
             listed: file.nodes.clone(),
+            backup_id: file.backup_id.clone(),
             ..Self::unknown(tls)
         }
     }
 
     fn unknown(tls: Option<NodeTls>) -> Self {
         let (group, protocol, listed, nodes, channels) = Default::default();
-        Self { group, partitions: 0, protocol, listed, tls, nodes, channels }
+        Self { group, partitions: 0, protocol, listed, backup_id: None, tls, nodes, channels }
     }
 
     /// Finds a group and its members through some of its nodes.

@@ -11,3 +11,5 @@ pub use restore::{ABANDONED, Restore};
 #[doc(hidden)]
 pub use restores::Start;
 pub use restores::{Restores, Restoring, is_failure};
+#[doc(hidden)]
+pub use synod_backup::format_time;
