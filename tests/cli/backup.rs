@@ -254,6 +254,8 @@ async fn group_serves_without_its_key_and_a_restore_waits_for_the_right_one() {
     setup.write_secret("wrong/key", &KEY.to_uppercase());
     setup.create("copy", restoring(1, "wrong")).await;
     setup.wait_for("copy", Some("cannot restore the backup")).await;
+    let status = setup.run("synod status -g copy").await;
+    assert!(status.code == 5 && status.err.contains("cannot restore the backup"), "{status:?}");
     assert_eq!(setup.run("synod map put users bob 2 -g copy --timeout 500ms").await.code, 5);
     setup.write_secret("wrong/earlier", KEY);
     setup.wait_for("copy", None).await;

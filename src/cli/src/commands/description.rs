@@ -45,6 +45,12 @@ pub(super) struct Member {
     message: String,
 }
 
+impl Group {
+    pub(super) fn lacks_a_leader(&self) -> bool {
+        self.partitions.iter().any(|partition| partition.leader.is_none())
+    }
+}
+
 impl From<controller::Group> for Group {
     fn from(group: controller::Group) -> Self {
         let controller::Group { namespace, name, protocol, replicas, slots, ready, message, .. } = group;

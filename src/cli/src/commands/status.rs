@@ -42,6 +42,10 @@ impl Arguments {
         let ready = groups.iter().all(|group| group.ready);
         let rows: Vec<_> = groups.iter().flat_map(PartitionRow::all).collect();
         self.printing.printer().table(&groups, &rows)?;
+        // Without a leader, the members do not know the cause.
+        for group in groups.iter().filter(|group| group.lacks_a_leader() && !group.message.is_empty()) {
+            progress::notice(&format!("{}/{}: {}", group.namespace, group.name, group.message));
+        }
         if groups.is_empty() {
             return Err(Failure::not_found("no group found")
                 .hint("create a group, or search all namespaces with --all-namespaces"));
