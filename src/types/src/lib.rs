@@ -43,7 +43,7 @@ pub use order::{FeatureLevel, Fence, Index, LogIndex, Position, Term, Version};
 pub use purpose::Purpose;
 pub use quorums::Quorums;
 #[doc(hidden)]
-pub use reason::Reason;
+pub use reason::{CANNOT_APPLY, Reason};
 pub use slots::{Slot, SlotTable, fnv1a32, partition_of_new_group, slot_count, slot_of};
 pub use state_pressure::{REDUCE_STATE, StatePressure};
 pub use time::{Clock, LogTime, Monotonic, Random};

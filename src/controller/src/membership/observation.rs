@@ -2,7 +2,7 @@
 
 use synod_api::Configuration;
 use synod_proto::admin::v1 as wire;
-use synod_types::{FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
+use synod_types::{CANNOT_APPLY, FeatureLevel, Limits, LogIndex, MemberId, PartitionId, StatePressure, Term};
 
 use super::bootstrap_configuration::NewMember;
 
@@ -113,7 +113,7 @@ pub struct Running {
     pub feature_level: FeatureLevel,
     /// The highest feature level that the replica supports.
     pub supported_feature_level: FeatureLevel,
-    /// Why the replica cannot save or receive a snapshot. Empty if there is no error.
+    /// Why the replica cannot apply an entry, or save or receive a snapshot. Empty if there is no error.
     pub problem: String,
     /// Two members with different states, if this replica is the leader and no majority has the same state. Empty if there
     /// are none.
@@ -246,6 +246,15 @@ impl Replica {
 
     /// Why the replica cannot save or receive a snapshot, if it is running or waiting.
     pub fn snapshot_problem(&self) -> Option<&str> {
+        self.problem().filter(|problem| !problem.starts_with(CANNOT_APPLY))
+    }
+
+    /// Why the replica runs, but applies no entries.
+    pub(crate) fn blocked(&self) -> Option<&str> {
+        self.problem().filter(|problem| problem.starts_with(CANNOT_APPLY))
+    }
+
+    fn problem(&self) -> Option<&str> {
         match self {
             Self::Running(Running { problem, .. }) | Self::Waiting { problem, .. } => {
                 Some(problem.as_str()).filter(|problem| !problem.is_empty())

@@ -97,6 +97,7 @@ impl PartitionView<'_> {
             None | Some(Replica::Unreachable) => "not responding".to_owned(),
             Some(Replica::Failed { problem, .. } | Replica::Stalled { problem, .. }) => problem.clone(),
             _ if running.is_none() => not_running_message(node, member.id),
+            Some(replica) if replica.blocked().is_some() => replica.blocked().unwrap_or_default().to_owned(),
             _ if leader.is_some() && running.is_some_and(|running| running.role == Role::Candidate) => {
                 "looking for the leader".to_owned()
             }

@@ -188,6 +188,32 @@ async fn lost_message_fails_with_its_name_until_it_is_discarded() {
 }
 
 #[tokio::test]
+async fn bug_partition_that_has_stopped_at_a_lost_message_is_not_ready() {
+    let mut cluster = Cluster::with_backlog(Some(2)).await;
+    NODES.iter().for_each(|node| cluster.damage(node, 2));
+    let request = FetchRequest {
+        primitive: named("s"),
+        request_id: "r".into(),
+        consumer: "c".into(),
+        count: 100,
+        max_wait_ms: Some(0),
+    };
+    let mut stream = cluster.stream();
+    let fetch = tokio::spawn(async move { stream.fetch(request).await });
+    eventually("the status names the cause", async || {
+        cluster.reconcile().await;
+        check(cluster.group(), |group| {
+            let is_any_ready = group.partitions[0].members.iter().any(|member| member.ready);
+            !group.ready && !is_any_ready && group.message.contains("message 2 in stream")
+        })
+    })
+    .await;
+    eventually("the discard", async || cluster.discard_lost(false).await).await;
+    cluster.settle().await;
+    fetch.abort();
+}
+
+#[tokio::test]
 async fn bug_returning_follower_keeps_its_files_although_the_leader_has_others() {
     let mut cluster = Cluster::with_backlog(None).await;
     cluster.restart_all().await;

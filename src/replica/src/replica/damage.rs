@@ -9,7 +9,7 @@ use synod_proto::log::v1::DiscardLost;
 use synod_proto::log::v1::proposal::Body;
 use synod_protocol::{EntryKind, Message, MessageKind, Role};
 use synod_storage::state::{Fault, FileTables, Piece, PieceId};
-use synod_types::{Error, ErrorCode, LogIndex, MemberId, Monotonic, Reason};
+use synod_types::{CANNOT_APPLY, Error, ErrorCode, LogIndex, MemberId, Monotonic, Reason};
 
 use crate::admin::CAUGHT_UP_ENTRIES;
 use crate::event::Effect;
@@ -161,7 +161,7 @@ impl Replica {
     pub fn blocked(&self) -> Option<Error> {
         let (fault, _) = self.repairs.blocked.as_ref()?;
         let cause = self.repairs.loss(fault).unwrap_or_else(|| fault.clone().into());
-        Some(cause.context("cannot apply the next log entry"))
+        Some(cause.context(CANNOT_APPLY))
     }
 
     /// Internal: discards the next lost pieces. The answer is an [`Effect::AdminReply`].
