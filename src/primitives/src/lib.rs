@@ -39,7 +39,7 @@ pub use engine::timers::next_deadline;
 pub use engine::{
     deferred::{Completed, Deferred},
     files::{discard_lost, might_need, might_read_files, name_pieces, read_ahead},
-    quota::{fills_volume, message_limit, set_message_limit, volume_full},
+    quota::{VolumeUse, message_limit, set_message_limit, volume_full, volume_use},
     references::{References, piece_from_wire, piece_to_wire},
 };
 pub use features::cache::{

@@ -11,7 +11,7 @@
 //!
 //! The messages of streams and queues have [their own limit](message_limit), for all commands that have a ceiling.
 //!
-//! On a full volume, a command that [fills it](fills_volume) is undone if it has added anything.
+//! On a full volume, a command [with data](VolumeUse::Data) is undone if it has added anything.
 //!
 //! At the first feature level, only commands that add data are checked: before they run, and by the size of their request.
 
@@ -25,6 +25,7 @@ use synod_types::{Error, ErrorCode, Feature, Limits, PrimitiveKind, REDUCE_STATE
 
 use crate::engine::context::{Environment, Outcome, View};
 use crate::engine::state_machine::state_machine;
+use crate::kinds::keyspace;
 use crate::records::keys;
 
 /// The reserve is one part in this number of the limit. The results of sessions use it, too.
@@ -101,7 +102,7 @@ impl Quota {
         };
         let is_guarded = environment.meter.is_volume_full()
             && environment.has(Feature::VolumeGuard)
-            && command.operation.as_ref().is_some_and(fills_volume);
+            && command.operation.as_ref().is_some_and(|it| volume_use(it) == VolumeUse::Data);
         let objects_before = is_guarded.then(|| store.disk_bytes());
         Ok(Self { before: store.bytes(), messages_before: store.payload_bytes(), objects_before, ceiling })
     }
@@ -227,11 +228,23 @@ pub(crate) fn ends_something(operation: &Operation) -> bool {
     sets_ttl || operation.kind().is_none_or(|kind| state_machine(kind).ends_something(operation))
 }
 
-/// Internal: whether a full volume can reject a command. Locks, permits, candidates and leases are small and end by themselves,
-/// and programs need them to keep running. A consumer is needed to empty a stream.
+/// Internal: what a command means for a full volume.
 #[doc(hidden)]
-pub fn fills_volume(operation: &Operation) -> bool {
-    match (operation, operation.kind()) {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VolumeUse {
+    /// It adds nothing that lasts. Locks, permits, candidates and leases are small and end by themselves, and programs need them
+    /// to keep running. A consumer is needed to empty a stream.
+    None,
+    /// A lock of an etcd client. It stays in the history until a compaction, so it can use only a part of the reserve.
+    History,
+    /// It is rejected if it adds anything.
+    Data,
+}
+
+/// Internal: what a command means for a full volume.
+#[doc(hidden)]
+pub fn volume_use(operation: &Operation) -> VolumeUse {
+    let adds = match (operation, operation.kind()) {
         (_, Some(PrimitiveKind::Lock | PrimitiveKind::Semaphore | PrimitiveKind::Election))
         | (Operation::KeyspaceGrantLease(_) | Operation::StreamCreateConsumer(_), _) => false,
         (Operation::MapPrepare(prepare), _) => prepare
@@ -239,6 +252,11 @@ pub fn fills_volume(operation: &Operation) -> bool {
             .iter()
             .any(|it| matches!(it.operation, Some(Part::Put(_) | Part::Insert(_) | Part::Update(_)))),
         _ => adds_data(operation) && !ends_transfer(operation),
+    };
+    match adds {
+        false => VolumeUse::None,
+        true if keyspace::is_for_lock(operation) => VolumeUse::History,
+        true => VolumeUse::Data,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_primitives as primitives;
+use synod_primitives::{self as primitives, VolumeUse};
 use synod_proto::log::v1::Proposal;
 use synod_proto::log::v1::proposal::Body;
 use synod_proto::primitive::v1::Command;
@@ -25,12 +25,14 @@ const RECLAIM_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two attempts of a leader with a full volume to hand over.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Whether a full volume can reject a proposal.
-fn fills_volume(proposal: &Proposal, machine: &Machine) -> bool {
-    let Some(Body::Command(encoded)) = &proposal.body else { return false };
-    machine.configuration().feature_level.has(Feature::VolumeGuard)
-        && Command::decode(encoded.clone())
-            .is_ok_and(|it| it.operation.as_ref().is_some_and(primitives::fills_volume))
+fn volume_use(proposal: &Proposal, machine: &Machine) -> VolumeUse {
+    let command = match &proposal.body {
+        Some(Body::Command(encoded)) if machine.configuration().feature_level.has(Feature::VolumeGuard) => {
+            Command::decode(encoded.clone()).ok()
+        }
+        _ => None,
+    };
+    command.and_then(|it| it.operation).as_ref().map_or(VolumeUse::None, primitives::volume_use)
 }
 
 /// Replaces a large command by its hash if the volume is full. It is still logged, because it might repeat a request that was
@@ -39,7 +41,7 @@ pub(super) fn shorten(proposal: &mut Proposal, space: Space, machine: &Machine) 
     if let Some(Body::Command(encoded)) = &proposal.body
         && space >= Space::Full
         && encoded.len() > SMALL_COMMAND_BYTES
-        && fills_volume(proposal, machine)
+        && volume_use(proposal, machine) == VolumeUse::Data
     {
         proposal.body = Some(Body::RejectedCommand(xxh3_64(encoded)));
     }
@@ -77,10 +79,17 @@ impl Replica {
         self.snapshots.is_saving_space()
     }
 
-    /// Rejects a command without logging it, if even rejections have used up their part of the reserve.
+    /// Rejects a command without logging it, if rejections and the locks of etcd clients have used up their part of the reserve.
     pub(super) fn check_space(&self, proposal: &Proposal) -> Result<(), Error> {
-        let is_exhausted = self.snapshots.space(&self.options, &self.machine) == Space::Exhausted;
-        if is_exhausted && fills_volume(proposal, &self.machine) && !self.machine.has_result_of(proposal)? {
+        let is_rejected = match self.snapshots.space(&self.options, &self.machine) {
+            Space::Exhausted => volume_use(proposal, &self.machine) > VolumeUse::None,
+            // The volumes of the others are smaller, and do not report what remains.
+            Space::Ample if self.snapshots.volume.are_others_full(&self.machine) => {
+                volume_use(proposal, &self.machine) == VolumeUse::History
+            }
+            _ => false,
+        };
+        if is_rejected && !self.machine.has_result_of(proposal)? {
             Err(primitives::volume_full())
         } else {
             Ok(())

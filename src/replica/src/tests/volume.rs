@@ -1,5 +1,7 @@
 //! A volume that is nearly full.
 
+use synod_proto::etcd::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use synod_proto::keyspace::v1 as keyspace;
 use synod_proto::objects::v1 as objects;
 use synod_proto::queue::v1 as queue;
 use synod_proto::stream::v1 as stream;
@@ -83,6 +85,32 @@ fn locks_continue_without_any_free_space() {
         lock::AcquireRequest { request_id: "r".into(), mode: lock::Mode::Write.into(), ..Default::default() };
     partition.propose(session, 1, 0, lock, Operation::LockAcquire(acquire)).unwrap();
     partition.keep_alive(session).unwrap();
+}
+
+#[test]
+fn bug_locks_of_etcd_clients_continue_until_their_part_of_the_reserve_is_used() {
+    let (mut partition, _) = partition();
+    let keys = partition.create(PrimitiveKind::Keyspace, "k");
+    let put = |lease, value_bytes| {
+        let put = PutRequest {
+            key: "lock/7".into(),
+            value: vec![1; value_bytes].into(),
+            lease,
+            ..Default::default()
+        };
+        let success = vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
+        let transaction = Some(TxnRequest { success, ..Default::default() });
+        Operation::KeyspaceTransact(keyspace::TransactRequest { transaction, ..Default::default() })
+    };
+    let full = Err(ErrorCode::ResourceExhausted);
+    partition.replica.set_free_bytes(2 * SNAPSHOT_LOG_BYTES);
+    let grant = keyspace::GrantLeaseRequest { id: 7, ttl_ms: 60_000, ..Default::default() };
+    partition.propose(0, 0, 0, keys, Operation::KeyspaceGrantLease(grant)).unwrap();
+    for (lease, value_bytes, expected) in [(7, 0, Ok(())), (7, 400, Ok(())), (7, 600, full), (0, 0, full)] {
+        assert_eq!(partition.propose(0, 0, 0, keys, put(lease, value_bytes)).map(drop), expected);
+    }
+    partition.replica.set_free_bytes(SNAPSHOT_LOG_BYTES);
+    assert_eq!(partition.propose(0, 0, 0, keys, put(7, 0)).map(drop), full);
 }
 
 #[test]

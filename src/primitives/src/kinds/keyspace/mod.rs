@@ -88,6 +88,18 @@ fn has(transaction: &TxnRequest, condition: fn(&Request) -> bool) -> bool {
     })
 }
 
+/// Whether a command puts nothing but small keys with a lease. The locks and elections of etcd clients consist of those.
+pub(crate) fn is_for_lock(command: &Command) -> bool {
+    const BYTES_MAX: usize = 512;
+    let Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) = command else {
+        return false;
+    };
+    !has(
+        transaction,
+        |request| matches!(request, Request::RequestPut(put) if put.lease == 0 || put.key.len() + put.value.len() > BYTES_MAX),
+    )
+}
+
 /// Adds the keys of both branches of a transaction. A range is `KEY..END`.
 fn add_keys(transaction: &TxnRequest, keys: &mut Vec<String>) {
     for operation in transaction.success.iter().chain(&transaction.failure) {
