@@ -163,7 +163,7 @@ func TestLostMajority(t *testing.T) {
 	fails(t, rpc.ErrLeaderChanged)(c.Put(ctx, "a", ""))
 }
 
-func TestMillionKeysAreStreamedOrRejected(t *testing.T) {
+func TestMillionKeysAreStreamedAndDeleted(t *testing.T) {
 	addresses, _ := start(t, "replicas: 1, limits: {transactionOperations: 5000}")
 	c := connect(t, addresses[0], "")
 	for first := 0; first < 1_000_000; first += 5_000 {
@@ -172,7 +172,6 @@ func TestMillionKeysAreStreamedOrRejected(t *testing.T) {
 	for _, operation := range []v3.Op{
 		v3.OpGet("", v3.WithPrefix()),
 		v3.OpGet("", v3.WithPrefix(), v3.WithSort(v3.SortByValue, v3.SortDescend)),
-		v3.OpDelete("", v3.WithPrefix()),
 	} {
 		if _, err := c.Do(ctx, operation); err != rpc.ErrTooManyRequests && status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("got %v, expected a rejection", err)
@@ -184,6 +183,10 @@ func TestMillionKeysAreStreamedOrRejected(t *testing.T) {
 	chunks := must(pb.NewKVClient(c.ActiveConnection()).RangeStream(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}))
 	for count := 0; count < 1_000_000; {
 		count += len(must(chunks.Recv()).RangeResponse.Kvs)
+	}
+	before := must(c.Get(ctx, "", v3.WithPrefix(), v3.WithCountOnly())).Header.Revision
+	if done := must(c.Delete(ctx, "", v3.WithPrefix())); done.Deleted != 1_000_000 || done.Header.Revision != before+1 {
+		t.Errorf("deleted %d keys at revision %d, after %d", done.Deleted, done.Header.Revision, before)
 	}
 }
 

@@ -139,7 +139,7 @@ export type TransactRequest = Message<"synod.keyspace.v1.TransactRequest"> & {
   primitive?: PrimitiveReference;
 
   /**
-   * At most 128 comparisons and 128 operations in each branch, unless the group has another limit. One transaction deletes at
+   * At most 128 comparisons and 128 operations in each branch, unless the group has another limit. One transaction reads at
    * most 100,000 keys, and returns at most 4 MiB.
    *
    * @generated from field: etcdserverpb.TxnRequest transaction = 2;
