@@ -69,12 +69,15 @@ fn wait_until_first_manages(watched: &str) {
     });
 }
 
-/// The namespace of the installation that manages the group in a namespace. Only its operators can reach the admin port.
+/// The namespace of the installation that manages the group in a namespace. From other namespaces, only its operators can
+/// reach the admin port.
 fn manager(namespace: &str) -> Value {
     let policy = get(namespace, "networkpolicy/single-p0");
     let rules = policy["spec"]["ingress"].as_array().unwrap();
     let admin = rules.iter().find(|rule| rule["ports"][0]["port"] == "admin").unwrap();
-    admin["from"][0]["namespaceSelector"]["matchLabels"]["kubernetes.io/metadata.name"].clone()
+    let selectors = admin["from"].as_array().unwrap().iter().filter_map(|peer| peer.get("namespaceSelector"));
+    let [only] = selectors.collect::<Vec<_>>()[..] else { panic!("{admin}") };
+    only["matchLabels"]["kubernetes.io/metadata.name"].clone()
 }
 
 #[test]
