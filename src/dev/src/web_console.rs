@@ -104,7 +104,7 @@ impl LocalGroups {
         });
         let mut status = PartitionGroupStatus { partitions: partitions.collect(), ..Default::default() };
         status.count(state.manifest.spec.partitions);
-        status.conditions = group_conditions(state, &group, &status.partitions, observed);
+        status.conditions = group_conditions(state, &group, &status.partitions, &details);
         status.conditions.extend(storage_conditions(&details));
         let (backup, backed_up) = details.backup.clone().unzip();
         status.backup = backup;
@@ -177,7 +177,7 @@ fn group_conditions(
     state: &GroupState,
     group: &wire::Group,
     partitions: &[PartitionStatus],
-    observed: &Partitions,
+    Details { partitions: observed, usages, .. }: &Details,
 ) -> Vec<Condition> {
     let is_any = |phase| partitions.iter().any(|partition| partition.phase == phase);
     let is_any_step = |fits: fn(&Step) -> bool| observed.iter().any(|(_, step)| fits(step));
@@ -204,6 +204,8 @@ fn group_conditions(
         reasons::NO_LEADER
     } else if is_any_step(|step| matches!(step, Step::Act { .. })) {
         reasons::SCALING
+    } else if decide::status::lost_data(usages.iter()).is_some() {
+        reasons::DATA_LOST
     } else {
         reasons::MEMBERS_MISSING
     };

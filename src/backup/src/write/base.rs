@@ -19,6 +19,9 @@ use crate::store::{TRANSFERS_AT_ONCE, ended, in_parallel};
 const PACK_BYTES_MIN: usize = 1 << 20;
 const PACK_BYTES_MAX: usize = 16 << 20;
 
+/// Packs are uploaded together until they have this size, because they are in memory meanwhile.
+const BATCH_BYTES: usize = 8 << 20;
+
 /// An older pack is uploaded again. Otherwise, damage that no verification finds would break all later bases.
 const PACK_AGE_MS_MAX: u64 = 7 * 86_400_000;
 
@@ -116,9 +119,7 @@ fn each_batch(checkpoint: &Checkpoint, mut upload: impl FnMut(&[Content]) -> Res
     let mut batch = Vec::new();
     each_pack(checkpoint, |content| {
         batch.push(content);
-        if batch.len() == TRANSFERS_AT_ONCE
-            || batch.iter().map(content_bytes).sum::<usize>() >= PACK_BYTES_MAX
-        {
+        if batch.len() == TRANSFERS_AT_ONCE || batch.iter().map(content_bytes).sum::<usize>() >= BATCH_BYTES {
             upload(&std::mem::take(&mut batch))?;
         }
         Ok(())

@@ -75,7 +75,7 @@ enum Verb {
         /// The key.
         #[arg(required_unless_present = "prefix")]
         key: Option<String>,
-        /// Delete all keys with this prefix, at most 100,000.
+        /// Delete all keys with this prefix.
         #[arg(long, conflicts_with = "key")]
         prefix: Option<String>,
     },

@@ -83,8 +83,7 @@ impl Replica {
     pub(super) fn check_space(&self, proposal: &Proposal) -> Result<(), Error> {
         let is_rejected = match self.snapshots.space(&self.options, &self.machine) {
             Space::Exhausted => volume_use(proposal, &self.machine) > VolumeUse::None,
-            // The volumes of the others are smaller, and do not report what remains.
-            Space::Ample if self.snapshots.volume.are_others_full(&self.machine) => {
+            _ if self.snapshots.are_only_others_full(&self.options, &self.machine) => {
                 volume_use(proposal, &self.machine) == VolumeUse::History
             }
             _ => false,

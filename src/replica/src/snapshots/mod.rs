@@ -100,6 +100,13 @@ impl Snapshots {
         self.space_after(options, machine, 2 * proposed_bytes as u64).max(others)
     }
 
+    /// Whether the volumes of too many others are full, and that of this leader is not nearly so. It then cannot tell how much
+    /// of their reserves remains.
+    pub(crate) fn are_only_others_full(&self, options: &Options, machine: &Machine) -> bool {
+        self.volume.are_others_full(machine)
+            && self.space_after(options, machine, options.snapshot_log_bytes / 2) < Space::Full
+    }
+
     fn space_after(&self, options: &Options, machine: &Machine, added_bytes: u64) -> Space {
         let Some((free, reserve)) = self.free_and_reserve(options, machine) else { return Space::Ample };
         match free.saturating_sub(added_bytes) {

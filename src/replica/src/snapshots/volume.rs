@@ -64,7 +64,7 @@ impl Volume {
     }
 
     /// Whether the volumes of so many other voters are full that the rest is no majority.
-    pub(crate) fn are_others_full(&self, machine: &Machine) -> bool {
+    pub(super) fn are_others_full(&self, machine: &Machine) -> bool {
         let voters = &machine.members().membership().voters;
         !self.full.is_empty()
             && 2 * voters.iter().filter(|voter| self.full.contains(voter)).count() >= voters.len()

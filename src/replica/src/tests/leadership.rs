@@ -142,6 +142,25 @@ fn leader_hands_over_if_only_its_volume_is_full() {
     }
 }
 
+#[test]
+fn locks_of_etcd_clients_do_not_fill_the_smaller_volumes_of_followers() {
+    for (above_reserve, is_rejected) in [(1, false), (Options::default().snapshot_log_bytes, true)] {
+        let mut leader = elected();
+        leader.set_free_bytes(u64::MAX);
+        leader.set_free_bytes(leader.reserve_bytes() + above_reserve);
+        [2, 3].into_iter().for_each(|member| leader.set_volume_full(MemberId(member), true));
+        let propose =
+            Propose { command: command(PrimitiveId(1), volume::leased_put(7, 0)), ..Default::default() };
+        let (now, body) = (leader.now(), Some(request::Body::Propose(propose)));
+        leader.handle(now, Input::Request(CLIENT, Request { tag: 7, body }));
+        let error = leader.flush(now).into_iter().find_map(|effect| match effect {
+            Effect::Reply { body: reply::Body::Error(error), .. } => Some(ErrorCode::from_number(error.code)),
+            _ => None,
+        });
+        assert_eq!(error, is_rejected.then_some(ErrorCode::ResourceExhausted));
+    }
+}
+
 /// Delays a leader's disk by 900 ms, while the members in `faster` have its entries after `sync`. Returns the target of the
 /// leadership transfer and the time until it, or `None` if no transfer took place.
 fn transfer_with_slow_disk(faster: &[u64], sync: Duration) -> Option<(MemberId, Duration)> {

@@ -23,6 +23,14 @@ fn publish(bytes: usize) -> Operation {
     Operation::StreamPublish(stream::PublishRequest { messages: vec![message], ..Default::default() })
 }
 
+pub(super) fn leased_put(lease: i64, value_bytes: usize) -> Operation {
+    let put =
+        PutRequest { key: "lock/7".into(), value: vec![1; value_bytes].into(), lease, ..Default::default() };
+    let success = vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
+    let transaction = Some(TxnRequest { success, ..Default::default() });
+    Operation::KeyspaceTransact(keyspace::TransactRequest { transaction, ..Default::default() })
+}
+
 fn purge() -> Operation {
     Operation::StreamPurge(stream::PurgeRequest::default())
 }
@@ -91,22 +99,12 @@ fn locks_continue_without_any_free_space() {
 fn bug_locks_of_etcd_clients_continue_until_their_part_of_the_reserve_is_used() {
     let (mut partition, _) = partition();
     let keys = partition.create(PrimitiveKind::Keyspace, "k");
-    let put = |lease, value_bytes| {
-        let put = PutRequest {
-            key: "lock/7".into(),
-            value: vec![1; value_bytes].into(),
-            lease,
-            ..Default::default()
-        };
-        let success = vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
-        let transaction = Some(TxnRequest { success, ..Default::default() });
-        Operation::KeyspaceTransact(keyspace::TransactRequest { transaction, ..Default::default() })
-    };
-    let full = Err(ErrorCode::ResourceExhausted);
+    let (put, full) = (leased_put, Err(ErrorCode::ResourceExhausted));
     partition.replica.set_free_bytes(2 * SNAPSHOT_LOG_BYTES);
     let grant = keyspace::GrantLeaseRequest { id: 7, ttl_ms: 60_000, ..Default::default() };
     partition.propose(0, 0, 0, keys, Operation::KeyspaceGrantLease(grant)).unwrap();
-    for (lease, value_bytes, expected) in [(7, 0, Ok(())), (7, 400, Ok(())), (7, 600, full), (0, 0, full)] {
+    for (lease, value_bytes, expected) in [(7, 0, Ok(())), (7, 1_000, Ok(())), (7, 3_000, full), (0, 0, full)]
+    {
         assert_eq!(partition.propose(0, 0, 0, keys, put(lease, value_bytes)).map(drop), expected);
     }
     partition.replica.set_free_bytes(SNAPSHOT_LOG_BYTES);

@@ -291,6 +291,8 @@ impl Report<'_> {
             reasons::ROLLING
         } else if is_scaling {
             reasons::SCALING
+        } else if decide::status::lost_data(self.observed.iter().map(|it| &it.usage)).is_some() {
+            reasons::DATA_LOST
         } else {
             reasons::MEMBERS_MISSING
         }

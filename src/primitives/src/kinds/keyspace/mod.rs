@@ -88,16 +88,17 @@ fn has(transaction: &TxnRequest, condition: fn(&Request) -> bool) -> bool {
     })
 }
 
-/// Whether a command puts nothing but small keys with a lease. The locks and elections of etcd clients consist of those.
+/// Whether a command is small, and puts only keys with a lease. The locks and elections of etcd clients consist of those.
 pub(crate) fn is_for_lock(command: &Command) -> bool {
-    const BYTES_MAX: usize = 512;
+    const BYTES_MAX: usize = 2 << 10;
     let Command::KeyspaceTransact(TransactRequest { transaction: Some(transaction), .. }) = command else {
         return false;
     };
+    // `ignore_value` copies a value of any size.
     !has(
         transaction,
-        |request| matches!(request, Request::RequestPut(put) if put.lease == 0 || put.key.len() + put.value.len() > BYTES_MAX),
-    )
+        |request| matches!(request, Request::RequestPut(put) if put.lease == 0 || put.ignore_value),
+    ) && prost::Message::encoded_len(transaction) <= BYTES_MAX
 }
 
 /// Adds the keys of both branches of a transaction. A range is `KEY..END`.

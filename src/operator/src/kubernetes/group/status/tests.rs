@@ -217,6 +217,13 @@ fn ready_group_reports_a_filling_volume_and_lost_data() {
     for message in [message(&status, "Degraded"), status.partitions[0].members[0].message.clone().unwrap()] {
         assert!(message.contains("object \"logo\"") && message.contains("member discard-lost"), "{message}");
     }
+
+    for node in &mut observed.observation.nodes {
+        let Replica::Running(running) = &mut node.replica else { panic!("{node:?}") };
+        running.problem = format!("{}: the object is lost", synod_types::CANNOT_APPLY);
+    }
+    let status = status_of(&group("{partitions: 1}"), &objects(true), &observed, &settled);
+    assert_eq!((status_and_reason(&status, "Ready").as_str(), status.ready_members), ("False DataLost", 0));
 }
 
 #[test]
