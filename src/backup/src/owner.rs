@@ -6,6 +6,8 @@
 use synod_types::{Error, ErrorCode, Result};
 
 use crate::bucket::Bucket;
+use crate::format::messages::Header;
+use crate::format::names::Folder;
 use crate::read::catalog::Catalog;
 
 pub(crate) const DIR: &str = "owners";
@@ -47,6 +49,13 @@ impl Owner {
         })
     }
 
+    /// Whether the first partition of a backup without owners is empty, or is of a group with this name and size.
+    fn fits_heads(self, bucket: &Bucket, id: &str) -> Result<bool> {
+        let first = Catalog::without_segments(bucket, Folder { id: id.to_owned(), partition: 0 })?;
+        let is_own = |it: &Header| (digest(&it.group), it.partitions) == (self.group, self.partitions);
+        Ok(first.newest().is_none_or(|newest| newest.header().is_ok_and(is_own)))
+    }
+
     /// Becomes the owner of a partition of a backup that has these `owners`, unless another group is.
     pub(crate) fn claim(self, bucket: &Bucket, catalog: &Catalog, owners: &[Self]) -> Result<()> {
         let id = &catalog.folder.id;
@@ -63,7 +72,9 @@ impl Owner {
         let mut has_rival = owners.iter().any(is_rival);
         if !owners.contains(&self) {
             let is_unused = catalog.timelines.is_empty() && !owners.iter().any(is_foreign);
-            if has_rival || !(is_unused || has_written) {
+            if has_rival
+                || !(has_written || is_unused && (!owners.is_empty() || self.fits_heads(bucket, id)?))
+            {
                 return taken();
             }
             bucket.write_message(&self.name(id), &())?;

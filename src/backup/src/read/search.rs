@@ -59,8 +59,11 @@ fn end_of(bucket: &Bucket, id: &str, group: &str) -> Result<Option<u64>> {
 pub(super) fn highest_number(bucket: &Bucket, except: &str) -> Result<u64> {
     let ids: Vec<_> = names(bucket)?.into_iter().filter(|id| id != except).collect();
     // A restore gives all partitions the same start.
-    let read =
-        |id: &String| Ok(Catalog::without_segments(bucket, Folder { id: id.clone(), partition: 0 }).ok());
+    let read = |id: &String| match Catalog::without_segments(bucket, Folder { id: id.clone(), partition: 0 })
+    {
+        Err(error) if error.is_retryable() => Err(error),
+        read => Ok(read.ok()),
+    };
     let catalogs = in_parallel(&ids, read)?;
     let headers = catalogs.iter().flatten().flat_map(|it| &it.timelines).filter_map(|it| it.header().ok());
     let ahead = number_by_clock(LogTime(crate::now_ms()))..NUMBER_MAX;

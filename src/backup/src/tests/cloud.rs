@@ -23,7 +23,11 @@ fn request(stream: &mut BufReader<TcpStream>) -> String {
 }
 
 /// A store behind a proxy that answers its requests itself, with these statuses. Also returns the requests.
-fn open(query: &str, statuses: Vec<&'static str>) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
+fn open(
+    query: &str,
+    is_writer: bool,
+    statuses: Vec<&'static str>,
+) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
     let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), mpsc::channel());
     let url = format!(
         "s3://bucket/p?endpoint=http://127.0.0.1:1&proxy=http://{}&{query}",
@@ -47,7 +51,7 @@ fn open(query: &str, statuses: Vec<&'static str>) -> (Arc<dyn Store>, mpsc::Rece
         std::fs::write(dir.path().join(name), value).unwrap();
     }
     let location = Location { credentials: Credentials::Directory(dir.path().into()), ..Location::new(url) };
-    (crate::store::open(&location, true).unwrap(), requests)
+    (crate::store::open(&location, is_writer).unwrap(), requests)
 }
 
 fn put(store: &dyn Store, expected_bytes: u64) -> Result<()> {
@@ -57,7 +61,7 @@ fn put(store: &dyn Store, expected_bytes: u64) -> Result<()> {
 #[test]
 fn bug_upload_has_a_checksum_and_the_options_of_its_store() {
     let sent = |query| {
-        let (store, requests) = open(query, vec![OK]);
+        let (store, requests) = open(query, true, vec![OK]);
         put(&*store, 0).unwrap();
         requests.recv().unwrap()
     };
@@ -83,7 +87,14 @@ fn bug_upload_has_a_checksum_and_the_options_of_its_store() {
 
 #[test]
 fn bug_base_outlasts_an_outage_that_a_segment_reports() {
-    let (store, _requests) = open("", [vec![BUSY; 9], vec![OK]].concat());
+    let (store, _requests) = open("", true, [vec![BUSY; 9], vec![OK]].concat());
     assert_fails(put(&*store, 0), "503");
     put(&*store, 4).unwrap();
+}
+
+#[test]
+fn bug_restore_outlasts_an_outage_after_the_first_response() {
+    let (store, _requests) = open("", false, [vec![OK], vec![BUSY; 6], vec!["404 Not Found"]].concat());
+    put(&*store, 0).unwrap();
+    assert_fails(store.read("a", 0..4), "is missing");
 }

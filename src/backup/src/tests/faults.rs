@@ -131,6 +131,27 @@ fn bug_restore_lists_only_the_segments_near_its_time() {
 }
 
 #[test]
+fn bug_many_rounds_and_an_idle_leader_write_few_heads() {
+    let world = World::new();
+    let (mut leader, heads) = (world.leader(), Arc::new(AtomicU64::new(0)));
+    world.count(&mut leader, 10);
+    let counted = heads.clone();
+    world.store.set(move |name| {
+        counted.fetch_add(name.contains("/heads/").into(), SeqCst);
+        Ok(())
+    });
+    // 20 seconds with a round every 100 ms.
+    for (writes, expected) in [(true, 20), (false, 2)] {
+        for _ in 0..200 {
+            world.pass(100);
+            writes.then(|| leader.propose(increment()));
+            leader.writer.round(Vec::new(), false).unwrap();
+        }
+        assert_eq!(heads.swap(0, SeqCst), expected);
+    }
+}
+
+#[test]
 fn full_store_keeps_no_part_of_an_object() {
     let world = World::new();
     let mut leader = world.leader();

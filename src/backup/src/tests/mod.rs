@@ -146,6 +146,8 @@ struct Faulty {
     store: Arc<dyn Store>,
     is_unreachable: AtomicBool,
     keeps_all: AtomicBool,
+    /// Whether the listing of all backups fails.
+    has_no_root: AtomicBool,
     on_write: Mutex<Option<Arc<Fault>>>,
     /// The number of objects in all listings.
     listed: AtomicU64,
@@ -153,9 +155,9 @@ struct Faulty {
 
 impl Faulty {
     fn new(store: Objects) -> Arc<Self> {
-        let [is_unreachable, keeps_all] = [false; 2].map(AtomicBool::new);
+        let [is_unreachable, keeps_all, has_no_root] = [false; 3].map(AtomicBool::new);
         let (on_write, listed) = Default::default();
-        Arc::new(Self { store: Arc::new(store), is_unreachable, keeps_all, on_write, listed })
+        Arc::new(Self { store: Arc::new(store), is_unreachable, keeps_all, has_no_root, on_write, listed })
     }
 
     fn reach(&self) -> Result<&dyn Store> {
@@ -187,6 +189,9 @@ impl Store for Faulty {
     }
 
     fn children(&self, dir: &str) -> Result<Vec<String>> {
+        if dir.is_empty() && self.has_no_root.load(SeqCst) {
+            return Err(Error::new(ErrorCode::Unavailable, "unreachable"));
+        }
         self.reach()?.children(dir)
     }
 

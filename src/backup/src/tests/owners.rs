@@ -33,7 +33,7 @@ fn bug_other_group_neither_writes_nor_deletes_in_a_backup() {
         let before = all_files(&world);
         world.pass(100 * 86_400_000);
         let places = [("default/other", (0, 1)), (GROUP, (0, 1)), (GROUP, (1, 2))];
-        for (group, place) in places.into_iter().take(if is_released { 2 } else { 3 }) {
+        for (group, place) in places {
             let mut other = new_leader(&world, group, place);
             assert_fails(other.create_base(), "belongs to another group");
             assert_eq!((other.status().windows, all_files(&world)), (Vec::new(), before.clone()));
@@ -92,6 +92,36 @@ fn new_group_finds_the_newest_complete_backup_of_its_name() {
     }
     fs::remove_dir_all(world.path("store/a/owners")).unwrap();
     assert_eq!(found(&world, GROUP), Ok(Some("a".to_owned())), "as release feb2c603 writes it");
+}
+
+#[test]
+fn bug_search_for_an_earlier_backup_is_repeated_after_an_outage() {
+    let mut world = World::new();
+    world.count(&mut world.leader(), 1);
+    world.settings.id = "next".to_owned();
+    let mut leader = new_leader(&world, GROUP, (0, 1));
+    world.store.has_no_root.store(true, SeqCst);
+    world.count(&mut leader, 1);
+    assert_eq!((leader.status().earlier_id.as_str(), leader.status().problem.as_str()), ("", ""));
+    world.store.has_no_root.store(false, SeqCst);
+    world.pass(30_000);
+    leader.upload();
+    assert_eq!(leader.status().earlier_id, ID);
+}
+
+#[test]
+fn bug_search_for_an_earlier_backup_is_repeated_after_an_outage() {
+    let mut world = World::new();
+    world.count(&mut world.leader(), 1);
+    world.settings.id = "next".to_owned();
+    let mut leader = new_leader(&world, GROUP, (0, 1));
+    world.store.has_no_root.store(true, SeqCst);
+    world.count(&mut leader, 1);
+    assert_eq!((leader.status().earlier_id.as_str(), leader.status().problem.as_str()), ("", ""));
+    world.store.has_no_root.store(false, SeqCst);
+    world.pass(30_000);
+    leader.upload();
+    assert_eq!(leader.status().earlier_id, ID);
 }
 
 #[test]

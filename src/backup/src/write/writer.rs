@@ -83,7 +83,10 @@ struct Leading {
     holes: Vec<Hole>,
     /// Whether the tail cannot be restored from its newest base.
     is_broken: bool,
-    /// The end and the ID of the backup of an earlier group with this name.
+    /// The name and the start of this group, until the search for the backup of an earlier one has a result.
+    to_search: Option<(String, u64)>,
+    next_search_ms: u64,
+    /// The end and the ID of that backup.
     search: Option<Job<Option<(u64, String)>>>,
     earlier: Option<(u64, String)>,
     retention_problem: Option<Error>,
@@ -254,9 +257,24 @@ impl Writer {
         if self.finish_retention(now_ms) {
             self.read_catalog(bucket, now_ms)?;
         }
-        // The backup does not depend on it, and the credentials can be limited to its own ID.
-        if let Some(Ok(earlier)) = Job::finish(&mut self.leading.search, self.is_eager) {
-            self.leading.earlier = earlier;
+        self.search_earlier(bucket, now_ms)
+    }
+
+    fn search_earlier(&mut self, bucket: &Bucket, now_ms: u64) -> Result<()> {
+        let leading = &mut self.leading;
+        let is_due = leading.search.is_none() && now_ms >= leading.next_search_ms;
+        if let Some((group, bootstrapped_ms)) = leading.to_search.clone().filter(|_| is_due) {
+            let (bucket, id) = (bucket.clone(), self.folder.id.clone());
+            // A group on kept volumes has written that backup itself.
+            let is_earlier = move |(until_ms, _): &(u64, String)| *until_ms < bootstrapped_ms;
+            let work = move |_: &_| Ok(search::newest_of(&bucket, &group, &id)?.filter(is_earlier));
+            leading.search = Some(Job::start(&self.shared, work)?);
+        }
+        match Job::finish(&mut leading.search, self.is_eager) {
+            Some(Err(error)) if error.is_retryable() => leading.next_search_ms = now_ms + CATALOG_INTERVAL_MS,
+            // The backup does not depend on it, and the credentials can be limited to its own ID.
+            Some(found) => (leading.earlier, leading.to_search) = (found.ok().flatten(), None),
+            None => {}
         }
         Ok(())
     }
@@ -309,12 +327,7 @@ impl Writer {
             if own.partition == 0
                 && now_ms < own.bootstrapped_ms.saturating_add(millis(self.settings.retention))
             {
-                let (bucket, group, id) =
-                    (bucket.clone(), checkpoint.header.group.clone(), self.folder.id.clone());
-                // A group on kept volumes has written that backup itself.
-                let is_earlier = move |(until_ms, _): &(u64, String)| *until_ms < own.bootstrapped_ms;
-                let work = move |_: &_| Ok(search::newest_of(&bucket, &group, &id)?.filter(is_earlier));
-                self.leading.search = Some(Job::start(&self.shared, work)?);
+                self.leading.to_search = Some((checkpoint.header.group.clone(), own.bootstrapped_ms));
             }
         }
         let newest = catalog.as_ref().and_then(Catalog::newest).filter(|it| !it.bases.is_empty());
