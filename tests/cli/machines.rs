@@ -243,7 +243,11 @@ async fn wiped_majority_forms_no_second_group() {
     let source = format!("source: {{url: 'file://{}'}}", store.display());
     machines.write("group.yaml", "a", &format!("bootstrap: {{fromBackup: {{{source}, time: {time}}}}}"));
     machines.wipe_and_start("a").await;
-    machines.ok("group init").await;
+    let init = machines.run("group init").await;
+    assert!(
+        init.code == 0 && init.err.contains(&format!("as of {}, which is", time.trim_matches('"'))),
+        "{init:?}"
+    );
     assert_eq!(machines.ok("value get motto").await, "later\n");
 }
 
@@ -345,6 +349,11 @@ async fn wrong_file_names_its_field_and_changes_nothing() {
     machines.write("group.yaml", "a", "");
     machines.start("a").await;
     machines.ok("group init").await;
+    machines.ok("group certificates --valid-for 29d").await;
+    let warns = async || {
+        check(machines.run("status").await, |it| it.out.contains("the certificate of the node expires on"))
+    };
+    eventually("the status has the new expiry", warns).await;
     machines.write("group.yaml", "a", "partitions: 2");
     machines.fails("group apply", 2, "partitions: node a has 1").await;
     machines.write("paxos.yaml", "a", "protocol: {type: Paxos, acceptQuorum: 1}");

@@ -1,7 +1,7 @@
 //! The status of a group, in the format of the controller service.
 
 use synod_controller::membership::{Observation, Replica, Step};
-use synod_controller::message::summarize;
+use synod_controller::message::{append, summarize};
 use synod_controller::service::{GroupView, PartitionView};
 use synod_proto::controller::v1::{Group, Member};
 use synod_types::{Error, FeatureLevel, slot_count};
@@ -40,9 +40,8 @@ impl Machines {
         let observed = survey.partitions.iter().zip(&survey.usages);
         for (partition, (observation, usage)) in group.partitions.iter_mut().zip(observed) {
             usage.annotate(partition, observation);
-            for member in partition.members.iter_mut().filter(|member| member.message.is_empty()) {
-                member.message =
-                    survey.expiries.get(&member.node).and_then(|ms| expiry(*ms)).unwrap_or_default();
+            for member in &mut partition.members {
+                append(&mut member.message, survey.expiries.get(&member.node).and_then(|ms| expiry(*ms)));
             }
         }
         group.ca_pem = self.tls.as_ref().map(|tls| tls.ca_pem.clone()).unwrap_or_default();

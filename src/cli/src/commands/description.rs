@@ -132,7 +132,9 @@ impl Row for PartitionRow<'_> {
         let worst = partition.members.iter().filter(has_message).min_by_key(|member| member.ready);
         // Only the leader warns of the limits and the backup.
         let leader = partition.members.iter().filter(has_message).find(|it| it.ready && it.role == "leader");
-        let shown = worst.into_iter().chain(leader.filter(|_| worst.is_some_and(|worst| !worst.ready)));
+        let shown = worst
+            .into_iter()
+            .chain(leader.filter(|it| worst.is_some_and(|worst| worst.message != it.message)));
         vec![
             format!("{}/{}", group.namespace, group.name),
             partition.id.to_string(),
@@ -215,6 +217,16 @@ mod tests {
         let problem = "sample-3: not reachable";
         assert_eq!(rows[0], ["default/sample", "0", "sample-1", "4", "2/3", "3", problem]);
         assert_eq!(rows[1][2], "-", "no leader, and no panic");
+    }
+
+    #[test]
+    fn bug_warning_of_a_follower_does_not_hide_that_of_the_leader() {
+        let mut group = group();
+        let members = &mut group.partitions[0].members;
+        members.reverse();
+        (members[0].ready, members[2].message) = (true, "the backup fails".to_owned());
+        let row = PartitionRow::all(&group).next().unwrap().cells();
+        assert_eq!(row[6], "sample-3: not reachable; sample-1: the backup fails");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use synod_proto::controller::v1 as wire;
 use synod_types::{Limits, PartitionId, StatePressure};
 
 use crate::membership::Observation;
-use crate::message::{Problem, join_names, truncated};
+use crate::message::{Problem, append, join_names, truncated};
 
 /// A volume gets no warning while more than 30 % of this is left. A large disk can be mostly full of other data.
 const WARNED_BYTES_MAX: u64 = 10 << 30;
@@ -95,14 +95,14 @@ impl Usage {
             .chain(self.0.iter().rev().filter_map(|(node, replica)| volume_warning(node, replica.volume?)))
     }
 
-    /// Adds the most urgent problem of each ready member to its message. Lost data concerns all of them.
+    /// Adds the problems of each ready member to its message. Lost data concerns all of them.
     pub fn annotate(&self, partition: &mut wire::Partition, observation: &Observation) {
         let lost =
             self.lost(partition.id).map(|it| format!("{}: {}", it.problem, it.next.unwrap_or_default()));
         for member in partition.members.iter_mut().filter(|member| member.ready) {
             if let Some(lost) = &lost {
                 member.message.clone_from(lost);
-            } else if member.message.is_empty() {
+            } else {
                 let own = self.warnings(observation).filter(|warning| warning.node == member.node);
                 let warning =
                     own.max_by_key(|it| it.pressure).map(|it| format!("{}: {}", it.problem, it.next));
@@ -110,7 +110,7 @@ impl Usage {
                 let repair = is_damaged.then(|| "repairing damaged data from the other members".to_owned());
                 let backup =
                     self.of(&member.node).and_then(|replica| backup_warning(replica.backup.as_ref()?));
-                member.message = warning.or(repair).or(backup).unwrap_or_default();
+                append(&mut member.message, [warning, repair, backup].into_iter().flatten());
             }
         }
     }
@@ -240,6 +240,17 @@ mod tests {
                 "{found:?}"
             );
         }
+    }
+
+    #[test]
+    fn bug_full_volume_does_not_hide_a_failing_backup() {
+        let volume = Some(admin::VolumeStatus { total_bytes: 1_200, free_bytes: 490, reserve_bytes: 200 });
+        let backup = Some(admin::BackupStatus { problem: "no access".to_owned(), ..Default::default() });
+        let found = messages("a", admin::Replica { volume, backup, ..Default::default() });
+        assert_eq!(
+            found[0],
+            format!("the volume of a is more than 70 % full: {FREE_VOLUME}; the backup fails: no access")
+        );
     }
 
     #[test]
