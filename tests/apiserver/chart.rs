@@ -16,7 +16,16 @@ const CHART: &str = "charts/synod";
 fn run(name: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program(name)).current_dir(ROOT).args(arguments).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    let errors = text(output.stderr);
+    if !output.status.success() {
+        return Err(errors);
+    }
+    // Helm also warns of the permissions of the user's kubeconfig.
+    assert!(
+        name != "helm" || errors.lines().all(|line| line.contains("Kubernetes configuration file")),
+        "{errors}"
+    );
+    Ok(text(output.stdout))
 }
 
 /// Renders a chart with a file of values and further arguments.

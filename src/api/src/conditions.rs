@@ -146,6 +146,8 @@ pub mod reasons {
     pub const OPEN_ACCESS: &str = "OpenAccess";
     /// A certificate is invalid. Replicas keep the last valid one, if they have one.
     pub const CERTIFICATE_REJECTED: &str = "CertificateRejected";
+    /// The certificate of the user is still valid, but its renewal is overdue.
+    pub const CERTIFICATE_EXPIRING: &str = "CertificateExpiring";
     /// Partitions are being restored from a backup.
     pub const RESTORING: &str = "Restoring";
     /// The backup cannot be restored. The message has the cause.

@@ -110,21 +110,6 @@ fn bug_search_for_an_earlier_backup_is_repeated_after_an_outage() {
 }
 
 #[test]
-fn bug_search_for_an_earlier_backup_is_repeated_after_an_outage() {
-    let mut world = World::new();
-    world.count(&mut world.leader(), 1);
-    world.settings.id = "next".to_owned();
-    let mut leader = new_leader(&world, GROUP, (0, 1));
-    world.store.has_no_root.store(true, SeqCst);
-    world.count(&mut leader, 1);
-    assert_eq!((leader.status().earlier_id.as_str(), leader.status().problem.as_str()), ("", ""));
-    world.store.has_no_root.store(false, SeqCst);
-    world.pass(30_000);
-    leader.upload();
-    assert_eq!(leader.status().earlier_id, ID);
-}
-
-#[test]
 fn backup_whose_heads_cannot_be_read_does_not_look_unfinished() {
     let world = World::new();
     let mut nodes = [0, 1].map(|partition| new_leader(&world, GROUP, (partition, 2)));

@@ -40,6 +40,11 @@ impl Validity {
         now >= self.not_before + (self.not_after - self.not_before) / 3 * 2
     }
 
+    /// Whether five sixths of the period have passed. Issuers such as cert-manager renew after two thirds.
+    pub(in super::super) const fn is_renewal_overdue(self, now: i64) -> bool {
+        now >= self.not_after - (self.not_after - self.not_before) / 6
+    }
+
     pub(in super::super) fn of(certificate: &str) -> Option<Self> {
         let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?;
         let (_, parsed) = X509Certificate::from_der(&der).ok()?;

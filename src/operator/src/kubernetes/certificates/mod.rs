@@ -19,7 +19,7 @@ use kube::api::ObjectMeta;
 
 pub(super) use self::ca::CertificateAuthority;
 pub(super) use self::ca_bundle::CaBundle;
-pub(super) use self::credentials::TlsCredentials;
+pub(super) use self::credentials::{TlsCredentials, Validity};
 pub(super) use self::source::PROPAGATION_SECONDS;
 pub(super) use self::source::Source;
 

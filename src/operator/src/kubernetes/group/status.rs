@@ -165,6 +165,9 @@ impl Report<'_> {
         let problems = view.problems(&group.partitions);
         for (partition, observed) in group.partitions.iter_mut().zip(self.observed) {
             observed.usage.annotate(partition, &observed.observation);
+            for member in partition.members.iter_mut().filter(|it| it.role() == wire::Role::Leader) {
+                message::append(&mut member.message, self.certificates.expiry.clone());
+            }
         }
         (group, problems)
     }

@@ -198,7 +198,7 @@ mod tests {
     fn replica_mounts_each_secret_and_claim_once() {
         let key = json!({"secretName": "key"});
         let spec = spec(json!({
-            "backup": {"destination": {"url": "s3://b/$(HOME)", "region": "eu", "endpoint": "http://s3", "credentials": {"secretName": "s3"}}, "encryption": key},
+            "backup": {"destination": {"url": "s3://b/$(HOME)", "region": "eu", "endpoint": "http://s3", "credentials": {"secretName": "s3"}}, "encryption": key, "uploadInterval": "1m"},
             "bootstrap": {"fromBackup": {"source": {"url": "file:///old", "volumeClaimName": "nfs"}, "encryption": key}},
         }));
         let (env, mounts) = settings(&pods::template(&scope(), &spec, "image", PartitionId(0)).spec.unwrap());
@@ -209,6 +209,7 @@ mod tests {
             "SYNOD_BACKUP_ID": "1234",
             "SYNOD_BACKUP_BASE_INTERVAL_SECONDS": "86400",
             "SYNOD_BACKUP_RETENTION_SECONDS": "604800",
+            "SYNOD_BACKUP_UPLOAD_INTERVAL_SECONDS": "60",
             "SYNOD_RESTORE_URL": "/mnt/synod/nfs/old",
             "SYNOD_RESTORE_KEYS": "/etc/synod/secrets/key",
         });
@@ -229,7 +230,12 @@ mod tests {
         }));
         let job = verification_job(&scope(), &spec, spec.backup.as_ref().unwrap(), "image");
         let PodTemplateSpec { metadata, spec } = job.spec.unwrap().template;
-        let (labels, pod) = (metadata.unwrap().labels.unwrap(), spec.unwrap());
+        let (ObjectMeta { labels, annotations, .. }, pod) = (metadata.unwrap(), spec.unwrap());
+        let (labels, annotations) = (labels.unwrap(), annotations.unwrap());
+        assert_eq!(
+            [&labels["sidecar.istio.io/inject"], &annotations["linkerd.io/inject"]],
+            ["false", "disabled"]
+        );
         assert!(labels.contains_key("team") && !labels.contains_key(labels::GROUP), "{labels:?}");
         assert_eq!(pod.service_account_name.as_deref(), Some("backups"));
         assert_eq!(json!([pod.containers[0].image_pull_policy, pod.affinity]), json!(["Never", {}]));

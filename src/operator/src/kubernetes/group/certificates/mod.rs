@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::ObjectMeta;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, ResourceExt as _};
@@ -36,8 +37,8 @@ use self::names::{Client, Names};
 use super::super::apply::{ApplyError, Writer};
 use super::super::cache::Cache;
 use super::super::certificates::{
-    CaBundle, CertificateAuthority, PROPAGATION_SECONDS, Source, Subject, TlsCredentials, ca_secret,
-    certificate_secret, changed_at,
+    CaBundle, CertificateAuthority, PROPAGATION_SECONDS, Source, Subject, TlsCredentials, Validity,
+    ca_secret, certificate_secret, changed_at,
 };
 use super::super::create_or_replace::create_or_replace;
 use super::lookup::belongs_to;
@@ -55,6 +56,8 @@ pub(super) struct Certificates {
     pub(super) without_certificate: BTreeSet<PartitionId>,
     /// Why the certificate of the user is rejected, with the fix.
     pub(super) problem: Option<String>,
+    /// The warning that the certificate of the user expires soon.
+    pub(super) expiry: Option<String>,
     /// Why a certificate could not be read or written.
     pub(super) error: Option<ApplyError>,
 }
@@ -103,7 +106,8 @@ pub(super) async fn reconcile(
         None => authority,
         Some(_) if is_read_only => None,
         Some(secret) => match store.provided(secret, &partitions).await {
-            Ok(provided) => {
+            Ok((provided, validity)) => {
+                certificates.expiry = expiry(secret, validity, now);
                 // Replicas must accept the certificate of the operator, too.
                 let ca = CaBundle::of(&provided.ca).with(&store.in_use).pem();
                 Some(Source::Provided(TlsCredentials { ca, ..provided }))
@@ -145,6 +149,12 @@ pub(super) async fn reconcile(
     certificates
 }
 
+/// The warning of a certificate of the user whose renewal is overdue.
+pub(super) fn expiry(secret: &str, validity: Validity, now: i64) -> Option<String> {
+    let end = Timestamp::from_second(validity.not_after).ok().filter(|_| validity.is_renewal_overdue(now))?;
+    Some(format!("the certificate in Secret \"{secret}\" expires at {end}: renew it"))
+}
+
 /// The next content of a Secret and the time from which it counts, if one is due. `in_use` is as in [`CertificateStore`].
 pub(super) fn next_content(
     source: &Source,
@@ -178,7 +188,7 @@ impl CertificateStore<'_> {
         &self,
         name: &str,
         partitions: &[PartitionId],
-    ) -> Result<TlsCredentials, ProvidedError> {
+    ) -> Result<(TlsCredentials, Validity), ProvidedError> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.scope.namespace);
         let secret = api.get_opt(name).await.map_err(|source| {
             ProvidedError::Apply(ApplyError::ReadFailed {
@@ -194,8 +204,8 @@ impl CertificateStore<'_> {
         })?;
         let rejected = |problem: String| ProvidedError::Rejected(format!("Secret \"{name}\": {problem}"));
         let credentials = TlsCredentials::read(&secret).map_err(rejected)?;
-        credentials.check(&Names::of(self.scope, partitions.iter().copied()), self.now).map_err(rejected)?;
-        Ok(credentials)
+        let validity = credentials.check(&Names::of(self.scope, partitions.iter().copied()), self.now);
+        Ok((credentials, validity.map_err(rejected)?))
     }
 
     /// Reads the CA of the group. Creates a new one if it is missing, invalid or due for renewal.

@@ -196,7 +196,14 @@ impl Run {
         let slot = &mut self.world.partitions[id].slots[at];
         slot.claim.iter_mut().for_each(|claim| claim.is_deleted |= needs_new_claim);
         slot.remove_pod();
-        check_removal(&before, &self.world, id)
+        check_removal(&before, &self.world, id)?;
+        let slot = &before.partitions[id].slots[at];
+        let is_paused =
+            before.is_started(slot) && slot.pod.as_ref().is_some_and(|it| it.is_paused && it.was_ready);
+        if is_paused && self.cached.has_failed_update() {
+            return Err("pause: a pod that works is given up during a failed update".to_owned());
+        }
+        Ok(())
     }
 
     fn run(&mut self) -> Result<(), String> {

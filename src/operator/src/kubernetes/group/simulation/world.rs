@@ -33,7 +33,7 @@ pub(super) struct Pod {
     pub(super) uid: i64,
     pub(super) revision: usize,
     pub(super) is_paused: bool,
-    was_ready: bool,
+    pub(super) was_ready: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -168,6 +168,14 @@ impl World {
     /// Whether the process of a pod exists. It can be paused.
     pub(super) fn is_started(&self, slot: &Slot) -> bool {
         slot.is_bound() && slot.pod.as_ref().is_some_and(|pod| self.revisions[pod.revision] == Image::Works)
+    }
+
+    /// Whether a pod of any partition has the current template, and cannot start with it.
+    pub(super) fn has_failed_update(&self) -> bool {
+        let mut pods =
+            self.partitions.iter().flat_map(|it| &it.slots[..it.pods]).filter_map(|it| it.pod.as_ref());
+        self.revisions.last() == Some(&Image::NeverStarts)
+            && pods.any(|pod| pod.revision + 1 == self.revisions.len())
     }
 
     pub(super) fn responds(&self, slot: &Slot) -> bool {

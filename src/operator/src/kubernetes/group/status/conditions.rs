@@ -177,6 +177,9 @@ impl Report<'_> {
             None if let Some(problem) = self.rejected_certificate() => {
                 condition(false, reasons::CERTIFICATE_REJECTED, &problem)
             }
+            None if let Some(expiry) = &self.certificates.expiry => {
+                condition(without_certificate.is_empty(), reasons::CERTIFICATE_EXPIRING, expiry)
+            }
             None if without_certificate.is_empty() => {
                 condition(true, reasons::RECONCILED, "every replica has a valid certificate")
             }

@@ -97,7 +97,37 @@ fn status_of(
     )
 }
 
+#[test]
+fn certificate_that_is_rejected_or_overdue_is_named() {
+    let (group, objects, settled) =
+        (group("{partitions: 1}"), [objects(true)], [plan(Step::Nothing, Rollout::Nothing)]);
+    let distrusted = ObservedPartition { tls_error: Some("BadSignature".into()), ..observed(&[], false, 0) };
+    let status = status_of_all(&group, &objects, &[distrusted], &settled);
+    let found = ["Ready", "CertificatesReady", "QuorumLost"].map(|it| status_and_reason(&status, it));
+    assert_eq!(found, ["False CertificateRejected", "False CertificateRejected", "False Reconciled"]);
+
+    let validity = super::super::super::certificates::Validity { not_before: 0, not_after: 600 };
+    for (now, reason) in [(499, "True Reconciled"), (500, "True CertificateExpiring")] {
+        let expiry = super::super::certificates::expiry("mine", validity, now);
+        let certificates = Certificates { expiry, ..certificates() };
+        let status = status_with(&certificates, &group, &objects, &[observed(&[0, 1, 2], true, 0)], &settled);
+        assert_eq!(status_and_reason(&status, "CertificatesReady"), reason);
+        let warning = "the certificate in Secret \"mine\" expires at 1970-01-01T00:10:00Z: renew it";
+        assert_eq!(status.partitions[0].members[0].message.as_deref(), (now == 500).then_some(warning));
+    }
+}
+
 fn status_of_all(
+    group: &PartitionGroup,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+    plans: &[Plan],
+) -> PartitionGroupStatus {
+    status_with(&certificates(), group, objects, observed, plans)
+}
+
+fn status_with(
+    certificates: &Certificates,
     group: &PartitionGroup,
     objects: &[PartitionObjects],
     observed: &[ObservedPartition],
@@ -109,7 +139,7 @@ fn status_of_all(
         objects,
         observed,
         plans,
-        certificates: &certificates(),
+        certificates,
         rejected: None,
         kept_volumes: None,
         volume_problem: None,
