@@ -97,6 +97,11 @@ impl Location {
         }
     }
 
+    /// Whether this is a directory that is known not to exist.
+    pub(crate) fn is_missing_directory(&self) -> Result<bool> {
+        Ok(matches!(self.address()?, Address::Local(dir) if dir.try_exists().is_ok_and(|exists| !exists)))
+    }
+
     pub(crate) fn address(&self) -> Result<Address> {
         const FORMS: &str =
             "use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";

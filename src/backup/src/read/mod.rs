@@ -24,7 +24,7 @@ use crate::bucket::Bucket;
 use crate::format::keys::Keys;
 use crate::format::messages::Verification;
 use crate::format::names::{self, Folder};
-use crate::location::{Address, Location};
+use crate::location::Location;
 use crate::store::{in_parallel, local_error};
 use crate::{format_time, now_ms, store};
 
@@ -67,7 +67,7 @@ pub struct Summary {
     pub verified_ms: u64,
     /// Why that verification has failed.
     pub verification_problem: Option<String>,
-    /// A reason why a restore can fail, if the names and the heads show one.
+    /// A reason why a restore can fail, if the names, the heads or the last verification show one.
     pub problem: Option<String>,
 }
 
@@ -128,9 +128,7 @@ impl Repository {
         group: &str,
         id: Option<&str>,
     ) -> Result<Option<RestorePlan>> {
-        if let Address::Local(dir) = settings.location.address()?
-            && dir.try_exists().is_ok_and(|exists| !exists)
-        {
+        if settings.location.is_missing_directory()? {
             return Ok(None);
         }
         let repository = Self::open(&settings.location)?;
@@ -189,6 +187,7 @@ impl Repository {
         let windows: Vec<_> = catalogs.iter().filter(|_| complete.is_ok()).map(Catalog::windows).collect();
         let last_bases =
             catalogs.iter().map(|it| it.bases().map(|base| base.time_ms).max().unwrap_or_default());
+        let found = verification.unusable.first().map(|name| unusable_object(name));
         Ok(Summary {
             group: header.group,
             partitions: header.partitions,
@@ -199,7 +198,7 @@ impl Repository {
             is_encrypted: catalogs.iter().any(Catalog::is_encrypted),
             verified_ms: verification.time_ms,
             verification_problem: verification.problem,
-            problem: complete.err().or(damage).map(|error| error.to_string()),
+            problem: complete.err().or(damage).map(|error| error.to_string()).or(found),
             id,
         })
     }
@@ -315,9 +314,7 @@ impl Repository {
         }
         let mut unusable = own.bucket.unusable();
         unusable.extend(record.unusable);
-        let unusable = unusable
-            .iter()
-            .map(|name| format!("the backup object \"{name}\" cannot be used: it is damaged, or needs a damaged pack or another key"));
+        let unusable = unusable.iter().map(|name| unusable_object(name));
         let holes = record.holes.iter().map(|hole| {
             format!(
                 "partition {} has a gap from {} until its next base",
@@ -351,6 +348,11 @@ impl Repository {
         })?;
         Ok(partitions)
     }
+}
+
+fn unusable_object(name: &str) -> String {
+    let or_its_packs = if name.contains("/bases/") { ", needs a damaged pack," } else { "" };
+    format!("the backup object \"{name}\" is damaged{or_its_packs} or needs another key")
 }
 
 /// A temporary directory, which is removed when this is dropped.

@@ -76,6 +76,13 @@ fn bug_directory_that_has_vanished_is_reported_until_it_returns_or_a_base_is_req
     world.settings.replica_dir = Some(world.dir.path().to_owned());
     let mut leader = world.leader();
     let (own, share) = (world.path("store").join(ID), world.path("share"));
+    std::fs::rename(world.path("store"), &share).unwrap();
+    world.pass(1_000);
+    leader.propose(open_session());
+    assert_fails(leader.round(), "No such file");
+    assert_fails(leader.round(), "has vanished: mount the directory");
+    std::fs::rename(&share, world.path("store")).unwrap();
+    leader.upload();
     for returns in [true, false] {
         std::fs::rename(&own, &share).unwrap();
         world.pass(1_000);

@@ -78,6 +78,9 @@ fn bug_one_bad_object_costs_only_the_times_that_need_it_and_is_healed() {
             check(SECONDS, None);
 
             assert_eq!(world.verify(None).is_ok(), !needs(kind, number, SECONDS), "{case}");
+            if kind == "bases" && number == 2 && !is_removed {
+                assert!(world.repository().list().unwrap()[0].problem.is_some(), "{case}");
+            }
             world.pass(30_000);
             for _ in 0..2 {
                 world.count(&mut nodes[0], 1);

@@ -179,6 +179,14 @@ impl Writer {
     }
 
     fn bucket(&mut self) -> Result<Bucket> {
+        // Opening would create the directory, which is then in the way of the one that returns.
+        if self.store.is_none()
+            && self.leading.next_requests.is_empty()
+            && let Some(note) = self.note.as_ref().filter(|note| note.exists())
+            && self.settings.location.is_missing_directory()?
+        {
+            return Err(note.vanished());
+        }
         let store = self.store.take().map_or_else(&self.open, Ok)?;
         self.store = Some(store.clone());
         Ok(Bucket::new(store, Keys::read(self.settings.location.keys.as_deref())?))
