@@ -64,6 +64,14 @@ fn expiry(expires_ms: u64) -> Option<String> {
 fn pending(observation: &Observation) -> Step {
     match plan_existing(observation, Some(FeatureLevel::FIRST)) {
         Step::Act { .. } | Step::Bootstrap { .. } => Step::Nothing,
+        Step::Stuck { problem, next }
+            if observation.leader().is_none() && observation.running().next().is_some() =>
+        {
+            let next = format!(
+                "{next}. If that data cannot return, restore a backup, or run `synod member recover`"
+            );
+            Step::Stuck { problem, next }
+        }
         step => step,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde_yaml::{Mapping, Value};
@@ -235,8 +236,17 @@ fn hosts(field: &Value) -> Result<Vec<String>, Problem> {
     let listed = field.as_sequence().filter(|hosts| hosts.len() <= CERTIFICATE_HOSTS_MAX).ok_or_else(|| {
         wrong(format!("use a list of at most {CERTIFICATE_HOSTS_MAX} DNS names or IP addresses, for example [127.0.0.1]"))
     })?;
-    let host =
-        |it: &Value| Ok(it.as_str().unwrap_or_default().parse::<Address>().map_err(wrong)?.host().to_owned());
+    let host = |value: &Value| {
+        let text = value.as_str().unwrap_or_default();
+        let has_no_port = !text.contains(':') || text.parse::<IpAddr>().is_ok();
+        let address = text.parse::<Address>().ok().filter(|_| has_no_port);
+        address.map(|it| it.host().to_owned()).ok_or_else(|| {
+            wrong(format!(
+                "invalid host \"{}\": use a DNS name or an IP address, without a port or a wildcard",
+                shortened(text)
+            ))
+        })
+    };
     listed.iter().map(host).collect()
 }
 
@@ -340,7 +350,8 @@ mod tests {
             (more("tls: maybe"), "tls: use true or false"),
             (more("tls: false\naccess: Restricted"), "access: "),
             (more("certificateHosts: localhost"), "certificateHosts: use a list"),
-            (more("certificateHosts: ['*.example']"), "certificateHosts: invalid address"),
+            (more("certificateHosts: ['*.example']"), "certificateHosts: invalid host"),
+            (more("certificateHosts: ['::1', 'lb:8443']"), "certificateHosts: invalid host \"lb:8443\""),
             (more("audit: Some"), "audit: "),
         ] {
             let problem = GroupFile::parse(&text, PathBuf::new()).unwrap_err().to_string();

@@ -46,8 +46,8 @@ impl Machines {
             plan.cuts.iter().zip(ends).any(|(cut, end)| end.is_some_and(|end| end.get() < cut.log_index));
         is_newer.then(|| {
             format!(
-                "warning: the backup \"{id}\" is newer than the surviving nodes: to get its later writes, restore it into a \
-                 new group with time: \"{}\"",
+                "warning: the backup \"{id}\" is newer than the surviving nodes: to get its later writes, keep the clients \
+                 stopped, and restore it into a new group with time: \"{}\"",
                 format_time(plan.time_ms)
             )
         })
