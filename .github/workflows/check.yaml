@@ -1,4 +1,4 @@
-# The default stages of .ci/run, the connection threads and the upgrade, in parallel groups that share their builds.
+# The default stages of .ci/run, and the cheaper ones of a release, in parallel groups that share their builds.
 name: Check
 on:
   pull_request:
@@ -20,7 +20,7 @@ jobs:
         stages:
         - format scripts dependencies package clippy minimal rustdoc compat console
         - hosts upgrade
-        - apiserver e2e
+        - apiserver crashes e2e
         root: [true]
         include:
         - {stages: tests threads sdk, root: false} # the README's test command must work without root
