@@ -1,4 +1,4 @@
-# The default stages of .ci/run, and the cheaper ones of a release, in parallel groups that share their builds.
+# The default stages of .ci/run, and some of a release, in parallel groups that share their builds.
 name: Check
 on:
   pull_request:
