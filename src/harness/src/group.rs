@@ -10,9 +10,10 @@ use synod_proto::admin::v1::{Phase, Replica, StatusRequest};
 use synod_proto::counter::v1::counter_client::CounterClient;
 use synod_proto::types::v1::Member;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::ports::unique_address;
+use crate::ports::{hold, unique_address};
 use crate::{Addresses, Bootstrap, Certificates, Contact, Place, TestNode, check, endpoint, eventually};
 
 /// A group whose nodes run on the runtime of the test.
@@ -36,6 +37,7 @@ pub struct GroupOf<N: TestNode> {
     pub dir: TempDir,
     node_uri: String,
     changes: Vec<Change<N::Config>>,
+    held_ports: Vec<TcpSocket>,
 }
 
 impl<N: TestNode> Default for GroupOf<N> {
@@ -49,6 +51,7 @@ impl<N: TestNode> Default for GroupOf<N> {
             dir: tempfile::tempdir().unwrap(),
             node_uri: String::new(),
             changes: Vec::new(),
+            held_ports: Vec::new(),
         }
     }
 }
@@ -102,16 +105,16 @@ impl<N: TestNode> GroupOf<N> {
 
     /// The settings for the next start of a node.
     pub fn config(&self, number: usize) -> N::Config {
-        let any = SocketAddr::from((self.address, 0));
+        self.config_with(number, [SocketAddr::from((self.address, 0)); 3])
+    }
+
+    /// The settings of a node, with the ports for its first start.
+    fn config_with(&self, number: usize, [client, peer, admin]: [SocketAddr; 3]) -> N::Config {
         let mut config = N::config(Place {
             name: format!("node-{number}"),
             data_dir: self.dir.path().join(number.to_string()),
             tls_dir: self.tls_dir(number),
-            listen: self.ports.get(&number).copied().unwrap_or(Addresses {
-                client: any,
-                peer: any,
-                admin: any,
-            }),
+            listen: self.ports.get(&number).copied().unwrap_or(Addresses { client, peer, admin }),
             partition_addresses: self.ports.values().map(|ports| ports.client.to_string()).collect(),
         });
         self.changes.iter().for_each(|change| change(&mut config));
@@ -120,7 +123,15 @@ impl<N: TestNode> GroupOf<N> {
 
     /// Starts a new or a stopped node.
     pub async fn start(&mut self, number: usize) {
-        let node = N::launch(self.config(number)).await;
+        let config = if cfg!(target_os = "linux") && !self.ports.contains_key(&number) {
+            let held = [self.address; 3].map(hold);
+            let ports = held.each_ref().map(|socket| socket.local_addr().unwrap());
+            self.held_ports.extend(held);
+            self.config_with(number, ports)
+        } else {
+            self.config(number)
+        };
+        let node = N::launch(config).await;
         self.ports.insert(number, node.addresses());
         self.nodes.insert(number, node);
     }

@@ -27,7 +27,7 @@ pub struct Place {
     pub data_dir: PathBuf,
     /// The directory of its certificates.
     pub tls_dir: Option<PathBuf>,
-    /// The ports are 0 at the first start.
+    /// The ports are 0 if the group has not chosen them.
     pub listen: Addresses,
     /// The addresses for clients of all nodes that have started before.
     pub partition_addresses: Vec<String>,

@@ -1,10 +1,12 @@
 //! Ports and addresses that a group keeps while it is stopped.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, Ordering};
+
+use tokio::net::TcpSocket;
 
 /// The blocks of ports that `synod dev --ports auto` reserves. With `--port-base`, one is enough for 10 nodes.
 const FIRST: u16 = 10_000;
@@ -31,10 +33,18 @@ pub fn reserve_for(dir: &Path) -> u16 {
     first
 }
 
+/// Chooses a port, which the system gives to no other socket while the result exists.
+///
+/// On Linux, a server that names the port can still bind it, because this socket does not listen.
+pub fn hold(address: IpAddr) -> TcpSocket {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.unwrap();
+    socket.set_reuseaddr(true).and_then(|()| socket.bind(SocketAddr::new(address, 0))).unwrap();
+    socket
+}
+
 /// A loopback address for one group: a random one of 8 million, because other test processes also choose one.
 ///
-/// Outgoing connections take their ports from 127.0.0.1, so the ports of a stopped node stay free. Only Linux has
-/// more than that address.
+/// Only Linux has more than 127.0.0.1.
 pub fn unique_address() -> IpAddr {
     let [a, b, c, ..] = RandomState::new().hash_one(0).to_le_bytes();
     IpAddr::from(if cfg!(target_os = "linux") { [127, a | 128, b, c.clamp(1, 254)] } else { [127, 0, 0, 1] })

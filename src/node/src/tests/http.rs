@@ -228,10 +228,7 @@ fn node_is_live_but_not_ready_while_it_loads_its_data() {
         let (release, released) = std::sync::mpsc::channel::<()>();
         let busy = tokio::task::spawn_blocking(move || released.recv());
         let cluster = Cluster::default();
-        let any = SocketAddr::from((cluster.address, 0));
-        // Keeps the port from others. The node can still bind it, because this socket does not listen.
-        let reserved = tokio::net::TcpSocket::new_v4().unwrap();
-        reserved.set_reuseaddr(true).and_then(|()| reserved.bind(any)).unwrap();
+        let reserved = synod_harness::ports::hold(cluster.address);
         let metrics = reserved.local_addr().unwrap();
         let config = Config { metrics_listen: Some(metrics), ..cluster.config(0) };
         let starting = tokio::spawn(Node::start(config));

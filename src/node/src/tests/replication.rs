@@ -125,6 +125,19 @@ async fn group_replicates_and_replaces_a_wiped_member() {
     cluster.assert_consistent().await;
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn bug_ports_of_a_stopped_test_node_go_to_no_other_socket() {
+    let mut cluster = Cluster::new(1).await;
+    cluster.stop(0).await;
+    let ports = cluster.ports[&0];
+    for address in [ports.client, ports.peer, ports.admin] {
+        let bound = tokio::net::TcpSocket::new_v4().unwrap().bind(address);
+        assert_eq!(bound.map_err(|error| error.kind()), Err(std::io::ErrorKind::AddrInUse));
+    }
+    cluster.start(0).await;
+}
+
 #[tokio::test]
 async fn group_replicates_over_ipv6() {
     if let Err(error) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) {
