@@ -6,12 +6,9 @@
 //! ```
 //!
 //! A baseline run without a crash records the expected state at the end of each stage. Each further run kills the
-//! operator at a later step, until a run completes in fewer steps. At odd steps the operator dies before the step, at
-//! even steps after it. The API server has the same state after one step and before the next, so the two cases differ
-//! only in the requests to replicas in between.
-//!
-//! A run takes seconds. So the lifecycle of a group is tested at every fifth step, and its certificates at every step.
-//! With `SYNOD_CRASH_ALL`, both are tested before and after every step.
+//! operator at a later step, until a run completes in fewer steps. The operator dies once before each step and once after
+//! it. The API server has the same state after one step and before the next, so the two cases differ only in the requests
+//! to replicas in between.
 //!
 //! Each run has its own namespace, lease and proxy. All runs share the API server and the simulated replicas.
 
@@ -32,20 +29,13 @@ use crate::simulation::Simulation;
 /// Maximum number of concurrent runs of a sweep. With more, the operators on a busy host cannot renew their leases.
 const CONCURRENCY: usize = 4;
 
-/// The crashes to test: one at each `stride`th step, from the first one on.
-fn crashes(stride: usize) -> impl Iterator<Item = (usize, Moment)> {
-    let all = std::env::var_os("SYNOD_CRASH_ALL").is_some();
-    let moments = move |step: usize| {
-        let is_odd = !step.is_multiple_of(2);
-        let before = (all || is_odd).then_some((step, Moment::Before));
-        let after = (all || !is_odd).then_some((step, Moment::After));
-        before.into_iter().chain(after)
-    };
-    (1..).step_by(if all { 1 } else { stride }).flat_map(moments)
+/// The crashes to test, from the first step on.
+fn crashes() -> impl Iterator<Item = (usize, Moment)> {
+    (1..).flat_map(|step| [(step, Moment::Before), (step, Moment::After)])
 }
 
-/// Tests a crash at each `stride`th step of a scenario, which must have at least `steps_min` steps.
-fn sweep(scenario: Scenario, steps_min: usize, stride: usize) {
+/// Tests a crash at each step of a scenario, which must have at least `steps_min` steps.
+fn sweep(scenario: Scenario, steps_min: usize) {
     static RUNNING: Mutex<()> = Mutex::new(());
     let _turn = RUNNING.lock();
     let plane = ControlPlane::from_pool();
@@ -57,7 +47,7 @@ fn sweep(scenario: Scenario, steps_min: usize, stride: usize) {
     println!("{steps} steps in {:.1} s: {:#?}", started.elapsed().as_secs_f64(), baseline.steps);
     assert!(steps >= steps_min, "expected at least {steps_min} steps: {:#?}", baseline.steps);
     let is_complete = AtomicBool::new(false);
-    let each = crashes(stride).take_while(|_| !is_complete.load(Ordering::Relaxed)).map(async |crash| {
+    let each = crashes().take_while(|_| !is_complete.load(Ordering::Relaxed)).map(async |crash| {
         let crashed = Run::new(&plane, &simulation, scenario, Some(crash)).with_crash(&baseline.stages).await;
         if !crashed {
             is_complete.store(true, Ordering::Relaxed);
@@ -68,7 +58,7 @@ fn sweep(scenario: Scenario, steps_min: usize, stride: usize) {
     let crashed: usize = simulation.runtime.block_on(count.fold(0, async |sum, crashed| sum + crashed));
     println!("{crashed} operators killed in {:.1} s", started.elapsed().as_secs_f64());
     // The number of steps depends on timing: two status changes can be written at once.
-    let planned = crashes(stride).take_while(|(step, _)| *step <= steps).count();
+    let planned = crashes().take_while(|(step, _)| *step <= steps).count();
     assert!(crashed * 2 >= planned, "{crashed} of {planned}");
     let (_, forbidden) = plane.counts();
     assert!(forbidden < 0.5, "an operator lacks permissions: {}", plane.log());
@@ -76,10 +66,10 @@ fn sweep(scenario: Scenario, steps_min: usize, stride: usize) {
 
 #[test]
 fn next_operator_completes_the_lifecycle_of_a_group_after_a_crash_at_any_step() {
-    sweep(Scenario::Lifecycle, 60, 5);
+    sweep(Scenario::Lifecycle, 60);
 }
 
 #[test]
 fn next_operator_completes_the_certificates_after_a_crash_at_any_step() {
-    sweep(Scenario::Certificates, 15, 1);
+    sweep(Scenario::Certificates, 15);
 }
