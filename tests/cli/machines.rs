@@ -228,6 +228,7 @@ async fn wiped_majority_forms_no_second_group() {
     machines.start("a").await;
     machines.fails("group init", 4, "node a has its data").await;
     machines.fails("member replace b c --timeout 1s", 5, "majority is permanently lost").await;
+    machines.fails("status", 5, "synod member recover").await;
     machines.assert_no_member_id("bc").await;
     let recovery = machines.run("member recover --accept-data-loss").await;
     assert!(

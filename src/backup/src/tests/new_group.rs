@@ -114,6 +114,16 @@ fn bug_restore_of_the_original_is_above_earlier_restores_of_restores() {
 }
 
 #[test]
+fn restore_fails_while_the_numbers_of_other_groups_are_unknown() {
+    let world = World::new();
+    world.count(&mut world.leader(), 1);
+    world.store.has_no_root.store(true, SeqCst);
+    assert_fails(world.repository().plan(Some(ID), None), "unreachable");
+    world.store.has_no_root.store(false, SeqCst);
+    world.repository().plan(Some(ID), None).unwrap();
+}
+
+#[test]
 fn session_that_began_after_the_cut_does_not_continue() {
     let world = World::new();
     let now_ms = world.count(&mut world.leader(), 1) + 9_000;

@@ -24,8 +24,15 @@ fn publish(bytes: usize) -> Operation {
 }
 
 pub(super) fn leased_put(lease: i64, value_bytes: usize) -> Operation {
-    let put =
-        PutRequest { key: "lock/7".into(), value: vec![1; value_bytes].into(), lease, ..Default::default() };
+    transact(PutRequest {
+        key: "lock/7".into(),
+        value: vec![1; value_bytes].into(),
+        lease,
+        ..Default::default()
+    })
+}
+
+fn transact(put: PutRequest) -> Operation {
     let success = vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
     let transaction = Some(TxnRequest { success, ..Default::default() });
     Operation::KeyspaceTransact(keyspace::TransactRequest { transaction, ..Default::default() })
@@ -107,6 +114,8 @@ fn bug_locks_of_etcd_clients_continue_until_their_part_of_the_reserve_is_used() 
     {
         assert_eq!(partition.propose(0, 0, 0, keys, put(lease, value_bytes)).map(drop), expected);
     }
+    let copy = PutRequest { key: "lock/7".into(), lease: 7, ignore_value: true, ..Default::default() };
+    assert_eq!(partition.propose(0, 0, 0, keys, transact(copy)).map(drop), full);
     partition.replica.set_free_bytes(SNAPSHOT_LOG_BYTES);
     assert_eq!(partition.propose(0, 0, 0, keys, put(7, 0)).map(drop), full);
 }
