@@ -24,8 +24,9 @@ use super::watchers::Watchers;
 /// Interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Number of concurrent writes per connection while the map is filled.
+/// Maximum number of concurrent writes per connection while the map is filled, and their size on all connections.
 const FILL_AHEAD: usize = 256;
+const FILL_AHEAD_BYTES: usize = 8 << 20;
 
 /// Runs the benchmark.
 pub(super) async fn run(settings: &Settings) -> anyhow::Result<Report<'_>> {
@@ -60,9 +61,15 @@ fn servers(settings: &Settings, connections: &[Connection]) -> Vec<u32> {
     connections.first().map(|connection| processes::listening_at(&connection.endpoints())).unwrap_or_default()
 }
 
+/// The number of concurrent writes per connection while the map is filled. The time in a queue counts toward their timeout.
+fn fill_ahead(connections: usize, value_bytes: usize) -> usize {
+    FILL_AHEAD_BYTES.checked_div(connections * value_bytes).unwrap_or(FILL_AHEAD).clamp(1, FILL_AHEAD)
+}
+
 /// Writes every key once.
 async fn fill(settings: &Settings, work: &Arc<Work>, connections: &[Connection]) -> anyhow::Result<()> {
     let done = Arc::new(AtomicU64::new(0));
+    let ahead = fill_ahead(connections.len(), settings.value_bytes);
     let fillers = connections.iter().enumerate().map(|(index, connection)| {
         let (first, step) = (u64::try_from(index)?, u64::try_from(connections.len())?);
         let numbers = (first..settings.keys).step_by(usize::try_from(step)?);
@@ -77,7 +84,7 @@ async fn fill(settings: &Settings, work: &Arc<Work>, connections: &[Connection])
                     synod_client::Result::<()>::Ok(())
                 }
             });
-            puts.buffer_unordered(FILL_AHEAD).try_collect::<()>().await
+            puts.buffer_unordered(ahead).try_collect::<()>().await
         })
     });
     let fillers = fillers.collect::<anyhow::Result<Vec<_>>>()?;
@@ -186,5 +193,16 @@ impl Progress<'_> {
             (before, failed_before) = (done, failed);
         }
         rates
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bug_fill_queues_few_large_values() {
+        let ahead = [0, 256, 100_000, 4 << 20].map(|value_bytes| fill_ahead(4, value_bytes));
+        assert_eq!(ahead, [256, 256, 20, 1]);
     }
 }
