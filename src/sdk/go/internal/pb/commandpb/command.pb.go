@@ -28,6 +28,7 @@ import (
 	tdigestpb "github.com/synod-dev/synod/src/sdk/go/internal/pb/tdigestpb"
 	topkpb "github.com/synod-dev/synod/src/sdk/go/internal/pb/topkpb"
 	valuepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/valuepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1039,7 +1040,9 @@ func file_synod_primitive_v1_command_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_primitive_v1_command_proto_rawDesc), len(file_synod_primitive_v1_command_proto_rawDesc)),
 			NumEnums:      0,

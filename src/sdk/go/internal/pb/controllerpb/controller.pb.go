@@ -8,6 +8,7 @@ package controllerpb
 
 import (
 	commandpb "github.com/synod-dev/synod/src/sdk/go/internal/pb/commandpb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1670,7 +1671,9 @@ func file_synod_controller_v1_controller_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_controller_v1_controller_proto_rawDesc), len(file_synod_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      1,

@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.11
 // 	protoc        (unknown)
-// source: synod/etcd/kv.proto
+// source: etcd/kv.proto
 
 package etcdpb
 
 import (
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -51,11 +52,11 @@ func (x Event_EventType) String() string {
 }
 
 func (Event_EventType) Descriptor() protoreflect.EnumDescriptor {
-	return file_synod_etcd_kv_proto_enumTypes[0].Descriptor()
+	return file_etcd_kv_proto_enumTypes[0].Descriptor()
 }
 
 func (Event_EventType) Type() protoreflect.EnumType {
-	return &file_synod_etcd_kv_proto_enumTypes[0]
+	return &file_etcd_kv_proto_enumTypes[0]
 }
 
 func (x Event_EventType) Number() protoreflect.EnumNumber {
@@ -64,7 +65,7 @@ func (x Event_EventType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_EventType.Descriptor instead.
 func (Event_EventType) EnumDescriptor() ([]byte, []int) {
-	return file_synod_etcd_kv_proto_rawDescGZIP(), []int{1, 0}
+	return file_etcd_kv_proto_rawDescGZIP(), []int{1, 0}
 }
 
 type KeyValue struct {
@@ -81,7 +82,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_synod_etcd_kv_proto_msgTypes[0]
+	mi := &file_etcd_kv_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -93,7 +94,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_kv_proto_msgTypes[0]
+	mi := &file_etcd_kv_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -106,7 +107,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_kv_proto_rawDescGZIP(), []int{0}
+	return file_etcd_kv_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *KeyValue) GetKey() []byte {
@@ -153,7 +154,7 @@ func (x *KeyValue) GetLease() int64 {
 
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Type          Event_EventType        `protobuf:"varint,1,opt,name=type,proto3,enum=synod.etcd.mvccpb.Event_EventType" json:"type,omitempty"`
+	Type          Event_EventType        `protobuf:"varint,1,opt,name=type,proto3,enum=mvccpb.Event_EventType" json:"type,omitempty"`
 	Kv            *KeyValue              `protobuf:"bytes,2,opt,name=kv,proto3" json:"kv,omitempty"`
 	PrevKv        *KeyValue              `protobuf:"bytes,3,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -162,7 +163,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_synod_etcd_kv_proto_msgTypes[1]
+	mi := &file_etcd_kv_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -174,7 +175,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_kv_proto_msgTypes[1]
+	mi := &file_etcd_kv_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -187,7 +188,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_kv_proto_rawDescGZIP(), []int{1}
+	return file_etcd_kv_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Event) GetType() Event_EventType {
@@ -211,50 +212,50 @@ func (x *Event) GetPrevKv() *KeyValue {
 	return nil
 }
 
-var File_synod_etcd_kv_proto protoreflect.FileDescriptor
+var File_etcd_kv_proto protoreflect.FileDescriptor
 
-const file_synod_etcd_kv_proto_rawDesc = "" +
+const file_etcd_kv_proto_rawDesc = "" +
 	"\n" +
-	"\x13synod/etcd/kv.proto\x12\x11synod.etcd.mvccpb\"\xae\x01\n" +
+	"\retcd/kv.proto\x12\x06mvccpb\"\xae\x01\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12'\n" +
 	"\x0fcreate_revision\x18\x02 \x01(\x03R\x0ecreateRevision\x12!\n" +
 	"\fmod_revision\x18\x03 \x01(\x03R\vmodRevision\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x03R\aversion\x12\x14\n" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x14\n" +
-	"\x05lease\x18\x06 \x01(\x03R\x05lease\"\xc4\x01\n" +
-	"\x05Event\x126\n" +
-	"\x04type\x18\x01 \x01(\x0e2\".synod.etcd.mvccpb.Event.EventTypeR\x04type\x12+\n" +
-	"\x02kv\x18\x02 \x01(\v2\x1b.synod.etcd.mvccpb.KeyValueR\x02kv\x124\n" +
-	"\aprev_kv\x18\x03 \x01(\v2\x1b.synod.etcd.mvccpb.KeyValueR\x06prevKv\" \n" +
+	"\x05lease\x18\x06 \x01(\x03R\x05lease\"\xa3\x01\n" +
+	"\x05Event\x12+\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x17.mvccpb.Event.EventTypeR\x04type\x12 \n" +
+	"\x02kv\x18\x02 \x01(\v2\x10.mvccpb.KeyValueR\x02kv\x12)\n" +
+	"\aprev_kv\x18\x03 \x01(\v2\x10.mvccpb.KeyValueR\x06prevKv\" \n" +
 	"\tEventType\x12\a\n" +
 	"\x03PUT\x10\x00\x12\n" +
 	"\n" +
 	"\x06DELETE\x10\x01b\x06proto3"
 
 var (
-	file_synod_etcd_kv_proto_rawDescOnce sync.Once
-	file_synod_etcd_kv_proto_rawDescData []byte
+	file_etcd_kv_proto_rawDescOnce sync.Once
+	file_etcd_kv_proto_rawDescData []byte
 )
 
-func file_synod_etcd_kv_proto_rawDescGZIP() []byte {
-	file_synod_etcd_kv_proto_rawDescOnce.Do(func() {
-		file_synod_etcd_kv_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_synod_etcd_kv_proto_rawDesc), len(file_synod_etcd_kv_proto_rawDesc)))
+func file_etcd_kv_proto_rawDescGZIP() []byte {
+	file_etcd_kv_proto_rawDescOnce.Do(func() {
+		file_etcd_kv_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_etcd_kv_proto_rawDesc), len(file_etcd_kv_proto_rawDesc)))
 	})
-	return file_synod_etcd_kv_proto_rawDescData
+	return file_etcd_kv_proto_rawDescData
 }
 
-var file_synod_etcd_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_synod_etcd_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
-var file_synod_etcd_kv_proto_goTypes = []any{
-	(Event_EventType)(0), // 0: synod.etcd.mvccpb.Event.EventType
-	(*KeyValue)(nil),     // 1: synod.etcd.mvccpb.KeyValue
-	(*Event)(nil),        // 2: synod.etcd.mvccpb.Event
+var file_etcd_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_etcd_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_etcd_kv_proto_goTypes = []any{
+	(Event_EventType)(0), // 0: mvccpb.Event.EventType
+	(*KeyValue)(nil),     // 1: mvccpb.KeyValue
+	(*Event)(nil),        // 2: mvccpb.Event
 }
-var file_synod_etcd_kv_proto_depIdxs = []int32{
-	0, // 0: synod.etcd.mvccpb.Event.type:type_name -> synod.etcd.mvccpb.Event.EventType
-	1, // 1: synod.etcd.mvccpb.Event.kv:type_name -> synod.etcd.mvccpb.KeyValue
-	1, // 2: synod.etcd.mvccpb.Event.prev_kv:type_name -> synod.etcd.mvccpb.KeyValue
+var file_etcd_kv_proto_depIdxs = []int32{
+	0, // 0: mvccpb.Event.type:type_name -> mvccpb.Event.EventType
+	1, // 1: mvccpb.Event.kv:type_name -> mvccpb.KeyValue
+	1, // 2: mvccpb.Event.prev_kv:type_name -> mvccpb.KeyValue
 	3, // [3:3] is the sub-list for method output_type
 	3, // [3:3] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
@@ -262,27 +263,29 @@ var file_synod_etcd_kv_proto_depIdxs = []int32{
 	0, // [0:3] is the sub-list for field type_name
 }
 
-func init() { file_synod_etcd_kv_proto_init() }
-func file_synod_etcd_kv_proto_init() {
-	if File_synod_etcd_kv_proto != nil {
+func init() { file_etcd_kv_proto_init() }
+func file_etcd_kv_proto_init() {
+	if File_etcd_kv_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_etcd_kv_proto_rawDesc), len(file_synod_etcd_kv_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_etcd_kv_proto_rawDesc), len(file_etcd_kv_proto_rawDesc)),
 			NumEnums:      1,
 			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_synod_etcd_kv_proto_goTypes,
-		DependencyIndexes: file_synod_etcd_kv_proto_depIdxs,
-		EnumInfos:         file_synod_etcd_kv_proto_enumTypes,
-		MessageInfos:      file_synod_etcd_kv_proto_msgTypes,
+		GoTypes:           file_etcd_kv_proto_goTypes,
+		DependencyIndexes: file_etcd_kv_proto_depIdxs,
+		EnumInfos:         file_etcd_kv_proto_enumTypes,
+		MessageInfos:      file_etcd_kv_proto_msgTypes,
 	}.Build()
-	File_synod_etcd_kv_proto = out.File
-	file_synod_etcd_kv_proto_goTypes = nil
-	file_synod_etcd_kv_proto_depIdxs = nil
+	File_etcd_kv_proto = out.File
+	file_etcd_kv_proto_goTypes = nil
+	file_etcd_kv_proto_depIdxs = nil
 }

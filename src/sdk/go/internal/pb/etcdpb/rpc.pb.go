@@ -2,11 +2,12 @@
 // versions:
 // 	protoc-gen-go v1.36.11
 // 	protoc        (unknown)
-// source: synod/etcd/rpc.proto
+// source: etcd/rpc.proto
 
 package etcdpb
 
 import (
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -54,11 +55,11 @@ func (x RangeRequest_SortOrder) String() string {
 }
 
 func (RangeRequest_SortOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_synod_etcd_rpc_proto_enumTypes[0].Descriptor()
+	return file_etcd_rpc_proto_enumTypes[0].Descriptor()
 }
 
 func (RangeRequest_SortOrder) Type() protoreflect.EnumType {
-	return &file_synod_etcd_rpc_proto_enumTypes[0]
+	return &file_etcd_rpc_proto_enumTypes[0]
 }
 
 func (x RangeRequest_SortOrder) Number() protoreflect.EnumNumber {
@@ -67,7 +68,7 @@ func (x RangeRequest_SortOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RangeRequest_SortOrder.Descriptor instead.
 func (RangeRequest_SortOrder) EnumDescriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{1, 0}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{1, 0}
 }
 
 type RangeRequest_SortTarget int32
@@ -109,11 +110,11 @@ func (x RangeRequest_SortTarget) String() string {
 }
 
 func (RangeRequest_SortTarget) Descriptor() protoreflect.EnumDescriptor {
-	return file_synod_etcd_rpc_proto_enumTypes[1].Descriptor()
+	return file_etcd_rpc_proto_enumTypes[1].Descriptor()
 }
 
 func (RangeRequest_SortTarget) Type() protoreflect.EnumType {
-	return &file_synod_etcd_rpc_proto_enumTypes[1]
+	return &file_etcd_rpc_proto_enumTypes[1]
 }
 
 func (x RangeRequest_SortTarget) Number() protoreflect.EnumNumber {
@@ -122,7 +123,7 @@ func (x RangeRequest_SortTarget) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RangeRequest_SortTarget.Descriptor instead.
 func (RangeRequest_SortTarget) EnumDescriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{1, 1}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{1, 1}
 }
 
 type Compare_CompareResult int32
@@ -161,11 +162,11 @@ func (x Compare_CompareResult) String() string {
 }
 
 func (Compare_CompareResult) Descriptor() protoreflect.EnumDescriptor {
-	return file_synod_etcd_rpc_proto_enumTypes[2].Descriptor()
+	return file_etcd_rpc_proto_enumTypes[2].Descriptor()
 }
 
 func (Compare_CompareResult) Type() protoreflect.EnumType {
-	return &file_synod_etcd_rpc_proto_enumTypes[2]
+	return &file_etcd_rpc_proto_enumTypes[2]
 }
 
 func (x Compare_CompareResult) Number() protoreflect.EnumNumber {
@@ -174,7 +175,7 @@ func (x Compare_CompareResult) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_CompareResult.Descriptor instead.
 func (Compare_CompareResult) EnumDescriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{9, 0}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{9, 0}
 }
 
 type Compare_CompareTarget int32
@@ -216,11 +217,11 @@ func (x Compare_CompareTarget) String() string {
 }
 
 func (Compare_CompareTarget) Descriptor() protoreflect.EnumDescriptor {
-	return file_synod_etcd_rpc_proto_enumTypes[3].Descriptor()
+	return file_etcd_rpc_proto_enumTypes[3].Descriptor()
 }
 
 func (Compare_CompareTarget) Type() protoreflect.EnumType {
-	return &file_synod_etcd_rpc_proto_enumTypes[3]
+	return &file_etcd_rpc_proto_enumTypes[3]
 }
 
 func (x Compare_CompareTarget) Number() protoreflect.EnumNumber {
@@ -229,7 +230,7 @@ func (x Compare_CompareTarget) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_CompareTarget.Descriptor instead.
 func (Compare_CompareTarget) EnumDescriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{9, 1}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{9, 1}
 }
 
 type ResponseHeader struct {
@@ -244,7 +245,7 @@ type ResponseHeader struct {
 
 func (x *ResponseHeader) Reset() {
 	*x = ResponseHeader{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[0]
+	mi := &file_etcd_rpc_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -256,7 +257,7 @@ func (x *ResponseHeader) String() string {
 func (*ResponseHeader) ProtoMessage() {}
 
 func (x *ResponseHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[0]
+	mi := &file_etcd_rpc_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -269,7 +270,7 @@ func (x *ResponseHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResponseHeader.ProtoReflect.Descriptor instead.
 func (*ResponseHeader) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{0}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *ResponseHeader) GetClusterId() uint64 {
@@ -306,8 +307,8 @@ type RangeRequest struct {
 	RangeEnd          []byte                  `protobuf:"bytes,2,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
 	Limit             int64                   `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	Revision          int64                   `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	SortOrder         RangeRequest_SortOrder  `protobuf:"varint,5,opt,name=sort_order,json=sortOrder,proto3,enum=synod.etcd.etcdserverpb.RangeRequest_SortOrder" json:"sort_order,omitempty"`
-	SortTarget        RangeRequest_SortTarget `protobuf:"varint,6,opt,name=sort_target,json=sortTarget,proto3,enum=synod.etcd.etcdserverpb.RangeRequest_SortTarget" json:"sort_target,omitempty"`
+	SortOrder         RangeRequest_SortOrder  `protobuf:"varint,5,opt,name=sort_order,json=sortOrder,proto3,enum=etcdserverpb.RangeRequest_SortOrder" json:"sort_order,omitempty"`
+	SortTarget        RangeRequest_SortTarget `protobuf:"varint,6,opt,name=sort_target,json=sortTarget,proto3,enum=etcdserverpb.RangeRequest_SortTarget" json:"sort_target,omitempty"`
 	Serializable      bool                    `protobuf:"varint,7,opt,name=serializable,proto3" json:"serializable,omitempty"`
 	KeysOnly          bool                    `protobuf:"varint,8,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	CountOnly         bool                    `protobuf:"varint,9,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
@@ -321,7 +322,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[1]
+	mi := &file_etcd_rpc_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +334,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[1]
+	mi := &file_etcd_rpc_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +347,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{1}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *RangeRequest) GetKey() []byte {
@@ -452,7 +453,7 @@ type RangeResponse struct {
 
 func (x *RangeResponse) Reset() {
 	*x = RangeResponse{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[2]
+	mi := &file_etcd_rpc_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +465,7 @@ func (x *RangeResponse) String() string {
 func (*RangeResponse) ProtoMessage() {}
 
 func (x *RangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[2]
+	mi := &file_etcd_rpc_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +478,7 @@ func (x *RangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResponse.ProtoReflect.Descriptor instead.
 func (*RangeResponse) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{2}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *RangeResponse) GetHeader() *ResponseHeader {
@@ -522,7 +523,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[3]
+	mi := &file_etcd_rpc_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +535,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[3]
+	mi := &file_etcd_rpc_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +548,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{3}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PutRequest) GetKey() []byte {
@@ -602,7 +603,7 @@ type PutResponse struct {
 
 func (x *PutResponse) Reset() {
 	*x = PutResponse{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[4]
+	mi := &file_etcd_rpc_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +615,7 @@ func (x *PutResponse) String() string {
 func (*PutResponse) ProtoMessage() {}
 
 func (x *PutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[4]
+	mi := &file_etcd_rpc_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +628,7 @@ func (x *PutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResponse.ProtoReflect.Descriptor instead.
 func (*PutResponse) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{4}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PutResponse) GetHeader() *ResponseHeader {
@@ -655,7 +656,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[5]
+	mi := &file_etcd_rpc_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +668,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[5]
+	mi := &file_etcd_rpc_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +681,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{5}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeleteRangeRequest) GetKey() []byte {
@@ -715,7 +716,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[6]
+	mi := &file_etcd_rpc_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +728,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[6]
+	mi := &file_etcd_rpc_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +741,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{6}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeleteRangeResponse) GetHeader() *ResponseHeader {
@@ -775,7 +776,7 @@ type TxnRequest struct {
 
 func (x *TxnRequest) Reset() {
 	*x = TxnRequest{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[7]
+	mi := &file_etcd_rpc_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -787,7 +788,7 @@ func (x *TxnRequest) String() string {
 func (*TxnRequest) ProtoMessage() {}
 
 func (x *TxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[7]
+	mi := &file_etcd_rpc_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -800,7 +801,7 @@ func (x *TxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
 func (*TxnRequest) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{7}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TxnRequest) GetCompare() []*Compare {
@@ -835,7 +836,7 @@ type TxnResponse struct {
 
 func (x *TxnResponse) Reset() {
 	*x = TxnResponse{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[8]
+	mi := &file_etcd_rpc_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +848,7 @@ func (x *TxnResponse) String() string {
 func (*TxnResponse) ProtoMessage() {}
 
 func (x *TxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[8]
+	mi := &file_etcd_rpc_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +861,7 @@ func (x *TxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
 func (*TxnResponse) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{8}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TxnResponse) GetHeader() *ResponseHeader {
@@ -886,8 +887,8 @@ func (x *TxnResponse) GetResponses() []*ResponseOp {
 
 type Compare struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
-	Result Compare_CompareResult  `protobuf:"varint,1,opt,name=result,proto3,enum=synod.etcd.etcdserverpb.Compare_CompareResult" json:"result,omitempty"`
-	Target Compare_CompareTarget  `protobuf:"varint,2,opt,name=target,proto3,enum=synod.etcd.etcdserverpb.Compare_CompareTarget" json:"target,omitempty"`
+	Result Compare_CompareResult  `protobuf:"varint,1,opt,name=result,proto3,enum=etcdserverpb.Compare_CompareResult" json:"result,omitempty"`
+	Target Compare_CompareTarget  `protobuf:"varint,2,opt,name=target,proto3,enum=etcdserverpb.Compare_CompareTarget" json:"target,omitempty"`
 	Key    []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// Types that are valid to be assigned to TargetUnion:
 	//
@@ -904,7 +905,7 @@ type Compare struct {
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[9]
+	mi := &file_etcd_rpc_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +917,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[9]
+	mi := &file_etcd_rpc_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +930,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{9}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Compare) GetResult() Compare_CompareResult {
@@ -1061,7 +1062,7 @@ type RequestOp struct {
 
 func (x *RequestOp) Reset() {
 	*x = RequestOp{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[10]
+	mi := &file_etcd_rpc_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1074,7 @@ func (x *RequestOp) String() string {
 func (*RequestOp) ProtoMessage() {}
 
 func (x *RequestOp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[10]
+	mi := &file_etcd_rpc_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1087,7 @@ func (x *RequestOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestOp.ProtoReflect.Descriptor instead.
 func (*RequestOp) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{10}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RequestOp) GetRequest() isRequestOp_Request {
@@ -1175,7 +1176,7 @@ type ResponseOp struct {
 
 func (x *ResponseOp) Reset() {
 	*x = ResponseOp{}
-	mi := &file_synod_etcd_rpc_proto_msgTypes[11]
+	mi := &file_etcd_rpc_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1188,7 @@ func (x *ResponseOp) String() string {
 func (*ResponseOp) ProtoMessage() {}
 
 func (x *ResponseOp) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_etcd_rpc_proto_msgTypes[11]
+	mi := &file_etcd_rpc_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1201,7 @@ func (x *ResponseOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResponseOp.ProtoReflect.Descriptor instead.
 func (*ResponseOp) Descriptor() ([]byte, []int) {
-	return file_synod_etcd_rpc_proto_rawDescGZIP(), []int{11}
+	return file_etcd_rpc_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ResponseOp) GetResponse() isResponseOp_Response {
@@ -1274,25 +1275,25 @@ func (*ResponseOp_ResponseDeleteRange) isResponseOp_Response() {}
 
 func (*ResponseOp_ResponseTxn) isResponseOp_Response() {}
 
-var File_synod_etcd_rpc_proto protoreflect.FileDescriptor
+var File_etcd_rpc_proto protoreflect.FileDescriptor
 
-const file_synod_etcd_rpc_proto_rawDesc = "" +
+const file_etcd_rpc_proto_rawDesc = "" +
 	"\n" +
-	"\x14synod/etcd/rpc.proto\x12\x17synod.etcd.etcdserverpb\x1a\x13synod/etcd/kv.proto\"\x85\x01\n" +
+	"\x0eetcd/rpc.proto\x12\fetcdserverpb\x1a\retcd/kv.proto\"\x85\x01\n" +
 	"\x0eResponseHeader\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1b\n" +
-	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\x9a\x05\n" +
+	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\x84\x05\n" +
 	"\fRangeRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x03R\x05limit\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x03R\brevision\x12N\n" +
+	"\brevision\x18\x04 \x01(\x03R\brevision\x12C\n" +
 	"\n" +
-	"sort_order\x18\x05 \x01(\x0e2/.synod.etcd.etcdserverpb.RangeRequest.SortOrderR\tsortOrder\x12Q\n" +
-	"\vsort_target\x18\x06 \x01(\x0e20.synod.etcd.etcdserverpb.RangeRequest.SortTargetR\n" +
+	"sort_order\x18\x05 \x01(\x0e2$.etcdserverpb.RangeRequest.SortOrderR\tsortOrder\x12F\n" +
+	"\vsort_target\x18\x06 \x01(\x0e2%.etcdserverpb.RangeRequest.SortTargetR\n" +
 	"sortTarget\x12\"\n" +
 	"\fserializable\x18\a \x01(\bR\fserializable\x12\x1b\n" +
 	"\tkeys_only\x18\b \x01(\bR\bkeysOnly\x12\x1d\n" +
@@ -1315,10 +1316,10 @@ const file_synod_etcd_rpc_proto_rawDesc = "" +
 	"\n" +
 	"\x06CREATE\x10\x02\x12\a\n" +
 	"\x03MOD\x10\x03\x12\t\n" +
-	"\x05VALUE\x10\x04\"\xa9\x01\n" +
-	"\rRangeResponse\x12?\n" +
-	"\x06header\x18\x01 \x01(\v2'.synod.etcd.etcdserverpb.ResponseHeaderR\x06header\x12-\n" +
-	"\x03kvs\x18\x02 \x03(\v2\x1b.synod.etcd.mvccpb.KeyValueR\x03kvs\x12\x12\n" +
+	"\x05VALUE\x10\x04\"\x93\x01\n" +
+	"\rRangeResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x06header\x12\"\n" +
+	"\x03kvs\x18\x02 \x03(\v2\x10.mvccpb.KeyValueR\x03kvs\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\x03R\x05count\"\xa9\x01\n" +
 	"\n" +
@@ -1328,30 +1329,30 @@ const file_synod_etcd_rpc_proto_rawDesc = "" +
 	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12\x17\n" +
 	"\aprev_kv\x18\x04 \x01(\bR\x06prevKv\x12!\n" +
 	"\fignore_value\x18\x05 \x01(\bR\vignoreValue\x12!\n" +
-	"\fignore_lease\x18\x06 \x01(\bR\vignoreLease\"\x84\x01\n" +
-	"\vPutResponse\x12?\n" +
-	"\x06header\x18\x01 \x01(\v2'.synod.etcd.etcdserverpb.ResponseHeaderR\x06header\x124\n" +
-	"\aprev_kv\x18\x02 \x01(\v2\x1b.synod.etcd.mvccpb.KeyValueR\x06prevKv\"\\\n" +
+	"\fignore_lease\x18\x06 \x01(\bR\vignoreLease\"n\n" +
+	"\vPutResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x06header\x12)\n" +
+	"\aprev_kv\x18\x02 \x01(\v2\x10.mvccpb.KeyValueR\x06prevKv\"\\\n" +
 	"\x12DeleteRangeRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x17\n" +
-	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\"\xa8\x01\n" +
-	"\x13DeleteRangeResponse\x12?\n" +
-	"\x06header\x18\x01 \x01(\v2'.synod.etcd.etcdserverpb.ResponseHeaderR\x06header\x12\x18\n" +
-	"\adeleted\x18\x02 \x01(\x03R\adeleted\x126\n" +
-	"\bprev_kvs\x18\x03 \x03(\v2\x1b.synod.etcd.mvccpb.KeyValueR\aprevKvs\"\xc4\x01\n" +
+	"\aprev_kv\x18\x03 \x01(\bR\x06prevKv\"\x92\x01\n" +
+	"\x13DeleteRangeResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x06header\x12\x18\n" +
+	"\adeleted\x18\x02 \x01(\x03R\adeleted\x12+\n" +
+	"\bprev_kvs\x18\x03 \x03(\v2\x10.mvccpb.KeyValueR\aprevKvs\"\xa3\x01\n" +
 	"\n" +
-	"TxnRequest\x12:\n" +
-	"\acompare\x18\x01 \x03(\v2 .synod.etcd.etcdserverpb.CompareR\acompare\x12<\n" +
-	"\asuccess\x18\x02 \x03(\v2\".synod.etcd.etcdserverpb.RequestOpR\asuccess\x12<\n" +
-	"\afailure\x18\x03 \x03(\v2\".synod.etcd.etcdserverpb.RequestOpR\afailure\"\xaf\x01\n" +
-	"\vTxnResponse\x12?\n" +
-	"\x06header\x18\x01 \x01(\v2'.synod.etcd.etcdserverpb.ResponseHeaderR\x06header\x12\x1c\n" +
-	"\tsucceeded\x18\x02 \x01(\bR\tsucceeded\x12A\n" +
-	"\tresponses\x18\x03 \x03(\v2#.synod.etcd.etcdserverpb.ResponseOpR\tresponses\"\xff\x03\n" +
-	"\aCompare\x12F\n" +
-	"\x06result\x18\x01 \x01(\x0e2..synod.etcd.etcdserverpb.Compare.CompareResultR\x06result\x12F\n" +
-	"\x06target\x18\x02 \x01(\x0e2..synod.etcd.etcdserverpb.Compare.CompareTargetR\x06target\x12\x10\n" +
+	"TxnRequest\x12/\n" +
+	"\acompare\x18\x01 \x03(\v2\x15.etcdserverpb.CompareR\acompare\x121\n" +
+	"\asuccess\x18\x02 \x03(\v2\x17.etcdserverpb.RequestOpR\asuccess\x121\n" +
+	"\afailure\x18\x03 \x03(\v2\x17.etcdserverpb.RequestOpR\afailure\"\x99\x01\n" +
+	"\vTxnResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x06header\x12\x1c\n" +
+	"\tsucceeded\x18\x02 \x01(\bR\tsucceeded\x126\n" +
+	"\tresponses\x18\x03 \x03(\v2\x18.etcdserverpb.ResponseOpR\tresponses\"\xe9\x03\n" +
+	"\aCompare\x12;\n" +
+	"\x06result\x18\x01 \x01(\x0e2#.etcdserverpb.Compare.CompareResultR\x06result\x12;\n" +
+	"\x06target\x18\x02 \x01(\x0e2#.etcdserverpb.Compare.CompareTargetR\x06target\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x1a\n" +
 	"\aversion\x18\x04 \x01(\x03H\x00R\aversion\x12)\n" +
 	"\x0fcreate_revision\x18\x05 \x01(\x03H\x00R\x0ecreateRevision\x12#\n" +
@@ -1371,81 +1372,81 @@ const file_synod_etcd_rpc_proto_rawDesc = "" +
 	"\x03MOD\x10\x02\x12\t\n" +
 	"\x05VALUE\x10\x03\x12\t\n" +
 	"\x05LEASE\x10\x04B\x0e\n" +
-	"\ftarget_union\"\xd5\x02\n" +
-	"\tRequestOp\x12L\n" +
-	"\rrequest_range\x18\x01 \x01(\v2%.synod.etcd.etcdserverpb.RangeRequestH\x00R\frequestRange\x12F\n" +
-	"\vrequest_put\x18\x02 \x01(\v2#.synod.etcd.etcdserverpb.PutRequestH\x00R\n" +
-	"requestPut\x12_\n" +
-	"\x14request_delete_range\x18\x03 \x01(\v2+.synod.etcd.etcdserverpb.DeleteRangeRequestH\x00R\x12requestDeleteRange\x12F\n" +
-	"\vrequest_txn\x18\x04 \x01(\v2#.synod.etcd.etcdserverpb.TxnRequestH\x00R\n" +
+	"\ftarget_union\"\xa9\x02\n" +
+	"\tRequestOp\x12A\n" +
+	"\rrequest_range\x18\x01 \x01(\v2\x1a.etcdserverpb.RangeRequestH\x00R\frequestRange\x12;\n" +
+	"\vrequest_put\x18\x02 \x01(\v2\x18.etcdserverpb.PutRequestH\x00R\n" +
+	"requestPut\x12T\n" +
+	"\x14request_delete_range\x18\x03 \x01(\v2 .etcdserverpb.DeleteRangeRequestH\x00R\x12requestDeleteRange\x12;\n" +
+	"\vrequest_txn\x18\x04 \x01(\v2\x18.etcdserverpb.TxnRequestH\x00R\n" +
 	"requestTxnB\t\n" +
-	"\arequest\"\xe3\x02\n" +
+	"\arequest\"\xb7\x02\n" +
 	"\n" +
-	"ResponseOp\x12O\n" +
-	"\x0eresponse_range\x18\x01 \x01(\v2&.synod.etcd.etcdserverpb.RangeResponseH\x00R\rresponseRange\x12I\n" +
-	"\fresponse_put\x18\x02 \x01(\v2$.synod.etcd.etcdserverpb.PutResponseH\x00R\vresponsePut\x12b\n" +
-	"\x15response_delete_range\x18\x03 \x01(\v2,.synod.etcd.etcdserverpb.DeleteRangeResponseH\x00R\x13responseDeleteRange\x12I\n" +
-	"\fresponse_txn\x18\x04 \x01(\v2$.synod.etcd.etcdserverpb.TxnResponseH\x00R\vresponseTxnB\n" +
+	"ResponseOp\x12D\n" +
+	"\x0eresponse_range\x18\x01 \x01(\v2\x1b.etcdserverpb.RangeResponseH\x00R\rresponseRange\x12>\n" +
+	"\fresponse_put\x18\x02 \x01(\v2\x19.etcdserverpb.PutResponseH\x00R\vresponsePut\x12W\n" +
+	"\x15response_delete_range\x18\x03 \x01(\v2!.etcdserverpb.DeleteRangeResponseH\x00R\x13responseDeleteRange\x12>\n" +
+	"\fresponse_txn\x18\x04 \x01(\v2\x19.etcdserverpb.TxnResponseH\x00R\vresponseTxnB\n" +
 	"\n" +
 	"\bresponseb\x06proto3"
 
 var (
-	file_synod_etcd_rpc_proto_rawDescOnce sync.Once
-	file_synod_etcd_rpc_proto_rawDescData []byte
+	file_etcd_rpc_proto_rawDescOnce sync.Once
+	file_etcd_rpc_proto_rawDescData []byte
 )
 
-func file_synod_etcd_rpc_proto_rawDescGZIP() []byte {
-	file_synod_etcd_rpc_proto_rawDescOnce.Do(func() {
-		file_synod_etcd_rpc_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_synod_etcd_rpc_proto_rawDesc), len(file_synod_etcd_rpc_proto_rawDesc)))
+func file_etcd_rpc_proto_rawDescGZIP() []byte {
+	file_etcd_rpc_proto_rawDescOnce.Do(func() {
+		file_etcd_rpc_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_etcd_rpc_proto_rawDesc), len(file_etcd_rpc_proto_rawDesc)))
 	})
-	return file_synod_etcd_rpc_proto_rawDescData
+	return file_etcd_rpc_proto_rawDescData
 }
 
-var file_synod_etcd_rpc_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_synod_etcd_rpc_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
-var file_synod_etcd_rpc_proto_goTypes = []any{
-	(RangeRequest_SortOrder)(0),  // 0: synod.etcd.etcdserverpb.RangeRequest.SortOrder
-	(RangeRequest_SortTarget)(0), // 1: synod.etcd.etcdserverpb.RangeRequest.SortTarget
-	(Compare_CompareResult)(0),   // 2: synod.etcd.etcdserverpb.Compare.CompareResult
-	(Compare_CompareTarget)(0),   // 3: synod.etcd.etcdserverpb.Compare.CompareTarget
-	(*ResponseHeader)(nil),       // 4: synod.etcd.etcdserverpb.ResponseHeader
-	(*RangeRequest)(nil),         // 5: synod.etcd.etcdserverpb.RangeRequest
-	(*RangeResponse)(nil),        // 6: synod.etcd.etcdserverpb.RangeResponse
-	(*PutRequest)(nil),           // 7: synod.etcd.etcdserverpb.PutRequest
-	(*PutResponse)(nil),          // 8: synod.etcd.etcdserverpb.PutResponse
-	(*DeleteRangeRequest)(nil),   // 9: synod.etcd.etcdserverpb.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),  // 10: synod.etcd.etcdserverpb.DeleteRangeResponse
-	(*TxnRequest)(nil),           // 11: synod.etcd.etcdserverpb.TxnRequest
-	(*TxnResponse)(nil),          // 12: synod.etcd.etcdserverpb.TxnResponse
-	(*Compare)(nil),              // 13: synod.etcd.etcdserverpb.Compare
-	(*RequestOp)(nil),            // 14: synod.etcd.etcdserverpb.RequestOp
-	(*ResponseOp)(nil),           // 15: synod.etcd.etcdserverpb.ResponseOp
-	(*KeyValue)(nil),             // 16: synod.etcd.mvccpb.KeyValue
+var file_etcd_rpc_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_etcd_rpc_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_etcd_rpc_proto_goTypes = []any{
+	(RangeRequest_SortOrder)(0),  // 0: etcdserverpb.RangeRequest.SortOrder
+	(RangeRequest_SortTarget)(0), // 1: etcdserverpb.RangeRequest.SortTarget
+	(Compare_CompareResult)(0),   // 2: etcdserverpb.Compare.CompareResult
+	(Compare_CompareTarget)(0),   // 3: etcdserverpb.Compare.CompareTarget
+	(*ResponseHeader)(nil),       // 4: etcdserverpb.ResponseHeader
+	(*RangeRequest)(nil),         // 5: etcdserverpb.RangeRequest
+	(*RangeResponse)(nil),        // 6: etcdserverpb.RangeResponse
+	(*PutRequest)(nil),           // 7: etcdserverpb.PutRequest
+	(*PutResponse)(nil),          // 8: etcdserverpb.PutResponse
+	(*DeleteRangeRequest)(nil),   // 9: etcdserverpb.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),  // 10: etcdserverpb.DeleteRangeResponse
+	(*TxnRequest)(nil),           // 11: etcdserverpb.TxnRequest
+	(*TxnResponse)(nil),          // 12: etcdserverpb.TxnResponse
+	(*Compare)(nil),              // 13: etcdserverpb.Compare
+	(*RequestOp)(nil),            // 14: etcdserverpb.RequestOp
+	(*ResponseOp)(nil),           // 15: etcdserverpb.ResponseOp
+	(*KeyValue)(nil),             // 16: mvccpb.KeyValue
 }
-var file_synod_etcd_rpc_proto_depIdxs = []int32{
-	0,  // 0: synod.etcd.etcdserverpb.RangeRequest.sort_order:type_name -> synod.etcd.etcdserverpb.RangeRequest.SortOrder
-	1,  // 1: synod.etcd.etcdserverpb.RangeRequest.sort_target:type_name -> synod.etcd.etcdserverpb.RangeRequest.SortTarget
-	4,  // 2: synod.etcd.etcdserverpb.RangeResponse.header:type_name -> synod.etcd.etcdserverpb.ResponseHeader
-	16, // 3: synod.etcd.etcdserverpb.RangeResponse.kvs:type_name -> synod.etcd.mvccpb.KeyValue
-	4,  // 4: synod.etcd.etcdserverpb.PutResponse.header:type_name -> synod.etcd.etcdserverpb.ResponseHeader
-	16, // 5: synod.etcd.etcdserverpb.PutResponse.prev_kv:type_name -> synod.etcd.mvccpb.KeyValue
-	4,  // 6: synod.etcd.etcdserverpb.DeleteRangeResponse.header:type_name -> synod.etcd.etcdserverpb.ResponseHeader
-	16, // 7: synod.etcd.etcdserverpb.DeleteRangeResponse.prev_kvs:type_name -> synod.etcd.mvccpb.KeyValue
-	13, // 8: synod.etcd.etcdserverpb.TxnRequest.compare:type_name -> synod.etcd.etcdserverpb.Compare
-	14, // 9: synod.etcd.etcdserverpb.TxnRequest.success:type_name -> synod.etcd.etcdserverpb.RequestOp
-	14, // 10: synod.etcd.etcdserverpb.TxnRequest.failure:type_name -> synod.etcd.etcdserverpb.RequestOp
-	4,  // 11: synod.etcd.etcdserverpb.TxnResponse.header:type_name -> synod.etcd.etcdserverpb.ResponseHeader
-	15, // 12: synod.etcd.etcdserverpb.TxnResponse.responses:type_name -> synod.etcd.etcdserverpb.ResponseOp
-	2,  // 13: synod.etcd.etcdserverpb.Compare.result:type_name -> synod.etcd.etcdserverpb.Compare.CompareResult
-	3,  // 14: synod.etcd.etcdserverpb.Compare.target:type_name -> synod.etcd.etcdserverpb.Compare.CompareTarget
-	5,  // 15: synod.etcd.etcdserverpb.RequestOp.request_range:type_name -> synod.etcd.etcdserverpb.RangeRequest
-	7,  // 16: synod.etcd.etcdserverpb.RequestOp.request_put:type_name -> synod.etcd.etcdserverpb.PutRequest
-	9,  // 17: synod.etcd.etcdserverpb.RequestOp.request_delete_range:type_name -> synod.etcd.etcdserverpb.DeleteRangeRequest
-	11, // 18: synod.etcd.etcdserverpb.RequestOp.request_txn:type_name -> synod.etcd.etcdserverpb.TxnRequest
-	6,  // 19: synod.etcd.etcdserverpb.ResponseOp.response_range:type_name -> synod.etcd.etcdserverpb.RangeResponse
-	8,  // 20: synod.etcd.etcdserverpb.ResponseOp.response_put:type_name -> synod.etcd.etcdserverpb.PutResponse
-	10, // 21: synod.etcd.etcdserverpb.ResponseOp.response_delete_range:type_name -> synod.etcd.etcdserverpb.DeleteRangeResponse
-	12, // 22: synod.etcd.etcdserverpb.ResponseOp.response_txn:type_name -> synod.etcd.etcdserverpb.TxnResponse
+var file_etcd_rpc_proto_depIdxs = []int32{
+	0,  // 0: etcdserverpb.RangeRequest.sort_order:type_name -> etcdserverpb.RangeRequest.SortOrder
+	1,  // 1: etcdserverpb.RangeRequest.sort_target:type_name -> etcdserverpb.RangeRequest.SortTarget
+	4,  // 2: etcdserverpb.RangeResponse.header:type_name -> etcdserverpb.ResponseHeader
+	16, // 3: etcdserverpb.RangeResponse.kvs:type_name -> mvccpb.KeyValue
+	4,  // 4: etcdserverpb.PutResponse.header:type_name -> etcdserverpb.ResponseHeader
+	16, // 5: etcdserverpb.PutResponse.prev_kv:type_name -> mvccpb.KeyValue
+	4,  // 6: etcdserverpb.DeleteRangeResponse.header:type_name -> etcdserverpb.ResponseHeader
+	16, // 7: etcdserverpb.DeleteRangeResponse.prev_kvs:type_name -> mvccpb.KeyValue
+	13, // 8: etcdserverpb.TxnRequest.compare:type_name -> etcdserverpb.Compare
+	14, // 9: etcdserverpb.TxnRequest.success:type_name -> etcdserverpb.RequestOp
+	14, // 10: etcdserverpb.TxnRequest.failure:type_name -> etcdserverpb.RequestOp
+	4,  // 11: etcdserverpb.TxnResponse.header:type_name -> etcdserverpb.ResponseHeader
+	15, // 12: etcdserverpb.TxnResponse.responses:type_name -> etcdserverpb.ResponseOp
+	2,  // 13: etcdserverpb.Compare.result:type_name -> etcdserverpb.Compare.CompareResult
+	3,  // 14: etcdserverpb.Compare.target:type_name -> etcdserverpb.Compare.CompareTarget
+	5,  // 15: etcdserverpb.RequestOp.request_range:type_name -> etcdserverpb.RangeRequest
+	7,  // 16: etcdserverpb.RequestOp.request_put:type_name -> etcdserverpb.PutRequest
+	9,  // 17: etcdserverpb.RequestOp.request_delete_range:type_name -> etcdserverpb.DeleteRangeRequest
+	11, // 18: etcdserverpb.RequestOp.request_txn:type_name -> etcdserverpb.TxnRequest
+	6,  // 19: etcdserverpb.ResponseOp.response_range:type_name -> etcdserverpb.RangeResponse
+	8,  // 20: etcdserverpb.ResponseOp.response_put:type_name -> etcdserverpb.PutResponse
+	10, // 21: etcdserverpb.ResponseOp.response_delete_range:type_name -> etcdserverpb.DeleteRangeResponse
+	12, // 22: etcdserverpb.ResponseOp.response_txn:type_name -> etcdserverpb.TxnResponse
 	23, // [23:23] is the sub-list for method output_type
 	23, // [23:23] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
@@ -1453,26 +1454,26 @@ var file_synod_etcd_rpc_proto_depIdxs = []int32{
 	0,  // [0:23] is the sub-list for field type_name
 }
 
-func init() { file_synod_etcd_rpc_proto_init() }
-func file_synod_etcd_rpc_proto_init() {
-	if File_synod_etcd_rpc_proto != nil {
+func init() { file_etcd_rpc_proto_init() }
+func file_etcd_rpc_proto_init() {
+	if File_etcd_rpc_proto != nil {
 		return
 	}
-	file_synod_etcd_kv_proto_init()
-	file_synod_etcd_rpc_proto_msgTypes[9].OneofWrappers = []any{
+	file_etcd_kv_proto_init()
+	file_etcd_rpc_proto_msgTypes[9].OneofWrappers = []any{
 		(*Compare_Version)(nil),
 		(*Compare_CreateRevision)(nil),
 		(*Compare_ModRevision)(nil),
 		(*Compare_Value)(nil),
 		(*Compare_Lease)(nil),
 	}
-	file_synod_etcd_rpc_proto_msgTypes[10].OneofWrappers = []any{
+	file_etcd_rpc_proto_msgTypes[10].OneofWrappers = []any{
 		(*RequestOp_RequestRange)(nil),
 		(*RequestOp_RequestPut)(nil),
 		(*RequestOp_RequestDeleteRange)(nil),
 		(*RequestOp_RequestTxn)(nil),
 	}
-	file_synod_etcd_rpc_proto_msgTypes[11].OneofWrappers = []any{
+	file_etcd_rpc_proto_msgTypes[11].OneofWrappers = []any{
 		(*ResponseOp_ResponseRange)(nil),
 		(*ResponseOp_ResponsePut)(nil),
 		(*ResponseOp_ResponseDeleteRange)(nil),
@@ -1480,20 +1481,22 @@ func file_synod_etcd_rpc_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_etcd_rpc_proto_rawDesc), len(file_synod_etcd_rpc_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_etcd_rpc_proto_rawDesc), len(file_etcd_rpc_proto_rawDesc)),
 			NumEnums:      4,
 			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_synod_etcd_rpc_proto_goTypes,
-		DependencyIndexes: file_synod_etcd_rpc_proto_depIdxs,
-		EnumInfos:         file_synod_etcd_rpc_proto_enumTypes,
-		MessageInfos:      file_synod_etcd_rpc_proto_msgTypes,
+		GoTypes:           file_etcd_rpc_proto_goTypes,
+		DependencyIndexes: file_etcd_rpc_proto_depIdxs,
+		EnumInfos:         file_etcd_rpc_proto_enumTypes,
+		MessageInfos:      file_etcd_rpc_proto_msgTypes,
 	}.Build()
-	File_synod_etcd_rpc_proto = out.File
-	file_synod_etcd_rpc_proto_goTypes = nil
-	file_synod_etcd_rpc_proto_depIdxs = nil
+	File_etcd_rpc_proto = out.File
+	file_etcd_rpc_proto_goTypes = nil
+	file_etcd_rpc_proto_depIdxs = nil
 }

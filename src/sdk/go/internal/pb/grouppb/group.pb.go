@@ -16,6 +16,7 @@ import (
 	queuepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/queuepb"
 	streampb "github.com/synod-dev/synod/src/sdk/go/internal/pb/streampb"
 	typespb "github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1434,6 +1435,7 @@ type ConsumeRequest struct {
 	//	*ConsumeRequest_Stream
 	Source        isConsumeRequest_Source `protobuf_oneof:"source"`
 	Credit        uint64                  `protobuf:"varint,3,opt,name=credit,proto3" json:"credit,omitempty"`
+	Stop          bool                    `protobuf:"varint,4,opt,name=stop,proto3" json:"stop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1498,6 +1500,13 @@ func (x *ConsumeRequest) GetCredit() uint64 {
 		return x.Credit
 	}
 	return 0
+}
+
+func (x *ConsumeRequest) GetStop() bool {
+	if x != nil {
+		return x.Stop
+	}
+	return false
 }
 
 type isConsumeRequest_Source interface {
@@ -1806,6 +1815,7 @@ type Call struct {
 	Sequence         uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	Acknowledged     uint64                 `protobuf:"varint,7,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
 	SessionTimeoutMs uint64                 `protobuf:"varint,8,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`
+	TraceId          []byte                 `protobuf:"bytes,9,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1894,6 +1904,13 @@ func (x *Call) GetSessionTimeoutMs() uint64 {
 		return x.SessionTimeoutMs
 	}
 	return 0
+}
+
+func (x *Call) GetTraceId() []byte {
+	if x != nil {
+		return x.TraceId
+	}
+	return nil
 }
 
 type BatchResponse struct {
@@ -2161,11 +2178,12 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"Y\n" +
 	"\x11GetObjectResponse\x120\n" +
 	"\x06object\x18\x01 \x01(\v2\x18.synod.objects.v1.ObjectR\x06object\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xa3\x01\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xb7\x01\n" +
 	"\x0eConsumeRequest\x126\n" +
 	"\x05queue\x18\x01 \x01(\v2\x1e.synod.queue.v1.ReceiveRequestH\x00R\x05queue\x127\n" +
 	"\x06stream\x18\x02 \x01(\v2\x1d.synod.stream.v1.FetchRequestH\x00R\x06stream\x12\x16\n" +
-	"\x06credit\x18\x03 \x01(\x04R\x06creditB\b\n" +
+	"\x06credit\x18\x03 \x01(\x04R\x06credit\x12\x12\n" +
+	"\x04stop\x18\x04 \x01(\bR\x04stopB\b\n" +
 	"\x06source\"\x81\x01\n" +
 	"\x0fConsumeResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.synod.queue.v1.MessageR\bmessages\x129\n" +
@@ -2182,7 +2200,7 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\x14CloseSessionResponse\"V\n" +
 	"\fBatchRequest\x12*\n" +
 	"\x05calls\x18\x01 \x03(\v2\x14.synod.group.v1.CallR\x05calls\x12\x1a\n" +
-	"\bcanceled\x18\x02 \x03(\x04R\bcanceled\"\xf1\x01\n" +
+	"\bcanceled\x18\x02 \x03(\x04R\bcanceled\"\x8c\x02\n" +
 	"\x04Call\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x18\n" +
@@ -2192,7 +2210,8 @@ const file_synod_group_v1_group_proto_rawDesc = "" +
 	"\asession\x18\x05 \x01(\fR\asession\x12\x1a\n" +
 	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12\"\n" +
 	"\facknowledged\x18\a \x01(\x04R\facknowledged\x12,\n" +
-	"\x12session_timeout_ms\x18\b \x01(\x04R\x10sessionTimeoutMs\"E\n" +
+	"\x12session_timeout_ms\x18\b \x01(\x04R\x10sessionTimeoutMs\x12\x19\n" +
+	"\btrace_id\x18\t \x01(\fR\atraceId\"E\n" +
 	"\rBatchResponse\x124\n" +
 	"\aresults\x18\x01 \x03(\v2\x1a.synod.group.v1.CallResultR\aresults\"g\n" +
 	"\n" +
@@ -2389,7 +2408,9 @@ func file_synod_group_v1_group_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_group_v1_group_proto_rawDesc), len(file_synod_group_v1_group_proto_rawDesc)),
 			NumEnums:      1,

@@ -9,6 +9,7 @@ package keyspacepb
 import (
 	etcdpb "github.com/synod-dev/synod/src/sdk/go/internal/pb/etcdpb"
 	primitivepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1543,29 +1544,29 @@ var File_synod_keyspace_v1_keyspace_proto protoreflect.FileDescriptor
 
 const file_synod_keyspace_v1_keyspace_proto_rawDesc = "" +
 	"\n" +
-	" synod/keyspace/v1/keyspace.proto\x12\x11synod.keyspace.v1\x1a\x13synod/etcd/kv.proto\x1a\x14synod/etcd/rpc.proto\x1a\x1dsynod/keyspace/v1/users.proto\x1a\"synod/primitive/v1/reference.proto\"A\n" +
+	" synod/keyspace/v1/keyspace.proto\x12\x11synod.keyspace.v1\x1a\retcd/kv.proto\x1a\x0eetcd/rpc.proto\x1a\x1dsynod/keyspace/v1/users.proto\x1a\"synod/primitive/v1/reference.proto\"A\n" +
 	"\aOptions\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\rR\ahistory\x12\x1c\n" +
 	"\n" +
-	"max_age_ms\x18\x02 \x01(\x04R\bmaxAgeMs\"\xca\x01\n" +
+	"max_age_ms\x18\x02 \x01(\x04R\bmaxAgeMs\"\xbf\x01\n" +
 	"\fRangeRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12;\n" +
-	"\x05range\x18\x02 \x01(\v2%.synod.etcd.etcdserverpb.RangeRequestR\x05range\x127\n" +
-	"\bidentity\x18\x03 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\"\x9f\x01\n" +
-	"\rRangeResponse\x12-\n" +
-	"\x03kvs\x18\x01 \x03(\v2\x1b.synod.etcd.mvccpb.KeyValueR\x03kvs\x12\x14\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x120\n" +
+	"\x05range\x18\x02 \x01(\v2\x1a.etcdserverpb.RangeRequestR\x05range\x127\n" +
+	"\bidentity\x18\x03 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\"\x94\x01\n" +
+	"\rRangeResponse\x12\"\n" +
+	"\x03kvs\x18\x01 \x03(\v2\x10.mvccpb.KeyValueR\x03kvs\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12\x19\n" +
-	"\bnext_key\x18\x05 \x01(\fR\anextKey\"\xd7\x01\n" +
+	"\bnext_key\x18\x05 \x01(\fR\anextKey\"\xcc\x01\n" +
 	"\x0fTransactRequest\x12D\n" +
-	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12E\n" +
-	"\vtransaction\x18\x02 \x01(\v2#.synod.etcd.etcdserverpb.TxnRequestR\vtransaction\x127\n" +
-	"\bidentity\x18\x03 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\"\x8f\x01\n" +
+	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12:\n" +
+	"\vtransaction\x18\x02 \x01(\v2\x18.etcdserverpb.TxnRequestR\vtransaction\x127\n" +
+	"\bidentity\x18\x03 \x01(\v2\x1b.synod.keyspace.v1.IdentityR\bidentity\"\x84\x01\n" +
 	"\x10TransactResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1c\n" +
-	"\tsucceeded\x18\x02 \x01(\bR\tsucceeded\x12A\n" +
-	"\tresponses\x18\x03 \x03(\v2#.synod.etcd.etcdserverpb.ResponseOpR\tresponses\"\xab\x01\n" +
+	"\tsucceeded\x18\x02 \x01(\bR\tsucceeded\x126\n" +
+	"\tresponses\x18\x03 \x03(\v2\x18.etcdserverpb.ResponseOpR\tresponses\"\xab\x01\n" +
 	"\x0eCompactRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x127\n" +
@@ -1589,16 +1590,16 @@ const file_synod_keyspace_v1_keyspace_proto_rawDesc = "" +
 	"usersIndex\x12*\n" +
 	"\x11first_write_index\x18\x06 \x01(\x04R\x0ffirstWriteIndex\x12\x1f\n" +
 	"\vnext_change\x18\a \x01(\rR\n" +
-	"nextChange\"X\n" +
+	"nextChange\"M\n" +
 	"\bRevision\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x03R\brevision\x120\n" +
-	"\x06events\x18\x02 \x03(\v2\x18.synod.etcd.mvccpb.EventR\x06events\"\x91\x01\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\x12%\n" +
+	"\x06events\x18\x02 \x03(\v2\r.mvccpb.EventR\x06events\"\x91\x01\n" +
 	"\x0eHistoryRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12'\n" +
-	"\x0fbefore_revision\x18\x03 \x01(\x03R\x0ebeforeRevision\"^\n" +
-	"\x0fHistoryResponse\x127\n" +
-	"\bversions\x18\x01 \x03(\v2\x1b.synod.etcd.mvccpb.KeyValueR\bversions\x12\x12\n" +
+	"\x0fbefore_revision\x18\x03 \x01(\x03R\x0ebeforeRevision\"S\n" +
+	"\x0fHistoryResponse\x12,\n" +
+	"\bversions\x18\x01 \x03(\v2\x10.mvccpb.KeyValueR\bversions\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"\xb9\x01\n" +
 	"\x11GrantLeaseRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x0e\n" +
@@ -1705,30 +1706,30 @@ var file_synod_keyspace_v1_keyspace_proto_goTypes = []any{
 	(*WatchResponse)(nil),                  // 23: synod.keyspace.v1.WatchResponse
 	(*Event)(nil),                          // 24: synod.keyspace.v1.Event
 	(*primitivepb.PrimitiveReference)(nil), // 25: synod.primitive.v1.PrimitiveReference
-	(*etcdpb.RangeRequest)(nil),            // 26: synod.etcd.etcdserverpb.RangeRequest
+	(*etcdpb.RangeRequest)(nil),            // 26: etcdserverpb.RangeRequest
 	(*Identity)(nil),                       // 27: synod.keyspace.v1.Identity
-	(*etcdpb.KeyValue)(nil),                // 28: synod.etcd.mvccpb.KeyValue
-	(*etcdpb.TxnRequest)(nil),              // 29: synod.etcd.etcdserverpb.TxnRequest
-	(*etcdpb.ResponseOp)(nil),              // 30: synod.etcd.etcdserverpb.ResponseOp
-	(*etcdpb.Event)(nil),                   // 31: synod.etcd.mvccpb.Event
+	(*etcdpb.KeyValue)(nil),                // 28: mvccpb.KeyValue
+	(*etcdpb.TxnRequest)(nil),              // 29: etcdserverpb.TxnRequest
+	(*etcdpb.ResponseOp)(nil),              // 30: etcdserverpb.ResponseOp
+	(*etcdpb.Event)(nil),                   // 31: mvccpb.Event
 }
 var file_synod_keyspace_v1_keyspace_proto_depIdxs = []int32{
 	25, // 0: synod.keyspace.v1.RangeRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	26, // 1: synod.keyspace.v1.RangeRequest.range:type_name -> synod.etcd.etcdserverpb.RangeRequest
+	26, // 1: synod.keyspace.v1.RangeRequest.range:type_name -> etcdserverpb.RangeRequest
 	27, // 2: synod.keyspace.v1.RangeRequest.identity:type_name -> synod.keyspace.v1.Identity
-	28, // 3: synod.keyspace.v1.RangeResponse.kvs:type_name -> synod.etcd.mvccpb.KeyValue
+	28, // 3: synod.keyspace.v1.RangeResponse.kvs:type_name -> mvccpb.KeyValue
 	25, // 4: synod.keyspace.v1.TransactRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	29, // 5: synod.keyspace.v1.TransactRequest.transaction:type_name -> synod.etcd.etcdserverpb.TxnRequest
+	29, // 5: synod.keyspace.v1.TransactRequest.transaction:type_name -> etcdserverpb.TxnRequest
 	27, // 6: synod.keyspace.v1.TransactRequest.identity:type_name -> synod.keyspace.v1.Identity
-	30, // 7: synod.keyspace.v1.TransactResponse.responses:type_name -> synod.etcd.etcdserverpb.ResponseOp
+	30, // 7: synod.keyspace.v1.TransactResponse.responses:type_name -> etcdserverpb.ResponseOp
 	25, // 8: synod.keyspace.v1.CompactRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	27, // 9: synod.keyspace.v1.CompactRequest.identity:type_name -> synod.keyspace.v1.Identity
 	25, // 10: synod.keyspace.v1.ChangesRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	27, // 11: synod.keyspace.v1.ChangesRequest.identity:type_name -> synod.keyspace.v1.Identity
 	9,  // 12: synod.keyspace.v1.ChangesResponse.changes:type_name -> synod.keyspace.v1.Revision
-	31, // 13: synod.keyspace.v1.Revision.events:type_name -> synod.etcd.mvccpb.Event
+	31, // 13: synod.keyspace.v1.Revision.events:type_name -> mvccpb.Event
 	25, // 14: synod.keyspace.v1.HistoryRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
-	28, // 15: synod.keyspace.v1.HistoryResponse.versions:type_name -> synod.etcd.mvccpb.KeyValue
+	28, // 15: synod.keyspace.v1.HistoryResponse.versions:type_name -> mvccpb.KeyValue
 	25, // 16: synod.keyspace.v1.GrantLeaseRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
 	27, // 17: synod.keyspace.v1.GrantLeaseRequest.identity:type_name -> synod.keyspace.v1.Identity
 	25, // 18: synod.keyspace.v1.RenewLeasesRequest.primitive:type_name -> synod.primitive.v1.PrimitiveReference
@@ -1779,7 +1780,9 @@ func file_synod_keyspace_v1_keyspace_proto_init() {
 	file_synod_keyspace_v1_keyspace_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_keyspace_v1_keyspace_proto_rawDesc), len(file_synod_keyspace_v1_keyspace_proto_rawDesc)),
 			NumEnums:      0,

@@ -7,6 +7,7 @@
 package keyspacepb
 
 import (
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -113,7 +114,9 @@ func file_synod_keyspace_v1_users_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_keyspace_v1_users_proto_rawDesc), len(file_synod_keyspace_v1_users_proto_rawDesc)),
 			NumEnums:      0,

@@ -9,6 +9,7 @@ package multimappb
 import (
 	hashpb "github.com/synod-dev/synod/src/sdk/go/internal/pb/hashpb"
 	primitivepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1408,7 +1409,9 @@ func file_synod_multimap_v1_multimap_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_multimap_v1_multimap_proto_rawDesc), len(file_synod_multimap_v1_multimap_proto_rawDesc)),
 			NumEnums:      0,

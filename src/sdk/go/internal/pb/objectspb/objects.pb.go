@@ -8,6 +8,7 @@ package objectspb
 
 import (
 	primitivepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1571,7 +1572,9 @@ func file_synod_objects_v1_objects_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_objects_v1_objects_proto_rawDesc), len(file_synod_objects_v1_objects_proto_rawDesc)),
 			NumEnums:      0,

@@ -7,6 +7,7 @@
 package primitivepb
 
 import (
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -340,7 +341,9 @@ func file_synod_primitive_v1_cache_proto_init() {
 	file_synod_primitive_v1_reference_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_primitive_v1_cache_proto_rawDesc), len(file_synod_primitive_v1_cache_proto_rawDesc)),
 			NumEnums:      1,

@@ -8,6 +8,7 @@ package queuepb
 
 import (
 	primitivepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -747,6 +748,7 @@ type RejectRequest struct {
 	Primitive     *primitivepb.PrimitiveReference `protobuf:"bytes,1,opt,name=primitive,proto3" json:"primitive,omitempty"`
 	Receipts      []uint64                        `protobuf:"varint,2,rep,packed,name=receipts,proto3" json:"receipts,omitempty"`
 	DelayMs       *uint64                         `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	Unstarted     bool                            `protobuf:"varint,4,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -800,6 +802,13 @@ func (x *RejectRequest) GetDelayMs() uint64 {
 		return *x.DelayMs
 	}
 	return 0
+}
+
+func (x *RejectRequest) GetUnstarted() bool {
+	if x != nil {
+		return x.Unstarted
+	}
+	return false
 }
 
 type RejectResponse struct {
@@ -2438,11 +2447,12 @@ const file_synod_queue_v1_queue_proto_rawDesc = "" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\breceipts\x18\x02 \x03(\x04R\breceipts\"9\n" +
 	"\x13AcknowledgeResponse\x12\"\n" +
-	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\x9e\x01\n" +
+	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\xbc\x01\n" +
 	"\rRejectRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\breceipts\x18\x02 \x03(\x04R\breceipts\x12\x1e\n" +
-	"\bdelay_ms\x18\x03 \x01(\x04H\x00R\adelayMs\x88\x01\x01B\v\n" +
+	"\bdelay_ms\x18\x03 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x1c\n" +
+	"\tunstarted\x18\x04 \x01(\bR\tunstartedB\v\n" +
 	"\t_delay_ms\",\n" +
 	"\x0eRejectResponse\x12\x1a\n" +
 	"\brejected\x18\x01 \x01(\x04R\brejected\"\x94\x01\n" +
@@ -2711,7 +2721,9 @@ func file_synod_queue_v1_queue_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_queue_v1_queue_proto_rawDesc), len(file_synod_queue_v1_queue_proto_rawDesc)),
 			NumEnums:      0,

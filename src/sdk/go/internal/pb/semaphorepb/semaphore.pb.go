@@ -8,6 +8,7 @@ package semaphorepb
 
 import (
 	lockpb "github.com/synod-dev/synod/src/sdk/go/internal/pb/lockpb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -142,7 +143,9 @@ func file_synod_semaphore_v1_semaphore_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_semaphore_v1_semaphore_proto_rawDesc), len(file_synod_semaphore_v1_semaphore_proto_rawDesc)),
 			NumEnums:      0,

@@ -8,6 +8,7 @@ package streampb
 
 import (
 	primitivepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -2184,6 +2185,7 @@ type RejectRequest struct {
 	Consumer      string                          `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
 	Receipts      [][]byte                        `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	DelayMs       *uint64                         `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	Unstarted     bool                            `protobuf:"varint,5,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2244,6 +2246,13 @@ func (x *RejectRequest) GetDelayMs() uint64 {
 		return *x.DelayMs
 	}
 	return 0
+}
+
+func (x *RejectRequest) GetUnstarted() bool {
+	if x != nil {
+		return x.Unstarted
+	}
+	return false
 }
 
 type RejectResponse struct {
@@ -3521,12 +3530,13 @@ const file_synod_stream_v1_stream_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\fR\breceipts\x12\x16\n" +
 	"\x06failed\x18\x04 \x01(\bR\x06failed\"9\n" +
 	"\x13AcknowledgeResponse\x12\"\n" +
-	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\xba\x01\n" +
+	"\facknowledged\x18\x01 \x01(\x04R\facknowledged\"\xd8\x01\n" +
 	"\rRejectRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1a\n" +
 	"\breceipts\x18\x03 \x03(\fR\breceipts\x12\x1e\n" +
-	"\bdelay_ms\x18\x04 \x01(\x04H\x00R\adelayMs\x88\x01\x01B\v\n" +
+	"\bdelay_ms\x18\x04 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x1c\n" +
+	"\tunstarted\x18\x05 \x01(\bR\tunstartedB\v\n" +
 	"\t_delay_ms\",\n" +
 	"\x0eRejectResponse\x12\x1a\n" +
 	"\brejected\x18\x01 \x01(\x04R\brejected\"\x8d\x01\n" +
@@ -3818,7 +3828,9 @@ func file_synod_stream_v1_stream_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_stream_v1_stream_proto_rawDesc), len(file_synod_stream_v1_stream_proto_rawDesc)),
 			NumEnums:      3,

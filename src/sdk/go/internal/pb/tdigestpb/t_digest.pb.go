@@ -8,6 +8,7 @@ package tdigestpb
 
 import (
 	primitivepb "github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1277,7 +1278,9 @@ func file_synod_t_digest_v1_t_digest_proto_init() {
 	file_synod_t_digest_v1_t_digest_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_t_digest_v1_t_digest_proto_rawDesc), len(file_synod_t_digest_v1_t_digest_proto_rawDesc)),
 			NumEnums:      0,

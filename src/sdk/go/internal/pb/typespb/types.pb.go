@@ -7,6 +7,7 @@
 package typespb
 
 import (
+	"github.com/synod-dev/synod/src/sdk/go/internal/registry"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -625,7 +626,9 @@ func file_synod_types_v1_types_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: registry.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  registry.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_types_v1_types_proto_rawDesc), len(file_synod_types_v1_types_proto_rawDesc)),
 			NumEnums:      2,
