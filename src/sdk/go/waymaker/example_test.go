@@ -49,6 +49,7 @@ func ExampleBucket_WatchAll() {
 	watcher, err := flags.WatchAll(ctx)
 	check(err)
 	defer watcher.Stop()
+	watcher.MarkExisting() // Without it, the loop continues with the changes.
 	for event, err := watcher.Next(); err == nil && event != (waymaker.KVEvent{}); event, err = watcher.Next() {
 		fmt.Printf("%s is %s\n", event.Put.Key, event.Put.Value)
 	}

@@ -56,7 +56,7 @@ type KVEntry struct {
 	Deleted bool
 }
 
-// KVEvent has either Put or Delete. The zero value marks the end of the entries that existed when the watch started.
+// KVEvent has either Put or Delete. The zero value comes with the error that ends a watch.
 type KVEvent struct{ Put, Delete *KVEntry }
 
 // Bucket has keys with values and revisions.
@@ -71,7 +71,8 @@ type bucketStore interface {
 	keys(ctx context.Context) ([]string, error)
 	// history returns the newest entry first.
 	history(ctx context.Context, key string) ([]KVEntry, error)
-	// watch returns a function that waits for the next events, until the context is done.
+	// watch returns a function that waits for the next events, until the context is done. A zero event follows
+	// the existing entries.
 	watch(ctx context.Context, prefix string) (func() ([]KVEvent, error), error)
 }
 
@@ -154,14 +155,18 @@ func (b *Bucket) History(ctx context.Context, key string) ([]KVEntry, error) {
 	return entries, wrap(err)
 }
 
-// KVWatcher delivers the existing entries, then one zero [KVEvent], then all changes without a gap.
+// KVWatcher delivers the existing entries, then all changes without a gap.
 type KVWatcher struct {
 	filter  []string
 	receive func() ([]KVEvent, error)
 	events  []KVEvent
 	cancel  context.CancelFunc
 	stopped atomic.Bool
+	marks   bool
 }
+
+// MarkExisting makes Next return one zero [KVEvent] after the existing entries. Call it before Next.
+func (w *KVWatcher) MarkExisting() { w.marks = true }
 
 // WatchAll watches all keys until the context is done.
 func (b *Bucket) WatchAll(ctx context.Context) (*KVWatcher, error) { return b.Watch(ctx, ">") }
@@ -194,7 +199,7 @@ func (w *KVWatcher) Next() (KVEvent, error) {
 		}
 		event := w.events[0]
 		w.events = w.events[1:]
-		if entry := cmp.Or(event.Put, event.Delete); entry == nil || w.matches(entry.Key) {
+		if entry := cmp.Or(event.Put, event.Delete); entry == nil && w.marks || entry != nil && w.matches(entry.Key) {
 			return event, nil
 		}
 	}

@@ -122,7 +122,6 @@ func TestBucket(t *testing.T) {
 		expect.OK(bucket.Delete(ctx, "user.1"))
 		expect.OK(bucket.Delete(ctx, "user.1"))
 		expect.Equal(string(expect.Must(watcher.Next()).Put.Value), "b")
-		expect.True(expect.Must(watcher.Next()) == waymaker.KVEvent{})
 		expect.Equal(string(expect.Must(watcher.Next()).Put.Value), "c")
 		expect.Equal(expect.Must(watcher.Next()).Delete.Key, "user.1")
 		watcher.Stop()
@@ -134,12 +133,40 @@ func TestBucket(t *testing.T) {
 	}
 }
 
+func TestWatchLoopsFollowChanges(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	for i, config := range []waymaker.KVConfig{{Name: "a"}, {Name: "b"}, {Name: "c", Cache: true}, {Name: "d", Cache: true}} {
+		// The loop of waymaker's README leaves at a zero event. Programs for earlier versions of this package continue.
+		leavesAtZero := i%2 == 0
+		bucket := expect.Must(client.CreateKV(ctx, config))
+		expect.Must(bucket.Put(ctx, "existing", nil))
+		watcher := expect.Must(bucket.WatchAll(ctx))
+		expect.Must(bucket.Put(ctx, "later", nil))
+		var keys []string
+		for {
+			event, err := watcher.Next()
+			if err != nil || leavesAtZero && event == (waymaker.KVEvent{}) {
+				break
+			}
+			if event == (waymaker.KVEvent{}) {
+				continue
+			}
+			if keys = append(keys, event.Put.Key); len(keys) == 2 {
+				watcher.Stop()
+			}
+		}
+		expect.Equal(keys, "[existing later]")
+	}
+}
+
 func TestBucketExpiresKeys(t *testing.T) {
 	defer expect.Run(t)
 	ctx, client := start(t)
 	expect.Must(client.CreateKV(ctx, waymaker.KVConfig{Name: "b", TTL: time.Second}))
 	bucket := expect.Must(client.KV(ctx, "b"))
 	watcher := expect.Must(bucket.WatchAll(ctx))
+	watcher.MarkExisting()
 	expect.Eventually(func() bool { return expect.Err(bucket.Put(ctx, "key", nil)) == nil })
 	expect.True(expect.Must(watcher.Next()) == waymaker.KVEvent{})
 	expect.Equal(expect.Must(watcher.Next()).Put.Key, "key")
