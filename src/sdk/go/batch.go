@@ -139,12 +139,13 @@ func (b *batch) failed(sent bool) *Error {
 
 func (b *batch) run() {
 	failure := b.receive()
+	failure.raced = b.ctx.Err() != nil && b.node.ctx.Err() == nil
+	if !failure.raced && failure.Code == ErrUnavailable && b.node.router.ctx.Err() == nil {
+		// An idle client has no call that would notice.
+		defer b.node.router.leave(b.node, failure)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.ctx.Err() != nil && b.node.ctx.Err() == nil {
-		// A call has raced with the retirement. The connection works.
-		failure.transport = false
-	}
 	b.end()
 	b.failure = failure
 	for tag, w := range b.pending {

@@ -26,6 +26,9 @@ type call struct {
 	patience time.Duration
 	// prepare runs before each attempt, and can change the request.
 	prepare func()
+	// undo is optional. The response must not be read after an error, because the last attempt can continue.
+	undo  *undo
+	trace traceParent
 }
 
 func (call *call) wait() time.Duration {
@@ -46,14 +49,26 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 	}
 	var t ticket
 	if call.sessions != nil {
-		t = call.sessions.begin()
+		t = call.sessions.begin(time.Now())
 		defer func() { call.sessions.end(t) }()
 	}
 	uncertain := false
 	for {
+		var withdrawn <-chan struct{}
 		used, e := c.router.route()
 		if e == nil {
-			if e = attempt(ctx, used, call, t, retry.limit(call.wait())); e == nil {
+			if call.prepare != nil {
+				call.prepare()
+			}
+			if call.undo != nil {
+				e, withdrawn = c.attemptOrUndo(retry, used, *call, t)
+			} else {
+				e = attempt(ctx, used, call, t, retry.limit(call.wait()))
+			}
+			if e == nil || e.fromGroup() {
+				c.router.connection.responded(used.node)
+			}
+			if e == nil {
 				return nil
 			}
 		}
@@ -67,8 +82,8 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 		if sessionEnded && !uncertain {
 			retry.last, renumber = e, true
 			e = retry.pause()
-		} else {
-			e = retry.after(used, e)
+		} else if e = retry.after(used, e); e == nil {
+			e = retry.await(withdrawn)
 		}
 		if e != nil {
 			e.MayHaveHappened = uncertain
@@ -76,15 +91,12 @@ func (c *Client) invoke(ctx context.Context, call *call) *Error {
 		}
 		if renumber {
 			call.sessions.end(t)
-			t = call.sessions.begin()
+			t = call.sessions.begin(time.Now())
 		}
 	}
 }
 
 func attempt(ctx context.Context, used route, call *call, t ticket, limit time.Duration) *Error {
-	if call.prepare != nil {
-		call.prepare()
-	}
 	request, err := proto.Marshal(call.request)
 	if err != nil {
 		return errorf(ErrInvalid, "cannot encode the request: %w", err)
@@ -93,7 +105,7 @@ func attempt(ctx context.Context, used route, call *call, t ticket, limit time.D
 		return attemptAlone(ctx, used, call, t, limit)
 	}
 	// The node gives up first, because it knows the cause.
-	batched := &grouppb.Call{Method: call.method, Request: request, TimeoutMs: max(millis(limit-limit/10), 1)}
+	batched := &grouppb.Call{Method: call.method, Request: request, TimeoutMs: max(millis(limit-limit/10), 1), TraceId: call.trace.id()}
 	if t.session != nil {
 		batched.Session, batched.Sequence, batched.Acknowledged = t.session.id, t.sequence, t.acknowledged
 		batched.SessionTimeoutMs = millis(call.sessions.timeout)
@@ -111,9 +123,9 @@ func attempt(ctx context.Context, used route, call *call, t ticket, limit time.D
 }
 
 func attemptAlone(ctx context.Context, used route, call *call, t ticket, limit time.Duration) *Error {
-	var header []string
+	header := call.trace.header()
 	if t.session != nil {
-		header = t.header(call.sessions.timeout)
+		header = append(header, t.header(call.sessions.timeout)...)
 	}
 	ctx, cancel := context.WithTimeout(used.grant.attach(ctx, header...), limit)
 	defer cancel()

@@ -15,21 +15,21 @@ import (
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/typespb"
 )
 
-// closeTimeout limits each of the two steps of [Client.Close].
-const closeTimeout = 2 * time.Second
+// closeTimeout limits the wait of [Client.Close] for cleanups. A subscription can need its patience to end.
+const closeTimeout = patience + time.Second
 
 // Client is a connection to one group, for one application. Share it between goroutines: their calls are sent together.
 type Client struct {
 	group, application string
 	timeout            time.Duration
+	hooks              []Hook
 	router             *router
 	sessions           *sessions
 	disconnect         context.CancelFunc
 
-	mu         sync.Mutex
 	open       context.Context // Done when Close begins.
 	beginClose context.CancelFunc
-	tasks      sync.WaitGroup
+	tasks      tasks
 	closeOnce  sync.Once
 }
 
@@ -52,7 +52,8 @@ func Connect(ctx context.Context, options ...ConnectOption) (*Client, error) {
 		}
 		r.grants.controller = r.controller
 	}
-	c := &Client{application: s.application, timeout: s.timeout, router: r, sessions: &sessions{timeout: time.Minute}}
+	c := &Client{application: s.application, timeout: s.timeout, hooks: s.hooks, router: r, sessions: &sessions{timeout: sessionTimeout}}
+	r.connection.client, r.connection.changed = c, make(chan struct{})
 	r.ctx, c.disconnect = context.WithCancel(context.Background())
 	c.open, c.beginClose = context.WithCancel(r.ctx)
 	if e := c.findGroup(ctx, s); e != nil {
@@ -98,34 +99,22 @@ func (c *Client) findGroup(ctx context.Context, s *settings) *Error {
 // Group returns the group as "namespace/name".
 func (c *Client) Group() string { return c.group }
 
-// Close releases the locks that the client renews, resigns its leaderships, and ends all calls and subscriptions. If
-// the group does not respond within a few seconds, the locks end with their leases. The result is always nil.
+// Close releases the locks that the client renews, resigns its leaderships, returns the messages that wait in it, and ends
+// all calls and subscriptions. If the group does not respond within a few seconds, the locks end with their leases. The
+// result is always nil.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
-		c.mu.Lock()
 		c.beginClose()
-		c.mu.Unlock()
-		giveUp := time.AfterFunc(closeTimeout, c.disconnect)
-		c.tasks.Wait()
-		giveUp.Stop()
-		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-		defer cancel()
-		// After a failure, the session ends with its timeout.
-		_ = c.closeSession(ctx, c.sessions, "")
+		if c.tasks.wait(closeTimeout) {
+			ctx, cancel := context.WithTimeout(background, closeTimeout/2)
+			defer cancel()
+			// After a failure, the session ends with its timeout.
+			_ = c.closeSession(ctx, c.sessions, "")
+		}
 		c.disconnect()
+		c.router.connection.set(false)
 	})
 	return nil
-}
-
-// spawn runs a task for which Close waits.
-func (c *Client) spawn(task func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.open.Err() == nil {
-		c.tasks.Go(task)
-	} else {
-		go task()
-	}
 }
 
 // closeSession ends a session on the partition of a primitive, or without a name on all partitions.
@@ -134,10 +123,9 @@ func (c *Client) closeSession(ctx context.Context, s *sessions, name string) err
 	if request.Session == nil {
 		return nil
 	}
-	return asError(c.invoke(ctx, &call{
-		method: groupService + "CloseSession", request: request, response: &grouppb.CloseSessionResponse{},
-		writes: true, alone: true,
-	}))
+	o := c.Election(name).plain(ctx)
+	send[grouppb.CloseSessionResponse](o, call{method: groupService + "CloseSession", request: request, writes: true, alone: true})
+	return o.failure()
 }
 
 func (c *Client) reference(name string) *primitivepb.PrimitiveReference {

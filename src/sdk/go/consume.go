@@ -1,6 +1,7 @@
 package synod
 
 import (
+	"context"
 	"crypto/rand"
 	"time"
 
@@ -9,55 +10,131 @@ import (
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
 )
 
-// receiveCall returns the call that takes messages. Without a wait, it counts once. With one, each attempt is a request
-// of its own for the rest of the time.
-func (o *operation) receiveCall(method string, request proto.Message, id *string, maxWait **uint64) call {
-	c := call{method: method, request: request, writes: true}
+// defaultMessageTimeout is the default of a queue's visibility, and of a consumer's wait for an acknowledgment.
+const defaultMessageTimeout = 30 * time.Second
+
+// source converts the messages of an inbox from their form W on the wire to the form M for the program.
+type source[W, M any] struct {
+	inbox inbox
+	// timeout is the shortest time for which a message stays with the client.
+	timeout time.Duration
+	claim   func(W) *claim
+	message func(*operation, W, *claim) M
+	// start and unpack are for subscriptions.
+	start  func(requestID string, responseCount uint64) *grouppb.ConsumeRequest
+	unpack func(*grouppb.ConsumeResponse) []W
+}
+
+// receive takes messages with one call. Without a wait, it counts once. With one, each attempt is a request of its own
+// for the rest of the time.
+func (s source[W, M]) receive(o *operation, c call, id *string, maxWait **uint64, received func() []W) ([]M, error) {
+	defer o.asTask()()
+	c.writes, c.undo = true, &undo{giveBack: func() {
+		giveBack(convert(received(), func(wire W) *keeper { return s.claim(wire).keeper(s.timeout) }))
+	}}
 	if o.wait == 0 {
 		*id, c.sessions = rand.Text(), o.client.sessions
-		return c
+	} else {
+		c.alone, c.waitUntil = true, time.Now().Add(o.wait)
+		c.prepare = func() { *id, *maxWait = rand.Text(), pointer(millis(time.Until(c.waitUntil))) }
+		c.undo.withdraw = s.withdrawal(id)
 	}
-	c.alone, c.waitUntil = true, time.Now().Add(o.wait)
-	c.prepare = func() { *id, *maxWait = rand.Text(), pointer(millis(time.Until(c.waitUntil))) }
-	return c
+	if o.execute(c); o.err != nil {
+		return nil, o.err
+	}
+	return result(o, decodeEach(o, received(), func(wire W) M { return s.message(o, wire, s.claim(wire)) }))
+}
+
+// withdrawal returns the function that ends the wait of the latest request.
+func (s source[W, M]) withdrawal(id *string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		o := s.inbox.base().plain(ctx)
+		s.inbox.withdraw(o, *id)
+		return o.failure()
+	}
+}
+
+// intake is the call that fills a subscription with messages.
+type intake[M any] struct {
+	*Subscription[M]
+	// started has the result of the first response.
+	started chan error
+	// returned is closed after the end, when the waiting messages are back in the group.
+	returned <-chan struct{}
 }
 
 // consume returns after the group has acknowledged the subscription. The credit for a message is returned when the
 // program asks for another, so no more than Count messages are with the client at a time.
-func consume[W, M any](
-	o *operation, start *grouppb.ConsumeRequest, unpack func(*grouppb.ConsumeResponse) []W, message func(W) M,
-) (*Subscription[M], error) {
+func (s source[W, M]) consume(o *operation) (*Subscription[M], error) {
 	if o.err != nil {
 		return nil, o.err
 	}
-	s := subscribe[M](o)
-	start.Credit = uint64(max(o.count, 1))
-	f := &feed{
-		client: o.client, ctx: o.ctx, method: groupService + "Consume", endless: true, duplex: true,
-		request: func() proto.Message { return start },
-	}
-	var response grouppb.ConsumeResponse
-	var pushed []W
-	taken := false
-	s.pull = func() (element M, skipped, ended error) {
-		if taken {
-			f.send(&grouppb.ConsumeRequest{Credit: 1})
+	caller := o.ctx
+	in := s.open(o, max(o.count, 1), false)
+	select {
+	case err := <-in.started:
+		if err != nil {
+			return nil, err
 		}
-		for ; len(pushed) == 0; pushed = unpack(&response) {
-			if ended = f.receive(&response); ended != nil {
-				return element, nil, ended
-			}
-		}
-		element, skipped = item(o, message(pushed[0]))
-		pushed, taken = pushed[1:], true
-		return element, skipped, nil
+		return in.Subscription, nil
+	case <-caller.Done():
+		return nil, contextError(caller)
 	}
-	if err := f.receive(&response); err != nil {
-		s.Close()
-		return nil, err
-	}
-	return s, nil
 }
 
-// responseCount returns the most messages in one response of a subscription.
-func (o *operation) responseCount() uint64 { return uint64(min(o.count, 16)) }
+// open starts to receive up to a number of messages. A patient intake also waits for its first response without a limit.
+func (s source[W, M]) open(o *operation, credit int, patient bool) *intake[M] {
+	in := &intake[M]{Subscription: subscribe[M](o), started: make(chan error, 1)}
+	var requestID string
+	responseCount := uint64(min(credit, responseCountMax))
+	// The lock of the feed protects the credit. A new stream gets the credit that the last one has not used.
+	f := o.feed("Consume", func() proto.Message {
+		requestID = rand.Text()
+		start := s.start(requestID, responseCount)
+		start.Credit = uint64(credit)
+		return start
+	})
+	f.undo = &undo{withdraw: s.withdrawal(&requestID)}
+	f.endless, f.started, f.farewell = true, patient, &grouppb.ConsumeRequest{Stop: true}
+	in.stale, in.credit = f.stale, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		credit++
+		f.send(&grouppb.ConsumeRequest{Credit: 1})
+	}
+	in.returned = o.client.spawn(func() {
+		var response grouppb.ConsumeResponse
+		err := f.start(&response)
+		for in.started <- err; err == nil; err = f.receive(&response) {
+			messages := s.unpack(&response)
+			f.mu.Lock()
+			credit -= len(messages)
+			f.mu.Unlock()
+			in.push(convert(messages, func(wire W) element[M] { return s.element(o, wire) }))
+		}
+		in.end(err)
+		var unread []*keeper
+		in.update(func() {
+			for _, e := range in.waiting {
+				if e.keeper != nil {
+					unread = append(unread, e.keeper)
+				}
+			}
+			in.waiting = nil
+		})
+		for _, done := range giveBack(unread) {
+			<-done
+		}
+	})
+	return in
+}
+
+func (s source[W, M]) element(o *operation, wire W) element[M] {
+	c := s.claim(wire)
+	e := element[M]{decode: func() (M, error) { return item(o, s.message(o, wire, c)) }}
+	if !c.receipt.empty() {
+		e.keeper = c.keeper(s.timeout)
+		go e.keeper.run()
+	}
+	return e
+}

@@ -1,12 +1,12 @@
 package synod
 
 import (
+	"cmp"
 	"context"
 	"iter"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/streampb"
 )
 
@@ -148,82 +148,55 @@ func (c *Consumer[V]) Delete(ctx context.Context) error {
 	return o.failure()
 }
 
-// Fetch returns the next messages, or none. By default, it does not wait. Options: [Wait], [Count].
-func (c *Consumer[V]) Fetch(ctx context.Context, options ...Option) ([]*Delivery[V], error) {
-	o := c.stream.beginWrite(ctx, options, optWait|optCount)
-	request := &streampb.FetchRequest{Primitive: o.ref, Consumer: c.name, Count: uint64(o.count)}
-	response := send[streampb.FetchResponse](o, o.receiveCall("Fetch", request, &request.RequestId, &request.MaxWaitMs))
-	return result(o, decodeEach(o, response.Deliveries, c.delivered(o)))
+// timeout returns the shortest time for which a message stays with a client.
+func (c ConsumerConfig) timeout() time.Duration {
+	if len(c.Backoff) > 0 {
+		return slices.Min(c.Backoff)
+	}
+	return cmp.Or(c.AckWait, defaultMessageTimeout)
 }
 
-// Consume delivers messages as they arrive, as [Queue.Consume] does. If the consumer does not exist, the subscription
-// ends with [ErrNotFound]. Options: [Count].
-func (c *Consumer[V]) Consume(ctx context.Context, options ...Option) (*Subscription[*Delivery[V]], error) {
-	o := c.stream.beginWrite(ctx, options, optCount)
-	request := &streampb.FetchRequest{Primitive: o.ref, Consumer: c.name, Count: o.responseCount()}
-	start := &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Stream{Stream: request}}
-	return consume(o, start, (*grouppb.ConsumeResponse).GetDeliveries, c.delivered(o))
-}
-
-func (c *Consumer[V]) delivered(o *operation) func(*streampb.Delivery) *Delivery[V] {
-	return func(d *streampb.Delivery) *Delivery[V] {
-		return &Delivery[V]{StreamMessage: c.stream.message(o, d.Message), Deliveries: int(d.Deliveries), consumer: c, receipt: d.Receipt}
+// Backlog counts the messages that the consumer has not delivered yet.
+func (c *Consumer[V]) Backlog(ctx context.Context) (int, error) {
+	o, count := c.stream.plain(ctx), 0
+	for request := (&streampb.BacklogRequest{Primitive: o.ref, Consumer: c.name}); ; {
+		response := read[streampb.BacklogResponse](o, "Backlog", request)
+		if count, request.Sequence = count+int(response.Messages), response.NextSequence; request.Sequence == 0 {
+			return result(o, count)
+		}
 	}
 }
 
-// Delivery is a message that a consumer has delivered. After it was delivered again, its methods return [ErrNotHeld].
-// With [AckNone], they do nothing.
-type Delivery[V any] struct {
+// FailedMessage is a message that a consumer no longer delivers: it was delivered too often, or [Delivery.Fail] was called.
+type FailedMessage[V any] struct {
 	StreamMessage[V]
-	// Deliveries counts how often the message was delivered, including this time.
 	Deliveries int
-
-	consumer *Consumer[V]
-	mu       sync.Mutex // Extend replaces the receipt.
-	receipt  []byte
 }
 
-// settle sends the receipt. f reports whether the group has accepted it.
-func (d *Delivery[V]) settle(ctx context.Context, options []Option, allowed flags, f func(*operation, [][]byte) bool) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	o := d.consumer.stream.beginWrite(ctx, options, allowed)
-	return o.settled(len(d.receipt) == 0 || f(o, [][]byte{d.receipt}))
-}
-
-// Ack ends the delivery of the message.
-func (d *Delivery[V]) Ack(ctx context.Context, options ...Option) error {
-	return d.acknowledge(ctx, false, options)
-}
-
-// Fail ends the delivery of a message that cannot be processed. A [Failed] event names it.
-func (d *Delivery[V]) Fail(ctx context.Context, options ...Option) error {
-	return d.acknowledge(ctx, true, options)
-}
-
-func (d *Delivery[V]) acknowledge(ctx context.Context, failed bool, options []Option) error {
-	return d.settle(ctx, options, 0, func(o *operation, receipts [][]byte) bool {
-		request := &streampb.AcknowledgeRequest{Primitive: o.ref, Consumer: d.consumer.name, Receipts: receipts, Failed: failed}
-		return write[streampb.AcknowledgeResponse](o, "Acknowledge", request).Acknowledged > 0
+// Failed lists the failed messages that the stream still has. Options: [Limit].
+func (c *Consumer[V]) Failed(ctx context.Context, options ...Option) iter.Seq2[FailedMessage[V], error] {
+	page := func(o *operation, sequence uint64) ([]*streampb.Delivery, uint64, bool) {
+		request := &streampb.ListFailedRequest{Primitive: o.ref, Consumer: c.name, Sequence: sequence}
+		response := read[streampb.ListFailedResponse](o, "ListFailed", request)
+		return response.Messages, response.NextSequence, response.NextSequence != 0
+	}
+	return listing(c.stream.begin(ctx, options, optLimit), paged(0, page), func(o *operation, d *streampb.Delivery) FailedMessage[V] {
+		return FailedMessage[V]{c.stream.message(o, d.Message), int(d.Deliveries)}
 	})
 }
 
-// Reject lets the message be delivered again. Options: [Delay].
-func (d *Delivery[V]) Reject(ctx context.Context, options ...Option) error {
-	return d.settle(ctx, options, optDelay, func(o *operation, receipts [][]byte) bool {
-		request := &streampb.RejectRequest{Primitive: o.ref, Consumer: d.consumer.name, Receipts: receipts, DelayMs: o.delay}
-		return write[streampb.RejectResponse](o, "Reject", request).Rejected > 0
-	})
+// Redrive lets the consumer deliver a failed message again, and reports whether the message had failed.
+func (c *Consumer[V]) Redrive(ctx context.Context, sequence uint64, options ...Option) (bool, error) {
+	return c.redrive(ctx, sequence, false, options)
 }
 
-// Extend restarts the time until the message is delivered again.
-func (d *Delivery[V]) Extend(ctx context.Context) error {
-	return d.settle(ctx, nil, 0, func(o *operation, receipts [][]byte) bool {
-		request := &streampb.ExtendRequest{Primitive: o.ref, Consumer: d.consumer.name, Receipts: receipts}
-		receipt := first(write[streampb.ExtendResponse](o, "Extend", request).Receipts)
-		if len(receipt) > 0 {
-			d.receipt = receipt
-		}
-		return len(receipt) > 0
-	})
+// Discard treats a failed message as acknowledged, and reports whether the message had failed.
+func (c *Consumer[V]) Discard(ctx context.Context, sequence uint64, options ...Option) (bool, error) {
+	return c.redrive(ctx, sequence, true, options)
+}
+
+func (c *Consumer[V]) redrive(ctx context.Context, sequence uint64, discard bool, options []Option) (bool, error) {
+	o := c.stream.beginWrite(ctx, options, 0)
+	request := &streampb.RedriveRequest{Primitive: o.ref, Consumer: c.name, Sequence: sequence, Discard: discard}
+	return result(o, write[streampb.RedriveResponse](o, "Redrive", request).Found)
 }

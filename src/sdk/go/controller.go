@@ -70,7 +70,11 @@ func (c *controller) call(ctx context.Context, method string, request, response 
 	if e != nil {
 		return e
 	}
-	conn, e := dial(pod.DialAddress(c.address), ca, nil, grpc.WithAuthority(c.address))
+	var config *tls.Config
+	if len(ca) > 0 {
+		config = &tls.Config{RootCAs: certificates(ca)}
+	}
+	conn, e := c.dial(pod.DialAddress(c.address), config, grpc.WithAuthority(c.address))
 	if e != nil {
 		return e
 	}

@@ -137,7 +137,6 @@ func TestElection(t *testing.T) {
 	}
 	a := expect.Must(election.Campaign(ctx, "a", hour))
 	expect.OK(a.Renew(ctx))
-	expect.Is(expect.Err(election.Campaign(ctx, "a")), synod.ErrAlreadyExists)
 	next := campaign("b")
 	expect.OK(a.Resign(ctx))
 	b := expect.Receive(next)
@@ -155,4 +154,18 @@ func TestElection(t *testing.T) {
 	cancel()
 	expect.Is(expect.Receive(result), context.Canceled)
 	expect.Eventually(func() bool { return len(expect.Must(election.Get(ctx)).Queue) == 0 })
+}
+
+func TestCampaignWaitsForEarlierCandidacyOfItsName(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	election := client.Election("e")
+	earlier := expect.Must(election.Campaign(ctx, "pod-0", synod.LeaseTime(time.Hour)))
+	restarted := inBackground(t, func() (*synod.Leadership, error) { return election.Campaign(ctx, "pod-0") })
+	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	expect.Is(expect.Err(election.Campaign(short, "pod-0")), context.DeadlineExceeded)
+	expect.True(earlier.Held() && len(restarted) == 0)
+	expect.OK(earlier.Resign(ctx))
+	expect.True(expect.Receive(restarted).Term() > earlier.Term())
 }

@@ -54,6 +54,13 @@ func (c *Counter) Increment(ctx context.Context, delta int64, options ...Option)
 	return result(o, write[counterpb.IncrementResponse](o, "Increment", request).Value)
 }
 
+// Decrement subtracts delta, which can be negative, and returns the new value.
+func (c *Counter) Decrement(ctx context.Context, delta int64, options ...Option) (int64, error) {
+	o := c.beginWrite(ctx, options, 0)
+	request := &counterpb.DecrementRequest{Primitive: o.ref, Delta: delta}
+	return result(o, write[counterpb.DecrementResponse](o, "Decrement", request).Value)
+}
+
 // CounterEvent is a change of a counter.
 type CounterEvent struct{ Value, Previous int64 }
 

@@ -2,10 +2,12 @@ package synod_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -23,6 +25,7 @@ func TestCounter(t *testing.T) {
 	expect.Equal(expect.Must(counter.Set(ctx, 7)), 5)
 	expect.Is(counter.CompareAndSet(ctx, 5, 9), synod.ErrConflict)
 	expect.OK(counter.CompareAndSet(ctx, 7, 9))
+	expect.Equal(expect.Must(counter.Decrement(ctx, 2)), 7)
 	expect.Equal(expect.Must(events.Next()), synod.CounterEvent{Value: 5})
 	expect.OK(counter.Persist(ctx))
 	expect.OK(counter.Expire(ctx, 0))
@@ -410,4 +413,71 @@ func TestBadInputNamesItsCause(t *testing.T) {
 	}
 	expect.Must(m.Put(ctx, "large", make([]byte, 500_000)))
 	expect.Equal(expect.All(m.Keys(ctx)), "[key large]")
+}
+
+func TestExistingHandleCreatesNothing(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	plain := synod.MapOf(client, "m", synod.Text)
+	existing := synod.Existing(plain)
+	expect.Is(expect.Err(existing.Put(ctx, "key", "a")), synod.ErrNotFound)
+	expect.Is(expect.Err(existing.Put(ctx, "key", "a", synod.IfFence("l", 1))), synod.ErrNotFound)
+	expect.Is(expect.Err(synod.Existing(client.Lock("l")).Acquire(ctx)), synod.ErrNotFound)
+	expect.Is(expect.Err(synod.Existing(client.Election("e")).Campaign(ctx, "a")), synod.ErrNotFound)
+	expect.Must(plain.Create(ctx))
+	version := expect.Must(existing.Put(ctx, "key", "a"))
+	expect.Equal(expect.Must(existing.Put(ctx, "key", "a", synod.SkipIfEqual())), version)
+	expect.True(expect.Must(existing.Put(ctx, "key", "a")) > version)
+}
+
+func TestWatchNamesKeyOfUndecodableValueAndContinues(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	texts := synod.MapOf(client, "m", synod.Text)
+	events := expect.Must(synod.MapOf(client, "m", synod.Int).Watch(ctx, synod.Key("typo")))
+	for _, value := range []string{"oops", "1", "2"} {
+		expect.Must(texts.Put(ctx, "typo", value))
+	}
+	for _, value := range []int64{0, 1} {
+		event, err := events.Next()
+		expect.Is(err, synod.ErrInvalid)
+		expect.True(event.Key == "typo" && event.Value == value && strings.Contains(err.Error(), `key "typo"`), event, err)
+	}
+	expect.Equal(expect.Must(events.Next()).Value, 2)
+}
+
+func TestKeyspaceCursorTellsKeyspaceFromLaterOne(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	keyspace := client.Keyspace("k")
+	events := expect.Must(keyspace.Watch(ctx))
+	expect.Must(keyspace.Put(ctx, "a", nil))
+	second := expect.Must(keyspace.Put(ctx, "b", nil))
+	expect.Must(events.Next())
+	after := synod.After(events.Cursor())
+	expect.Equal(expect.Must(expect.Must(keyspace.Watch(ctx, after)).Next()).Revision, second)
+	expect.OK(keyspace.Delete(ctx))
+	for range 3 {
+		expect.Must(keyspace.Put(ctx, "c", nil))
+	}
+	expect.Is(expect.Err(keyspace.Watch(ctx, after)), synod.ErrCompacted)
+	expect.Is(expect.Err(keyspace.Watch(ctx, synod.After("0:17"))), synod.ErrInvalid)
+}
+
+func TestUploadResumes(t *testing.T) {
+	defer expect.Run(t)
+	var appends atomic.Int64
+	ctx, client := start(t, synod.WithHook(func(_ context.Context, o synod.Operation) (string, func(error)) {
+		if strings.HasSuffix(o.Method, "/Append") {
+			appends.Add(1)
+		}
+		return "", nil
+	}))
+	store, content, id := client.Objects("o"), strings.Repeat("0123456789", 70_000), synod.UploadID("1")
+	broken := io.MultiReader(strings.NewReader(content[:600_000]), iotest.ErrReader(io.ErrClosedPipe))
+	expect.Is(expect.Err(store.Put(ctx, "a", broken, id)), io.ErrClosedPipe)
+	expect.Is(expect.Err(store.Put(ctx, "a", strings.NewReader("short"), id)), synod.ErrInvalid)
+	expect.Must(store.Put(ctx, "a", strings.NewReader(content), id))
+	expect.Equal(appends.Load(), 2)
+	expect.True(string(expect.Must(io.ReadAll(expect.Must(store.Get(ctx, "a"))))) == content)
 }

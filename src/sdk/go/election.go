@@ -1,10 +1,7 @@
 package synod
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -43,10 +40,10 @@ type Leadership struct {
 	election *Election
 	sessions *sessions
 	term     uint64
-	elected  chan struct{}
 }
 
-// Term returns the ID of the term, which is the fencing token of the leader.
+// Term returns the ID of the term, which is the fencing token of the leader: pass it to [IfFence] with the name of the
+// election.
 func (l *Leadership) Term() uint64 { return l.term }
 
 // Resign leaves the election. It returns [ErrNotHeld] if the leadership was lost before.
@@ -58,88 +55,13 @@ func (l *Leadership) leave(ctx context.Context) error {
 	return l.client.closeSession(ctx, l.sessions, l.election.Name())
 }
 
-// Campaign enters a candidate, and waits until it leads. If the context is done first, the candidate leaves. The context
-// does not apply to the leadership. A name that is in the election returns [ErrAlreadyExists]. Options: [LeaseTime].
-func (e *Election) Campaign(ctx context.Context, candidate string, options ...Option) (*Leadership, error) {
-	o := e.begin(ctx, options, optLeaseTime)
-	if o.err != nil {
-		return nil, o.err
-	}
-	l := &Leadership{election: e, elected: make(chan struct{})}
-	l.client, l.lease, l.extend = e.client, cmp.Or(o.leaseTime, defaultLeaseTime), l.keepAlive
-	l.what, l.sessions = fmt.Sprintf("the candidacy of %q in election %q", candidate, e.Name()), &sessions{timeout: l.lease}
-
-	// The watch outlives the context, but not a call that ends here.
-	watchCtx, stopWatch := context.WithCancel(context.Background())
-	detach := context.AfterFunc(ctx, stopWatch)
-	terms, err := e.Watch(watchCtx)
-	if !detach() {
-		return nil, contextError(ctx)
-	}
-	var entered Term
-	if err == nil {
-		entered, err = l.enter(o, candidate)
-	}
-	// If the candidate cannot leave, its session expires.
-	leave := func(ctx context.Context, _ bool) { _ = l.leave(ctx) }
-	if err != nil {
-		stopWatch()
-		e.client.spawn(func() { leave(context.Background(), false) })
-		return nil, err
-	}
-	context.AfterFunc(l.ctx, stopWatch)
-	l.keep(leave)
-	go l.follow(terms, candidate, entered)
-	select {
-	case <-l.elected:
-	case <-l.ctx.Done():
-	case <-ctx.Done():
-		l.finish(contextError(ctx))
-	}
-	if err := l.Err(); err != nil {
-		return nil, err
-	}
-	return l, nil
-}
-
-func (l *Leadership) enter(o *operation, candidate string) (Term, error) {
-	request, sent := &electionpb.EnterRequest{Primitive: o.ref, Candidate: candidate}, leaseNow()
-	response := send[electionpb.EnterResponse](o, call{method: "Enter", request: request, writes: true, sessions: l.sessions})
-	if o.err != nil {
-		return Term{}, o.err
-	}
-	return term(response.Term), l.start(o.ctx, safeUntil(sent, l.lease))
-}
+func (l *Leadership) leaveLater() <-chan struct{} { return l.client.cleanUp(l.what, l.lease, l.leave) }
 
 func (l *Leadership) keepAlive(ctx context.Context) (sent time.Time, err error) {
 	o := l.election.plain(ctx)
 	request := &grouppb.KeepAliveRequest{Primitive: o.ref, Session: l.sessions.id()}
 	send[grouppb.KeepAliveResponse](o, l.renewal(call{method: groupService + "KeepAlive", request: request}, &sent))
 	return sent, o.failure()
-}
-
-// follow applies the terms from the candidate's entry on. Earlier ones can name a previous candidate of the same name.
-func (l *Leadership) follow(terms *Watcher[Term], candidate string, entered Term) {
-	current, reached := entered, false
-	for {
-		if l.term == 0 && current.Leader == candidate {
-			l.term = current.ID
-			close(l.elected)
-		}
-		if l.term != 0 && current.ID != l.term || l.term == 0 && !slices.Contains(current.Queue, candidate) {
-			l.finish(errorf(ErrNotHeld, "%s was lost: the candidate was removed or replaced", l.what))
-			return
-		}
-		next, err := terms.Next()
-		var failure *Error
-		if errors.As(err, &failure) {
-			l.finish(errorf(ErrNotHeld, "%s was lost: its watch has ended: %s", l.what, failure.Message))
-			return
-		}
-		if reached = reached || next.equal(entered) || next.ID > entered.ID; reached {
-			current = next
-		}
-	}
 }
 
 // Get returns the current term.

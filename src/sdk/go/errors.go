@@ -63,6 +63,8 @@ type Error struct {
 	cause          error
 	final          bool // The error is the stored result of a write.
 	transport      bool // The error is not a response of Synod.
+	wire           bool // A node has sent the error.
+	raced          bool // The call has met the end of a stream that the client has replaced. The connection works.
 	minSessionTime uint64
 }
 
@@ -89,6 +91,9 @@ func (e *Error) transient() bool {
 	return e.Code == ErrUnavailable || e.Code == ErrTimeout || e.Code == ErrLocked
 }
 
+// fromGroup reports whether the error is a response that shows a working connection.
+func (e *Error) fromGroup() bool { return e.wire && (e.final || !e.transient()) }
+
 // errorf returns a new error. The verb %w sets its cause.
 func errorf(code Code, format string, arguments ...any) *Error {
 	formatted := fmt.Errorf(format, arguments...)
@@ -109,10 +114,22 @@ func mayHaveHappened(err error) bool {
 	return errors.As(err, &e) && e.MayHaveHappened
 }
 
-func errClosed() *Error { return errorf(ErrCancelled, "the client is closed") }
+// canPass reports whether another call can succeed after this error, if it is safe to repeat.
+func canPass(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && (e.transient() || e.Code == ErrSessionNotFound || e.Code == ErrResourceExhausted && !e.final)
+}
+
+// isGone reports whether a lock, lease or message no longer belongs to the client.
+func isGone(err error) bool { return errors.Is(err, ErrNotHeld) || errors.Is(err, ErrNotFound) }
+
+func errClosed() *Error { return errorf(ErrCancelled, "%v", errClosing) }
 
 // contextError describes why a context is done.
 func contextError(ctx context.Context) *Error {
+	if context.Cause(ctx) == errClosing {
+		return errClosed()
+	}
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return errorf(ErrTimeout, "%w", ctx.Err())
 	}
@@ -129,7 +146,7 @@ func wireError(wire *typespb.Error) *Error {
 	}
 	return &Error{
 		Code: code, Message: wire.Message, MayHaveHappened: wire.MayHaveHappened,
-		final: wire.IsFinal, minSessionTime: wire.MinSessionTimeMs,
+		wire: true, final: wire.IsFinal, minSessionTime: wire.MinSessionTimeMs,
 	}
 }
 

@@ -71,6 +71,19 @@ func ExampleElection_Campaign() {
 	// Output: leading: true
 }
 
+func ExampleElection_Lead() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		plan := synod.ValueOf(client, "plan", synod.Text)
+		defer func() { fmt.Println(plan.Exists(ctx)) }()
+
+		return client.Election("scheduler").Lead(ctx, "pod-0", func(ctx context.Context, l *synod.Leadership) error {
+			_, err := plan.Set(ctx, "nightly", synod.IfFence("scheduler", l.Term()))
+			return err
+		})
+	})
+	// Output: true <nil>
+}
+
 func ExampleMap_Watch() {
 	run(func(ctx context.Context, client *synod.Client) error {
 		prices := synod.MapOf(client, "prices", synod.Int)
@@ -121,6 +134,27 @@ func ExampleQueue_Consume() {
 	// Output:
 	// resize
 	// stop
+}
+
+func ExampleQueue_Work() {
+	run(func(ctx context.Context, client *synod.Client) error {
+		jobs := synod.QueueOf(client, "images", synod.Text)
+		if err := jobs.Push(ctx, "cat.png"); err != nil {
+			return err
+		}
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		resize := func(_ context.Context, name string) error {
+			defer stop()
+			fmt.Println("resizing", name)
+			return nil
+		}
+
+		return jobs.Work(ctx, func(ctx context.Context, job *synod.Message[string]) error {
+			return resize(ctx, job.Value)
+		}, synod.Concurrency(8))
+	})
+	// Output: resizing cat.png
 }
 
 func ExampleError() {

@@ -10,3 +10,15 @@ func (c *Client) EndSession(ctx context.Context) error { return c.closeSession(c
 
 // Suspend moves the clock of leases, as a suspension of the host would.
 func Suspend(d time.Duration) { suspension.Store(int64(suspended() + d)) }
+
+// Idle moves the last write of the client into the past.
+func (c *Client) Idle(d time.Duration) {
+	c.sessions.mu.Lock()
+	defer c.sessions.mu.Unlock()
+	c.sessions.used = c.sessions.used.Add(-d)
+}
+
+// RetryDelayAfter returns the delay of a worker with these options.
+func RetryDelayAfter(deliveries int, options ...Option) time.Duration {
+	return new(handle).begin(context.Background(), options, optWork).workerSettings().delayAfter(deliveries)
+}

@@ -257,3 +257,32 @@ func TestLockIsLostAfterTheHostWasSuspended(t *testing.T) {
 	left := time.Until(after.Expiry())
 	expect.True(after.Held() && left > 30*time.Minute && left < time.Hour, left)
 }
+
+func TestFirstWriteAfterIdleTimeSurvivesPausedNode(t *testing.T) {
+	defer expect.Run(t)
+	first, second := newProxy(t), newProxy(t)
+	ctx, client, _ := behind(t, first, second)
+	expect.Must(client.Counter("c").Increment(ctx, 1))
+	expect.OK(client.EndSession(ctx))
+	client.Idle(time.Minute)
+	first.muted.Store(true)
+	expect.Equal(expect.Must(client.Counter("c").Increment(ctx, 1)), 2)
+}
+
+// It is not parallel, because it keeps the node busy.
+func TestThousandsOfWatchesCostNoLock(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := t.Context(), group.Client(t)
+	guard := expect.Must(client.Lock("l").Acquire(ctx, synod.LeaseTime(time.Hour)))
+	var openers sync.WaitGroup
+	for opener := range 14 {
+		openers.Go(func() {
+			defer expect.Run(t)
+			for i := range 300 {
+				expect.Must(client.Map("m").Watch(ctx, synod.Key(fmt.Sprint(opener, i))))
+			}
+		})
+	}
+	openers.Wait()
+	expect.OK(guard.Renew(ctx))
+}

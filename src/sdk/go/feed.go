@@ -3,6 +3,8 @@ package synod
 import (
 	"context"
 	"io"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -11,60 +13,121 @@ import (
 
 // feed is a stream of responses that continues on another node after a failure. It ends with its context.
 type feed struct {
-	client *Client
-	ctx    context.Context
-	method string
-	// request returns the first request of each stream, for the position that the reader has reached.
+	client    *Client
+	ctx       context.Context
+	method    string
+	primitive string
+	// request returns the first request of each stream, for the position that the reader has reached. It has the lock.
 	request func() proto.Message
 	// endless feeds wait for changes. Once they have started, they are retried without a time limit.
 	endless bool
-	// duplex feeds send more requests.
-	duplex bool
+	// farewell makes a feed that sends more requests. It is the last one, sent when the context is done. The responses that
+	// are on their way can then still be received.
+	farewell proto.Message
+	// undo is optional. It withdraws the request of a stream that has failed.
+	undo *undo
 
+	trace   traceParent
 	used    route
-	stream  grpc.ClientStream
 	cancel  context.CancelFunc
 	started bool
+	// live is the node of the stream, from its first response to its end.
+	live atomic.Pointer[node]
+
+	mu     sync.Mutex // For sending, and for changes of the stream.
+	stream grpc.ClientStream
+}
+
+// feed returns a feed for a method of Group.
+func (o *operation) feed(method string, request func() proto.Message) *feed {
+	return &feed{client: o.client, ctx: o.ctx, method: groupService + method, primitive: o.Name(), request: request}
+}
+
+// observe starts the hooks.
+func (f *feed) observe() (end func(error)) {
+	f.trace, end = f.client.observe(f.ctx, f.method, f.primitive)
+	return end
+}
+
+// start reads the first response of a subscription.
+func (f *feed) start(response proto.Message) error {
+	end := f.observe()
+	err := f.receive(response)
+	f.trace = ""
+	end(err)
+	return err
+}
+
+func (f *feed) stale() bool {
+	n := f.live.Load()
+	return n == nil || n.ctx.Err() != nil
 }
 
 // receive reads the next response. It returns io.EOF after the last one.
 func (f *feed) receive(response proto.Message) error {
+	resumes := f.endless && f.started
 	var wait time.Duration
-	if f.endless && f.started {
+	if resumes {
 		wait = forever
 	}
 	retry := f.client.newRetry(f.ctx, wait)
-	for {
-		e, done := f.attempt(response, retry.limit(0))
+	// A stream also ends in normal operation, when its grant expires. So only a second failure is a warning.
+	const warnAfter = 2
+	for failures := 0; ; {
+		e, done := f.attempt(response, &retry)
 		if e == nil && !done {
 			f.started = true
 			f.used.heard.Store(true)
+			f.live.Store(f.used.node)
+			// A node acknowledges a consumer without asking a leader.
+			if f.farewell == nil {
+				f.client.router.connection.responded(f.used.node)
+			}
+			if resumes && failures >= warnAfter {
+				f.client.log().Info("synod: subscription resumed", "primitive", f.primitive)
+			}
 			return nil
+		}
+		var withdrawn <-chan struct{}
+		if f.undo != nil && f.stream != nil {
+			withdrawn = f.undo.afterFailure(f.client, e, wait)
 		}
 		f.disconnect()
 		if done {
 			return io.EOF
 		}
-		if e = retry.after(f.used, e); e != nil {
+		if failures++; resumes && failures == warnAfter && retry.ended() == nil {
+			f.client.log().Warn("synod: subscription is stale, will retry", "primitive", f.primitive, "error", e.Message)
+		}
+		if resumes && e.Code == ErrResourceExhausted && !e.final {
+			e = retry.pause()
+		} else {
+			e = retry.after(f.used, e)
+		}
+		if e == nil {
+			e = retry.await(withdrawn)
+		}
+		if e != nil {
 			e.MayHaveHappened = false
 			return e
 		}
 	}
 }
 
-func (f *feed) attempt(response proto.Message, limit time.Duration) (e *Error, done bool) {
+func (f *feed) attempt(response proto.Message, retry *retry) (e *Error, done bool) {
 	opening := f.stream == nil
 	var ctx context.Context
 	if opening {
 		if f.used, e = f.client.router.route(); e != nil {
 			return e, false
 		}
-		n := f.used.node
-		ctx, f.cancel = context.WithCancel(f.used.grant.attach(f.ctx))
-		n.waiters.Add(1)
-		context.AfterFunc(ctx, func() { n.waiters.Add(-1) })
+		ctx = f.streamContext()
 	}
 	if opening || !f.endless {
+		limit := retry.limit(0)
+		if _, ends := f.ctx.Deadline(); ends && f.farewell != nil {
+			limit = retry.patience
+		}
 		timer := time.AfterFunc(limit, f.cancel)
 		defer func() {
 			if !timer.Stop() {
@@ -88,23 +151,57 @@ func (f *feed) attempt(response proto.Message, limit time.Duration) (e *Error, d
 	return nil, true
 }
 
+func (f *feed) streamContext() context.Context {
+	parent, n := f.ctx, f.used.node
+	if f.farewell != nil {
+		parent = context.WithoutCancel(parent)
+	}
+	ctx, cancel := context.WithCancel(f.used.grant.attach(parent, f.trace.header()...))
+	f.cancel = cancel
+	n.waiters.Add(1)
+	context.AfterFunc(ctx, func() { n.waiters.Add(-1) })
+	if f.farewell != nil {
+		stop := context.AfterFunc(f.ctx, func() { f.leave(cancel) })
+		context.AfterFunc(ctx, func() { stop() })
+	}
+	return ctx
+}
+
+// leave sends the farewell. Older nodes ignore it, so the stream has a limited time to end.
+func (f *feed) leave(cancel context.CancelFunc) {
+	time.AfterFunc(patience, cancel)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stream == nil {
+		cancel()
+		return
+	}
+	_ = f.stream.SendMsg(f.farewell)
+	_ = f.stream.CloseSend()
+}
+
 func (f *feed) open(ctx context.Context) *Error {
+	stream, err := f.used.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: f.farewell != nil}, f.method)
+	if err != nil {
+		return statusError(err, nil, f.used.address)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.ctx.Err() != nil {
+		return contextError(f.ctx)
+	}
 	request := f.request()
 	if _, err := proto.Marshal(request); err != nil {
 		return errorf(ErrInvalid, "cannot encode the request: %w", err)
 	}
-	stream, err := f.used.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: f.duplex}, f.method)
-	if err != nil {
-		return statusError(err, nil, f.used.address)
-	}
 	f.stream = stream
-	f.send(request)
+	_ = stream.SendMsg(request) // The next receive reports a failure.
 	return nil
 }
 
-// send ignores failures, because the next receive reports them.
+// send needs the lock. It ignores failures, because the next receive reports them.
 func (f *feed) send(request proto.Message) {
-	if f.stream != nil {
+	if f.stream != nil && f.ctx.Err() == nil {
 		_ = f.stream.SendMsg(request)
 	}
 }
@@ -113,5 +210,8 @@ func (f *feed) disconnect() {
 	if f.cancel != nil {
 		f.cancel()
 	}
+	f.live.Store(nil)
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.stream = nil
 }

@@ -42,6 +42,19 @@ func (g *Guard) Release(ctx context.Context) error {
 	return g.giveBack(ctx, g.release)
 }
 
+// Run calls a function, and then releases the lock. The function's context is canceled if the lock is lost. The result then
+// includes [ErrNotHeld], also if the function has succeeded.
+func (g *Guard) Run(ctx context.Context, f func(context.Context) error) (err error) {
+	defer func() {
+		// The client repeats a release that fails.
+		_ = g.Release(ctx)
+		if loss := g.finish(errReleased); loss != nil {
+			err = errors.Join(loss, err)
+		}
+	}()
+	return f(g.Context(ctx))
+}
+
 // release ends the request in any state.
 func (g *Guard) release(ctx context.Context, lost bool) error {
 	return g.each(ctx, func(o *operation, i int) {
@@ -107,6 +120,7 @@ func acquire(o *operation, locks []handle, request func(*acquisition) time.Durat
 	if o.err != nil {
 		return nil, o.err
 	}
+	defer o.asTask()()
 	waitUntil, retry := time.Now().Add(wait), o.client.newRetry(o.ctx, wait)
 	names := convert(locks, func(h handle) string { return fmt.Sprintf("%q", h.Name()) })
 	for {
@@ -122,8 +136,7 @@ func acquire(o *operation, locks []handle, request func(*acquisition) time.Durat
 		}
 		if err == nil {
 			if !o.has(optManualRenewal) {
-				// If the release fails, the lease ends the grant.
-				g.keep(func(ctx context.Context, closed bool) { _ = g.release(ctx, !closed) })
+				g.keep(g.release)
 			}
 			return g, nil
 		}
@@ -132,7 +145,7 @@ func acquire(o *operation, locks []handle, request func(*acquisition) time.Durat
 			return nil, err
 		}
 		if granted || mayHaveHappened(err) {
-			o.client.spawn(func() { _ = g.release(context.Background(), false) })
+			o.client.cleanUp(g.what, g.lease, func(ctx context.Context) error { return g.release(ctx, false) })
 		}
 		if !errors.Is(err, ErrNotHeld) && !errors.Is(err, ErrCancelled) || retry.ended() != nil {
 			return nil, err

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/commandpb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
@@ -21,6 +23,21 @@ type handle struct {
 
 func (c *Client) handle(kind typespb.Kind, service, name string) handle {
 	return handle{c, kind, "/synod." + service + "/", c.reference(name)}
+}
+
+func (h *handle) base() *handle { return h }
+
+// Existing returns a copy of a handle whose calls return [ErrNotFound] if the primitive does not exist. By default, the
+// first write creates a primitive, and reads treat a missing one as empty.
+func Existing[H any, P interface {
+	*H
+	base() *handle
+}](primitive P) P {
+	existing := P(pointer(*primitive))
+	h := existing.base()
+	h.reference = proto.CloneOf(h.reference)
+	h.reference.Existing = true
+	return existing
 }
 
 // Name returns the name of the primitive.

@@ -149,6 +149,7 @@ func (h *Hash[V]) Watch(ctx context.Context, options ...Option) (*Watcher[HashEv
 	o := h.begin(ctx, options, optWatchKeys)
 	return watch(o, func(event *commandpb.Event) HashEvent[V] {
 		e := event.GetHash()
+		o.decoding = e.GetKey()
 		change := removal(changeOf(e), e.GetRemoved().GetExpired() || e.GetDeleted().GetExpired(), e.GetDeleted().GetEvicted())
 		fields := convert(e.GetUpdated().GetFields(), func(field *hashpb.Field) Entry[V] { return h.entry(o, field) })
 		return HashEvent[V]{change, e.GetKey(), fields, e.GetRemoved().GetNames()}

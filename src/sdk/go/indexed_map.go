@@ -141,6 +141,7 @@ func (m *IndexedMap[V]) Watch(ctx context.Context, options ...Option) (*Watcher[
 	return watch(o, func(event *commandpb.Event) IndexedMapEvent[V] {
 		e := event.GetIndexedMap()
 		entry := cmp.Or(e.GetAppended().GetEntry(), e.GetUpdated().GetEntry(), e.GetRemoved().GetEntry())
+		o.decoding = entry.GetKey()
 		return IndexedMapEvent[V]{removal(changeOf(e), e.GetRemoved().GetExpired(), false), m.entry(o, entry)}
 	})
 }

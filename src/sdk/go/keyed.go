@@ -49,7 +49,7 @@ func (o *operation) listFeed() (f *feed, advance func(*grouppb.ListResponse) []*
 	if o.key != nil {
 		request.Start, request.End = *o.key, pointer(*o.key+"\x00")
 	}
-	f = &feed{client: o.client, ctx: o.ctx, method: groupService + "List", request: func() proto.Message { return request }}
+	f = o.feed("List", func() proto.Message { return request })
 	return f, func(chunk *grouppb.ListResponse) []*mappb.Entry {
 		if len(chunk.Entries) > 0 {
 			request.After = last(chunk.Entries).Key

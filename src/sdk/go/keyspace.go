@@ -3,7 +3,10 @@ package synod
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
+	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -69,6 +72,7 @@ func (k *Keyspace[V]) keyValue(o *operation, kv *etcdpb.KeyValue) KeyValue[V] {
 		Writes: kv.GetVersion(), Lease: kv.GetLease(),
 	}
 	if converted.Writes > 0 {
+		o.decoding = converted.Key
 		converted.Value = decode(o, k.codec, kv.Value)
 	}
 	return converted
@@ -222,7 +226,6 @@ func (k *Keyspace[V]) Compact(ctx context.Context, revision int64) error {
 
 // KeyspaceEvent has all changes of one revision.
 type KeyspaceEvent[V any] struct {
-	// Revision continues a watch with [AfterRevision].
 	Revision int64
 	Changes  []KeyChange[V]
 }
@@ -236,43 +239,64 @@ type KeyChange[V any] struct {
 }
 
 // Watch delivers the revisions from now on, in order. It ends with [ErrCompacted] if changes are no longer known, or
-// the keyspace was deleted. Options: [Key], [Prefix], [From], [Before], [AfterRevision].
+// the keyspace was deleted. To continue after a restart, pass its cursor to [After]: unlike a revision, a cursor tells the
+// keyspace from a later one of the same name. Options: [Key], [Prefix], [From], [Before], [After], [AfterRevision].
 func (k *Keyspace[V]) Watch(ctx context.Context, options ...Option) (*Subscription[KeyspaceEvent[V]], error) {
-	o := k.begin(ctx, options, optKeys|optAfterRevision)
+	o := k.begin(ctx, options, optKeys|optAfter|optAfterRevision)
+	request := o.followRequest()
 	if o.err != nil {
 		return nil, o.err
 	}
-	request := &grouppb.FollowRequest{Primitive: o.ref}
-	request.Key, request.RangeEnd = o.keyRange()
-	if o.has(optAfterRevision) {
-		request.AfterRevision = &o.revision
-	}
 	s := subscribe[KeyspaceEvent[V]](o)
-	f := &feed{
-		client: o.client, ctx: o.ctx, method: groupService + "Follow", endless: true,
-		request: func() proto.Message { return request },
+	f := o.feed("Follow", func() proto.Message { return proto.Clone(request) })
+	f.endless, s.stale = true, f.stale
+	s.cursor = func() Cursor {
+		return Cursor(fmt.Sprintf("%d@%d", request.FirstWriteIndex, request.GetAfterRevision()))
 	}
 	var response keyspacepb.ChangesResponse
-	receive := func() error {
-		err := f.receive(&response)
-		request.AfterRevision, request.FirstWriteIndex = pointer(response.ThroughRevision), response.FirstWriteIndex
-		return err
-	}
-	s.pull = func() (event KeyspaceEvent[V], skipped, ended error) {
-		for len(response.Changes) == 0 {
-			if ended = receive(); ended != nil {
-				return event, nil, ended
-			}
-		}
-		event, skipped = item(o, k.event(o, response.Changes[0]))
-		response.Changes = response.Changes[1:]
-		return event, skipped, nil
-	}
-	if err := receive(); err != nil {
+	err := f.start(&response)
+	if err != nil {
 		s.Close()
 		return nil, err
 	}
+	passed := func(revision int64) {
+		request.AfterRevision, request.FirstWriteIndex = &revision, response.FirstWriteIndex
+	}
+	if len(response.Changes) == 0 {
+		passed(response.ThroughRevision)
+	} else {
+		passed(response.Changes[0].Revision - 1)
+	}
+	go func() {
+		for ; err == nil; err = f.receive(&response) {
+			s.deliver(convert(response.Changes, func(r *keyspacepb.Revision) element[KeyspaceEvent[V]] {
+				decode := func() (KeyspaceEvent[V], error) { return item(o, k.event(o, r)) }
+				return element[KeyspaceEvent[V]]{decode: decode, advance: func() { passed(r.Revision) }}
+			}), func() { passed(response.ThroughRevision) })
+		}
+		s.end(err)
+	}()
 	return s, nil
+}
+
+func (o *operation) followRequest() *grouppb.FollowRequest {
+	request := &grouppb.FollowRequest{Primitive: o.ref}
+	request.Key, request.RangeEnd = o.keyRange()
+	switch {
+	case o.has(optAfter) && o.has(optAfterRevision):
+		o.invalid("the options After and AfterRevision exclude each other")
+	case o.has(optAfterRevision):
+		request.AfterRevision = pointer(o.revision)
+	case o.has(optAfter):
+		left, right, _ := strings.Cut(string(o.after), "@")
+		index, badIndex := strconv.ParseUint(left, 10, 64)
+		revision, badRevision := strconv.ParseUint(right, 10, 63)
+		if badIndex != nil || badRevision != nil {
+			o.invalid("invalid cursor %q: use the cursor of an earlier watch, such as \"12@345\"", o.after)
+		}
+		request.FirstWriteIndex, request.AfterRevision = index, pointer(int64(revision))
+	}
+	return request
 }
 
 func (k *Keyspace[V]) event(o *operation, revision *keyspacepb.Revision) KeyspaceEvent[V] {

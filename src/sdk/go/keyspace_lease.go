@@ -19,17 +19,26 @@ type Lease struct {
 // GrantLease creates a lease that ends a time after its last renewal. Options: [ManualRenewal].
 func (k *Keyspace[V]) GrantLease(ctx context.Context, ttl time.Duration, options ...Option) (*Lease, error) {
 	o, sent := k.beginWrite(ctx, options, optManualRenewal), leaseNow()
-	request := &keyspacepb.GrantLeaseRequest{Primitive: o.ref, TtlMs: o.millis("the TTL", ttl)}
-	l := &Lease{keyspace: &k.handle, id: write[keyspacepb.GrantLeaseResponse](o, "GrantLease", request).Id}
+	defer o.asTask()()
+	request, response := &keyspacepb.GrantLeaseRequest{Primitive: o.ref, TtlMs: o.millis("the TTL", ttl)}, &keyspacepb.GrantLeaseResponse{}
+	revoke := func() {
+		k.client.cleanUp("a lease of "+k.Name(), ttl, func(ctx context.Context) error { return k.revokeLease(ctx, response.Id) })
+	}
+	o.execute(call{
+		method: "GrantLease", request: request, response: response, writes: true, sessions: k.client.sessions, undo: &undo{giveBack: revoke},
+	})
 	if o.err != nil {
 		return nil, o.err
 	}
+	l := &Lease{keyspace: &k.handle, id: response.Id}
+	l.quiet = o.has(optManualRenewal) // Programs let such a lease end, to remove its keys.
 	l.client, l.lease, l.extend, l.what = k.client, ttl, l.renewOnce, fmt.Sprintf("lease %d of keyspace %q", l.id, k.Name())
-	if err := l.start(ctx, safeUntil(sent, ttl)); err != nil {
+	if err := l.start(o.ctx, safeUntil(sent, ttl)); err != nil {
+		revoke()
 		return nil, err
 	}
 	if !o.has(optManualRenewal) {
-		l.keep(func(context.Context, bool) {})
+		l.keep(func(context.Context, bool) error { return nil })
 	}
 	return l, nil
 }

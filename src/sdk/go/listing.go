@@ -21,11 +21,14 @@ func Collect[T any](listing iter.Seq2[T, error]) ([]T, error) {
 func chunks[R any, T any, P message[R]](f *feed, elements func(P) []T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		defer f.disconnect()
+		var failure error
+		end := f.observe()
+		defer func() { end(failure) }()
 		for {
 			response := P(new(R))
 			if err := f.receive(response); err == io.EOF {
 				return
-			} else if err != nil {
+			} else if failure = err; err != nil {
 				yield(*new(T), err)
 				return
 			}

@@ -2,6 +2,8 @@ package synod_test
 
 import (
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -46,4 +48,21 @@ func TestTLSDirConnectsToGroupOnPlainMachines(t *testing.T) {
 	if value, err := client.Counter("hits").Increment(t.Context(), 1); value != 1 {
 		t.Fatal(value, err)
 	}
+
+	pair, err := tls.LoadX509KeyPair(dir+"/clients/shop/tls.crt", dir+"/clients/shop/tls.key")
+	check(err)
+	ca, err := os.ReadFile(dir + "/clients/shop/ca.crt")
+	check(err)
+	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM(ca)
+	configured, err := synod.Connect(t.Context(), address, patience, synod.WithTLSConfig(config))
+	check(err)
+	check(configured.Close())
+
+	t.Setenv("SYNOD_CONTROLLER", "")
+	t.Setenv("SYNOD_ADDRESSES", host+":4678")
+	t.Setenv("SYNOD_TLS_DIR", dir+"/clients/shop")
+	fromVariables, err := synod.Connect(t.Context())
+	check(err)
+	check(fromVariables.Close())
 }

@@ -3,6 +3,7 @@ package synod_test
 import (
 	"context"
 	"log"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -43,6 +44,8 @@ func TestMain(m *testing.M) {
 		log.Panic(err)
 	}
 	defer group.Close()
+	// The tests cause many warnings.
+	slog.SetLogLoggerLevel(slog.LevelError)
 	hosts.Store(group.Controller, group.Controller)
 	os.Setenv("SYNOD_CONTROLLER", group.Controller)
 	os.Setenv("SYNOD_TIMEOUT", expect.Patience.String())

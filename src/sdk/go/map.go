@@ -49,9 +49,9 @@ func (m *Map[V]) Get(ctx context.Context, key string) (Versioned[V], error) {
 	return result(o, versioned(o, m.codec, read[mappb.GetResponse](o, "Get", &mappb.GetRequest{Primitive: o.ref, Key: key})))
 }
 
-// Put sets the value of a key, and returns its version. Options: [TTL], [IfVersion].
+// Put sets the value of a key, and returns its version. Options: [TTL], [IfVersion], [SkipIfEqual].
 func (m *Map[V]) Put(ctx context.Context, key string, value V, options ...Option) (uint64, error) {
-	o := m.beginWrite(ctx, options, optTTL|optIfVersion)
+	o := m.beginWrite(ctx, options, optTTL|optIfVersion|optSkipIfEqual)
 	if o.mustBeAbsent() {
 		defer o.conflictIfExists()
 		return m.insert(o, key, value)
@@ -97,6 +97,7 @@ func (m *Map[V]) Increment(ctx context.Context, key string, delta int64, options
 // Entries lists the entries in the order of their keys. Options: [Prefix], [From], [Before], [Limit].
 func (m *Map[V]) Entries(ctx context.Context, options ...Option) iter.Seq2[Entry[V], error] {
 	return listing(m.begin(ctx, options, optRange), listEntries, func(o *operation, e *mappb.Entry) Entry[V] {
+		o.decoding = e.Key
 		return Entry[V]{e.Key, decode(o, m.codec, e.Value), e.Version}
 	})
 }
@@ -104,6 +105,7 @@ func (m *Map[V]) Entries(ctx context.Context, options ...Option) iter.Seq2[Entry
 func (m *Map[V]) putRequest(o *operation, key string, value V) *mappb.PutRequest {
 	return &mappb.PutRequest{
 		Primitive: o.ref, Key: key, Value: encode(o, m.codec, value), TtlMs: o.ttl, ExpectedVersion: o.existingVersion(),
+		SkipIfEqual: o.has(optSkipIfEqual),
 	}
 }
 
@@ -131,6 +133,7 @@ func (m *Map[V]) Watch(ctx context.Context, options ...Option) (*Watcher[MapEven
 	o := m.begin(ctx, options, optWatchKeys|optInitial)
 	return watchListed(o, func(event *commandpb.Event) MapEvent[V] {
 		e := event.GetMap()
+		o.decoding = e.GetKey()
 		change := removal(changeOf(e), e.GetRemoved().GetExpired(), e.GetRemoved().GetEvicted())
 		current := cmp.Or(e.GetInserted().GetValue(), e.GetUpdated().GetValue())
 		previous := cmp.Or(e.GetUpdated().GetPrevious(), e.GetRemoved().GetValue())
@@ -139,6 +142,7 @@ func (m *Map[V]) Watch(ctx context.Context, options ...Option) (*Watcher[MapEven
 		if entry == nil {
 			return MapEvent[V]{Change: Synced}
 		}
+		o.decoding = entry.Key
 		return MapEvent[V]{Change: Present, Key: entry.Key, Versioned: versioned(o, m.codec, entry)}
 	})
 }

@@ -1,6 +1,7 @@
 package synod_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ func TestQueue(t *testing.T) {
 	expect.Equal(expect.Must(queue.PushAll(ctx, []string{"a", "b", "c"})), 3)
 	expect.OK(queue.Push(ctx, "urgent", synod.Priority(9)))
 	expect.Equal(expect.Must(events.Next()), "{pushed 3}")
-	expect.Equal(expect.All(queue.Peek(ctx, synod.Limit(2))), "[{urgent 0 9} {a 0 0}]")
+	expect.Equal(expect.All(queue.Peek(ctx, synod.Limit(2))), "[{urgent 0 9 0} {a 0 0 0}]")
 	for deliveries := 1; deliveries <= 2; deliveries++ {
 		message := expect.Must(queue.Receive(ctx))[0]
 		expect.Equal(message.Deliveries, deliveries)
@@ -101,4 +102,113 @@ func TestStream(t *testing.T) {
 	expect.Is(expect.Err(stream.Get(ctx, 1)), synod.ErrNotFound)
 	expect.Equal(expect.Must(stream.Purge(ctx, synod.Purge{})), 1)
 	expect.Equal(expect.Must(stream.Info(ctx)).LastSequence, 2)
+}
+
+func TestQueueSettlesByReceiptAndRedrivesOneDeadLetter(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	queue := synod.QueueOf(client, "q", synod.Text)
+	expect.Must(queue.PushAll(ctx, []string{"a", "b", "c", "d"}))
+	var receipts []uint64
+	for _, message := range expect.Must(queue.Receive(ctx, synod.Count(4), synod.MaxDeliveries(1))) {
+		receipts = append(receipts, message.Receipt())
+	}
+	expect.OK(queue.Extend(ctx, receipts[0], time.Hour))
+	expect.Equal(expect.Must(queue.Ack(ctx, receipts[:2])), 2)
+	expect.Is(queue.Extend(ctx, receipts[0], time.Hour), synod.ErrNotHeld)
+	expect.Equal(expect.Must(queue.Reject(ctx, receipts)), 2)
+	dead := expect.All(queue.DeadLetters(ctx))
+	expect.True(expect.Must(queue.DiscardDeadLetter(ctx, dead[0].DeadLetterID)))
+	expect.True(!expect.Must(queue.RedriveOne(ctx, dead[0].DeadLetterID)))
+	expect.True(expect.Must(queue.RedriveOne(ctx, dead[1].DeadLetterID)))
+	expect.Equal(expect.Must(queue.Pop(ctx, synod.Count(4))), "[d]")
+}
+
+func TestConsumerSettlesByReceiptAndRedrivesFailedMessages(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	stream := synod.StreamOf(client, "s", synod.Int)
+	consumer := expect.Must(stream.CreateConsumer(ctx, "c", synod.ConsumerConfig{AckWait: time.Hour}))
+	for i := range int64(5) {
+		expect.Must(stream.Publish(ctx, "a", i))
+	}
+	expect.Equal(expect.Must(consumer.Backlog(ctx)), 5)
+	var receipts [][]byte
+	for _, delivery := range expect.Must(consumer.Fetch(ctx, synod.Count(5))) {
+		receipts = append(receipts, delivery.Receipt())
+	}
+	receipts[0] = expect.Must(consumer.Extend(ctx, receipts[0]))
+	expect.Equal(expect.Must(consumer.Ack(ctx, receipts[:2])), 2)
+	expect.Is(expect.Err(consumer.Extend(ctx, receipts[0])), synod.ErrNotHeld)
+	expect.Equal(expect.Must(consumer.Fail(ctx, receipts[:4])), 2)
+	expect.Equal(expect.Must(consumer.Reject(ctx, receipts, synod.Delay(time.Hour))), 1)
+	failed := expect.All(consumer.Failed(ctx))
+	expect.True(expect.Must(consumer.Discard(ctx, failed[0].Sequence)) && expect.Must(consumer.Redrive(ctx, failed[1].Sequence)))
+	expect.Equal(expect.All(consumer.Failed(ctx)), "[]")
+
+	again := expect.Must(consumer.Fetch(ctx, synod.Wait(expect.Patience)))[0]
+	expect.Equal(again.Value, 3)
+	sweep(ctx, func(ctx context.Context, _ int) { _ = again.Extend(ctx) })
+	expect.OK(again.Ack(ctx))
+}
+
+func TestFollowDeliversStoredAndNewMessagesUntilDeletion(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	stream := synod.StreamOf(client, "s", synod.Int)
+	publish := func(from, to int64) {
+		for i := from; i <= to; i++ {
+			expect.Must(stream.PublishAll(ctx, []synod.Publication[int64]{{Subject: "other"}, {Subject: "a", Value: i}}))
+		}
+	}
+	publish(1, 3)
+	expect.Is(expect.Err(stream.Follow(ctx, 0, "a..b")), synod.ErrInvalid)
+	messages := expect.Must(stream.Follow(ctx, 3, "a"))
+	publish(4, 10)
+	for i := int64(2); i <= 20; i++ {
+		expect.Equal(expect.Must(messages.Next()).Value, i)
+		if i >= 10 && i < 20 {
+			publish(i+1, i+1)
+		}
+	}
+	expect.OK(stream.Delete(ctx))
+	expect.Is(expect.Err(messages.Next()), synod.ErrCompacted)
+}
+
+func TestSubscriptionWorksWithContextsAndSelect(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	counter := client.Counter("c")
+	events := expect.Must(counter.Watch(ctx))
+	cursor := events.Cursor()
+	short, cancel := context.WithTimeout(ctx, time.Millisecond)
+	defer cancel()
+	expect.Is(expect.Err(events.NextContext(short)), context.DeadlineExceeded)
+	expect.Must(counter.Increment(ctx, 1))
+	expect.Receive(events.Ready())
+	expect.Equal(expect.Must(expect.Must(counter.Watch(ctx, synod.After(events.Cursor()))).Next()), "{1 0}")
+	expect.Equal(expect.Must(events.NextContext(ctx)), "{1 0}")
+	expect.True(events.Cursor() != cursor)
+	ready := events.Ready()
+	select {
+	case <-ready:
+		t.Error("ready without an event")
+	default:
+	}
+	events.Close()
+	expect.Receive(ready)
+	expect.Is(expect.Err(events.Next()), synod.ErrCancelled)
+}
+
+func TestSubscriptionExtendsWaitingMessages(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	queue := synod.QueueOf(client, "q", synod.Text)
+	expect.Must(queue.PushAll(ctx, []string{"a", "b"}))
+	messages := expect.Must(queue.Consume(ctx, synod.Count(2), synod.Visibility(4*time.Second)))
+	expect.Equal(expect.Must(messages.Next()).Value, "a")
+	// Only the message that the program has taken comes back.
+	expect.Equal(expect.Must(queue.Receive(ctx, synod.Wait(expect.Patience), synod.Count(2)))[0].Value, "a")
+	expect.Equal(expect.Must(queue.Receive(ctx, synod.Wait(time.Second))), "[]")
+	expect.OK(expect.Must(messages.Next()).Ack(ctx))
 }

@@ -128,7 +128,7 @@ func (m *MultiMap) Difference(ctx context.Context, keys ...string) iter.Seq2[str
 func (m *MultiMap) combine(ctx context.Context, how grouppb.CombineRequest_Operation, keys []string) iter.Seq2[string, error] {
 	return listing(m.plain(ctx), func(o *operation) iter.Seq2[string, error] {
 		request := &grouppb.CombineRequest{Primitive: o.ref, Operation: how, Keys: keys}
-		f := &feed{client: o.client, ctx: ctx, method: groupService + "Combine", request: func() proto.Message { return request }}
+		f := o.feed("Combine", func() proto.Message { return request })
 		return chunks(f, func(chunk *grouppb.CombineResponse) []string {
 			request.After = max(request.After, last(chunk.Values))
 			return chunk.Values

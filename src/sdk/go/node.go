@@ -1,6 +1,7 @@
 package synod
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,14 +37,29 @@ func certificates(pem []byte) *x509.CertPool {
 	return pool
 }
 
-// identity returns the certificate of the client.
-type identity func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
+// nodeTLS returns the configuration for the nodes, or nil if they use no TLS.
+func (s *settings) nodeTLS(ca []byte) *tls.Config {
+	if s.tls == nil && len(ca) == 0 {
+		return nil
+	}
+	config := cmp.Or(s.tls, &tls.Config{}).Clone()
+	if config.RootCAs == nil && len(ca) > 0 {
+		config.RootCAs = certificates(ca)
+	}
+	if config.GetClientCertificate == nil && len(config.Certificates) == 0 {
+		config.GetClientCertificate = s.clientCertificate
+	}
+	return config
+}
 
-// dial returns a connection that is established on first use, with TLS if there are CA certificates.
-func dial(address string, ca []byte, own identity, options ...grpc.DialOption) (*grpc.ClientConn, *Error) {
+// dial returns a connection that is established on first use, with TLS if there is a configuration.
+func (s *settings) dial(address string, config *tls.Config, options ...grpc.DialOption) (*grpc.ClientConn, *Error) {
 	transport := insecure.NewCredentials()
-	if len(ca) > 0 {
-		transport = credentials.NewTLS(&tls.Config{RootCAs: certificates(ca), GetClientCertificate: own})
+	if config != nil {
+		transport = credentials.NewTLS(config)
+	}
+	if s.dialer != nil {
+		options = append(options, grpc.WithContextDialer(s.dialer))
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
 		grpc.WithTransportCredentials(transport), grpc.WithNoProxy(), grpc.WithDisableRetry(),
@@ -58,6 +74,7 @@ func dial(address string, ca []byte, own identity, options ...grpc.DialOption) (
 
 // node is the connection to one node. Closing it fails its calls and streams, which then move to another node.
 type node struct {
+	router  *router
 	address string
 	conn    *grpc.ClientConn
 	ctx     context.Context
@@ -70,14 +87,15 @@ type node struct {
 	batch atomic.Pointer[batch]
 }
 
-func newNode(ctx context.Context, address string, ca []byte, own identity, grants *grants) (*node, *Error) {
-	conn, e := dial(address, ca, own)
+// newNode needs the lock of the router.
+func newNode(r *router, address string) (*node, *Error) {
+	conn, e := r.settings.dial(address, r.settings.nodeTLS(r.ca))
 	if e != nil {
 		return nil, e
 	}
-	n := &node{address: address, conn: conn, suspect: make(chan struct{}, 1)}
-	n.ctx, n.close = context.WithCancel(ctx)
-	go n.supervise(grants)
+	n := &node{router: r, address: address, conn: conn, suspect: make(chan struct{}, 1)}
+	n.ctx, n.close = context.WithCancel(r.ctx)
+	go n.supervise(r.grants)
 	return n, nil
 }
 

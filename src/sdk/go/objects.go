@@ -58,27 +58,50 @@ func (s *Objects) Config(ctx context.Context) (CollectionConfig, error) {
 }
 
 // Put stores the content of a reader. The object becomes visible when it is complete, and replaces one of the same name.
-// An error of the reader is the cause of an [ErrInvalid]. Options: [Metadata], [TTL], [IfVersion].
+// An error of the reader is the cause of an [ErrInvalid]. Options: [Metadata], [TTL], [IfVersion], [UploadID].
 func (s *Objects) Put(ctx context.Context, name string, content io.Reader, options ...Option) (Object, error) {
-	o := s.beginWrite(ctx, options, optMetadata|optTTL|optIfVersion)
+	o := s.beginWrite(ctx, options, optMetadata|optTTL|optIfVersion|optUploadID)
 	commit := &objectspb.CommitRequest{
 		Primitive: o.ref, Name: name, UploadId: rand.Text(), Metadata: o.metadata, ExpectedVersion: o.version, TtlMs: o.ttl,
 	}
-	o.upload(commit, content)
+	abort := func() {
+		// The program can resume an upload with its own ID.
+		if !o.has(optUploadID) {
+			s.client.cleanUp("an upload to "+s.Name(), 0, func(ctx context.Context) error { return s.AbortUpload(ctx, commit.UploadId) })
+		}
+	}
+	digest := sha256.New()
+	if o.has(optUploadID) {
+		commit.UploadId = o.uploadID
+		o.skipUploaded(commit, io.TeeReader(content, digest))
+	}
+	o.upload(commit, content, digest, &undo{giveBack: abort})
 	stored := write[objectspb.CommitResponse](o, "Commit", commit).Object
 	if o.err != nil {
-		s.client.spawn(func() {
-			// If this fails, the group removes the upload later.
-			abort := &objectspb.AbortRequest{Primitive: s.reference, UploadId: commit.UploadId}
-			read[objectspb.AbortResponse](s.plain(context.Background()), "Abort", abort)
-		})
+		abort()
 	}
 	return result(o, object(o, stored))
 }
 
+// AbortUpload removes the data of an upload with an [UploadID]. It succeeds if there is none.
+func (s *Objects) AbortUpload(ctx context.Context, id string) error {
+	o := s.plain(ctx)
+	read[objectspb.AbortResponse](o, "Abort", &objectspb.AbortRequest{Primitive: o.ref, UploadId: id})
+	return o.failure()
+}
+
+// skipUploaded reads the part of the content that the group has. The commit compares its SHA-256.
+func (o *operation) skipUploaded(commit *objectspb.CommitRequest, content io.Reader) {
+	uploaded := read[objectspb.UploadedResponse](o, "Uploaded", &objectspb.UploadedRequest{Primitive: o.ref, UploadId: commit.UploadId})
+	commit.Chunks, commit.Size = uploaded.Chunks, uploaded.Size
+	if _, err := io.CopyN(io.Discard, content, int64(uploaded.Size)); err != nil {
+		o.invalid("cannot read the %d bytes of %q that upload %q already has: %w", uploaded.Size, commit.Name, commit.UploadId, err)
+	}
+}
+
 // upload appends the content, and describes it in the commit. A chunk is safe to repeat, and has no visible effect.
-func (o *operation) upload(commit *objectspb.CommitRequest, content io.Reader) {
-	digest, size := sha256.New(), chunkBytes
+func (o *operation) upload(commit *objectspb.CommitRequest, content io.Reader, digest hash.Hash, abort *undo) {
+	size := chunkBytes
 	var buffer bytes.Buffer
 	for ended := false; o.err == nil; {
 		if !ended {
@@ -92,7 +115,7 @@ func (o *operation) upload(commit *objectspb.CommitRequest, content io.Reader) {
 			break
 		}
 		request := &objectspb.AppendRequest{Primitive: o.ref, UploadId: commit.UploadId, Number: commit.Chunks, Data: chunk}
-		read[objectspb.AppendResponse](o, "Append", request)
+		send[objectspb.AppendResponse](o, call{method: "Append", request: request, undo: abort})
 		if o.err != nil && o.err.Code == ErrInvalid && len(chunk) > 256 {
 			o.err, size = nil, len(chunk)/2
 			continue

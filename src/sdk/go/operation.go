@@ -3,6 +3,7 @@ package synod
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"time"
@@ -20,6 +21,8 @@ type operation struct {
 	ref   *primitivepb.PrimitiveReference
 	err   *Error
 	wrote bool
+	// decoding is the key whose values are being decoded, for their errors.
+	decoding string
 }
 
 // noArguments is shared by calls without options, and never changes.
@@ -35,6 +38,8 @@ func (h *handle) begin(ctx context.Context, options []Option, allowed flags) *op
 		switch {
 		case option.flag&^allowed != 0:
 			o.invalid("the option %s does not apply to this call", option.name)
+		case option.problem != "":
+			o.invalid("the option %s is %s", option.name, option.problem)
 		case option.duration < 0:
 			o.invalid("the option %s is %v: it must not be negative", option.name, option.duration)
 		case option.number < 0 || option.number > math.MaxInt32:
@@ -45,7 +50,7 @@ func (h *handle) begin(ctx context.Context, options []Option, allowed flags) *op
 		o.given |= option.flag
 	}
 	if o.fence != nil {
-		o.ref = h.client.reference(h.Name())
+		o.ref = proto.CloneOf(h.reference)
 		o.ref.IfFence = o.fence
 	}
 	return o
@@ -63,7 +68,7 @@ func (h *handle) beginWrite(ctx context.Context, options []Option, allowed flags
 func (h *handle) beginVersioned(ctx context.Context, options []Option, allowed flags) *operation {
 	o := h.beginWrite(ctx, options, allowed|optIfVersion)
 	if o.version != nil {
-		o.ref = h.client.reference(h.Name())
+		o.ref = proto.CloneOf(h.reference)
 		o.ref.IfFence, o.ref.IfVersion = o.fence, o.version
 	}
 	return o
@@ -130,7 +135,11 @@ func decode[V any](o *operation, codec Codec[V], data []byte) (value V) {
 	if err != nil && rejected != nil {
 		rejected.Data = append(rejected.Data, data)
 	} else if err != nil {
-		o.invalid("cannot decode a value of %q as %T: %w", o.Name(), value, &DecodeError{[][]byte{data}, err})
+		what := "a value"
+		if o.decoding != "" {
+			what += fmt.Sprintf(" of key %q", o.decoding)
+		}
+		o.invalid("cannot decode %s of %q as %T: %w", what, o.Name(), value, &DecodeError{[][]byte{data}, err})
 		o.err.MayHaveHappened = o.wrote
 	}
 	return value
@@ -168,7 +177,7 @@ func result[T any](o *operation, value T) (T, error) { return value, o.failure()
 // item is like result for one element of a listing or subscription, which can continue after its error.
 func item[T any](o *operation, value T) (T, error) {
 	err := o.failure()
-	o.err = nil
+	o.err, o.decoding = nil, ""
 	return value, err
 }
 
@@ -185,19 +194,30 @@ type message[R any] interface {
 	proto.Message
 }
 
-// send executes a call. Its method belongs to the service of the type, unless it is a path. After a failure, the
-// response is empty and the operation has the error.
-func send[R any, P message[R]](o *operation, c call) P {
-	response := P(new(R))
+// execute makes a call, unless the operation has failed. Its method belongs to the service of the type, unless it is a path.
+func (o *operation) execute(c call) {
 	if o.err != nil {
-		return response
+		return
 	}
 	if !strings.HasPrefix(c.method, "/") {
 		c.method = o.service + c.method
 	}
-	c.response = response
+	if o.client.hooks != nil {
+		var end func(error)
+		c.trace, end = o.client.observe(o.ctx, c.method, o.Name())
+		defer func() { end(o.failure()) }()
+	}
 	o.err = o.client.invoke(o.ctx, &c)
 	o.wrote = o.wrote || c.writes && o.err == nil
+}
+
+// send executes a call. After a failure, the response is empty and the operation has the error.
+func send[R any, P message[R]](o *operation, c call) P {
+	response := P(new(R))
+	c.response = response
+	if o.execute(c); o.err != nil {
+		return new(R)
+	}
 	return response
 }
 

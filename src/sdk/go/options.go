@@ -1,6 +1,7 @@
 package synod
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/synod-dev/synod/src/sdk/go/internal/pb/primitivepb"
@@ -16,7 +17,11 @@ type Option struct {
 	duration time.Duration
 	// number must not be negative.
 	number int
+	// problem describes a value that is out of its range.
+	problem string
 }
+
+const day = 24 * time.Hour
 
 type flags uint64
 
@@ -53,6 +58,13 @@ const (
 	optDelay
 	optToFront
 	optFromBack
+	optSkipIfEqual
+	optUploadID
+	optConcurrency
+	optPrefetch
+	optRetryDelay
+	optMaxRetryDelay
+	optGracePeriod
 
 	optRange = optPrefix | optFrom | optBefore | optLimit
 )
@@ -63,12 +75,13 @@ type arguments struct {
 	ttl, keyTTL, delay, version         *uint64
 	fence                               *primitivepb.Fence
 	key, prefix, before                 *string
-	from, requestID, metadata           string
+	from, requestID, metadata, uploadID string
 	after                               Cursor
 	revision, lease                     int64
 	wait, leaseTime, lockDelay, visible time.Duration
 	limit, count, permits, permitLimit  int
 	maxDeliveries, priority             int
+	worker                              workerSettings
 }
 
 func (a *arguments) has(flag flags) bool { return a.given&flag != 0 }
@@ -85,6 +98,14 @@ func timeOption(name string, flag flags, d time.Duration, apply func(*arguments)
 
 func numberOption(name string, flag flags, n int, apply func(*arguments)) Option {
 	return Option{name: name, flag: flag, apply: apply, number: n}
+}
+
+func rangeOption[T int | time.Duration](name string, flag flags, value, least, most T, apply func(*arguments)) Option {
+	option := plainOption(name, flag, apply)
+	if value < least || value > most {
+		option.problem = fmt.Sprintf("%v: use %v to %v", value, least, most)
+	}
+	return option
 }
 
 // TTL removes the written data after a time.
@@ -105,8 +126,12 @@ func IfVersion(version uint64) Option {
 // IfAbsent makes a write fail with [ErrAlreadyExists] if one of its fields exists.
 func IfAbsent() Option { return plainOption("IfAbsent", optIfAbsent, nil) }
 
+// SkipIfEqual changes nothing if the entry has this value, and neither the entry nor the call has a TTL. The version then
+// stays, and there is no event.
+func SkipIfEqual() Option { return plainOption("SkipIfEqual", optSkipIfEqual, nil) }
+
 // IfFence makes a write fail with [ErrNotHeld] if the primitive has accepted a write with a greater fencing token of
-// this lock. Each partition of a primitive remembers its own greatest token.
+// this lock or election. Each partition of a primitive remembers its own greatest token.
 func IfFence(lock string, fence uint64) Option {
 	return plainOption("IfFence", optIfFence, func(a *arguments) { a.fence = &primitivepb.Fence{Lock: lock, Fence: fence} })
 }
@@ -233,3 +258,37 @@ func ToFront() Option { return plainOption("ToFront", optToFront, nil) }
 
 // FromBack takes values from the end instead of the front.
 func FromBack() Option { return plainOption("FromBack", optFromBack, nil) }
+
+// UploadID makes an upload resumable. After a failure, put the same content with the same ID again, and only the rest is
+// sent. Use a new ID for each object, 1 to 128 bytes. The group removes an upload after 1 hour without progress.
+func UploadID(id string) Option {
+	return plainOption("UploadID", optUploadID, func(a *arguments) { a.uploadID = id })
+}
+
+// Concurrency sets how many functions a worker runs at the same time: 1 to 1,000. Defaults to 1.
+func Concurrency(n int) Option {
+	return rangeOption("Concurrency", optConcurrency, n, 1, workerCountMax, func(a *arguments) { a.worker.concurrency = n })
+}
+
+// Prefetch sets how many messages wait in a worker while all its functions run: 0 to 1,000. It speeds up very short
+// functions, but keeps the messages from other workers. Defaults to 0.
+func Prefetch(n int) Option {
+	return rangeOption("Prefetch", optPrefetch, n, 0, workerCountMax, func(a *arguments) { a.worker.prefetch = n })
+}
+
+// RetryDelay sets the time until a message is delivered again after the function of a worker has failed: up to 24 hours.
+// It doubles with each delivery. Defaults to 1 second.
+func RetryDelay(d time.Duration) Option {
+	return rangeOption("RetryDelay", optRetryDelay, d, 0, day, func(a *arguments) { a.worker.retryDelay = d })
+}
+
+// MaxRetryDelay ends the doubling of the [RetryDelay]: up to 24 hours. Defaults to 5 minutes.
+func MaxRetryDelay(d time.Duration) Option {
+	return rangeOption("MaxRetryDelay", optMaxRetryDelay, d, 0, day, func(a *arguments) { a.worker.maxRetryDelay = d })
+}
+
+// GracePeriod sets the time that the functions of a stopped worker have before they are canceled: up to 24 hours.
+// Defaults to 20 seconds.
+func GracePeriod(d time.Duration) Option {
+	return rangeOption("GracePeriod", optGracePeriod, d, 0, day, func(a *arguments) { a.worker.grace = d })
+}

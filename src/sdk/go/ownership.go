@@ -19,6 +19,8 @@ type ownership struct {
 	client *Client
 	what   string // For messages, such as `lock "deploy"`.
 	lease  time.Duration
+	// quiet is set if the end of the lease is no reason for a warning.
+	quiet bool
 	// extend restarts the lease. It returns when the successful attempt was sent.
 	extend func(context.Context) (sent time.Time, err error)
 
@@ -57,17 +59,21 @@ func (h *ownership) start(ctx context.Context, deadline time.Time) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ctx, h.end = context.WithCancelCause(context.Background())
+	h.ctx, h.end = context.WithCancelCause(background)
+	context.AfterFunc(h.ctx, func() {
+		if cause := context.Cause(h.ctx); !h.quiet && cause != error(errReleased) && errors.Is(cause, ErrNotHeld) {
+			h.client.log().Warn("synod: ownership lost", "error", cause)
+		}
+	})
 	h.lost, h.deadline = make(chan struct{}), deadline
 	h.timer = time.AfterFunc(deadline.Sub(leaseNow()), func() { h.Held() })
 	return nil
 }
 
 // keep renews the lease in the background. After a loss, or when the client is closed, it calls giveUp.
-func (h *ownership) keep(giveUp func(ctx context.Context, closed bool)) {
+func (h *ownership) keep(giveUp func(ctx context.Context, lost bool) error) {
 	h.client.spawn(func() {
-		closed := errClosed()
-		defer context.AfterFunc(h.client.open, func() { h.finish(closed) })()
+		defer context.AfterFunc(h.client.open, func() { h.finish(errClosed()) })()
 		for pause := time.Duration(0); h.Held(); pause = h.lease / 20 {
 			select {
 			case <-time.After(max(h.untilRenewal(h.Expiry().Add(suspended())), pause)):
@@ -77,7 +83,7 @@ func (h *ownership) keep(giveUp func(ctx context.Context, closed bool)) {
 			}
 		}
 		if cause := context.Cause(h.ctx); cause != error(errReleased) {
-			giveUp(context.Background(), cause == error(closed))
+			h.client.cleanUp(h.what, h.lease, func(ctx context.Context) error { return giveUp(ctx, errors.Is(cause, ErrNotHeld)) })
 		}
 	})
 }
@@ -85,10 +91,12 @@ func (h *ownership) keep(giveUp func(ctx context.Context, closed bool)) {
 // giveBack ends the ownership for the program. A deferred call often has a context that is done, so a failed release is
 // repeated in the background.
 func (h *ownership) giveBack(ctx context.Context, release func(ctx context.Context, lost bool) error) error {
+	h.client.tasks.begin()
+	defer h.client.tasks.end()
 	loss := h.finish(errReleased)
 	err := release(ctx, loss != nil)
 	if err != nil {
-		h.client.spawn(func() { _ = release(context.Background(), loss != nil) })
+		h.client.cleanUp(h.what, h.lease, func(ctx context.Context) error { return release(ctx, loss != nil) })
 	}
 	return cmp.Or(loss, err)
 }

@@ -79,83 +79,138 @@ type QueuedMessage[V any] struct {
 	// Deliveries counts how often the message was delivered, including this time.
 	Deliveries int
 	Priority   int
+	// DeadLetterID is set only by [Queue.DeadLetters].
+	DeadLetterID uint64
 }
 
 // Message is a received message of a queue. It is delivered again unless it is acknowledged within its [Visibility].
 // After that, its methods return [ErrNotHeld].
 type Message[V any] struct {
 	QueuedMessage[V]
-	queue   *handle
-	receipt uint64
+	claim *claim
 }
 
 const optReceive = optCount | optVisibility | optMaxDeliveries | optFromBack
 
 func (o *operation) receiveRequest() *queuepb.ReceiveRequest {
 	return &queuepb.ReceiveRequest{
-		Primitive: o.ref, Count: uint64(o.count), VisibilityMs: millis(cmp.Or(o.visible, 30*time.Second)),
+		Primitive: o.ref, Count: uint64(o.count), VisibilityMs: millis(cmp.Or(o.visible, defaultMessageTimeout)),
 		MaxDeliveries: uint32(o.maxDeliveries), Back: o.has(optFromBack),
 	}
 }
 
 func (q *Queue[V]) queued(o *operation, m *queuepb.Message) QueuedMessage[V] {
-	return QueuedMessage[V]{decode(o, q.codec, m.Value), int(m.Deliveries), int(m.Priority)}
+	return QueuedMessage[V]{decode(o, q.codec, m.Value), int(m.Deliveries), int(m.Priority), m.DeadLetterId}
 }
 
-func (q *Queue[V]) received(o *operation) func(*queuepb.Message) *Message[V] {
-	return func(m *queuepb.Message) *Message[V] { return &Message[V]{q.queued(o, m), &q.handle, m.Receipt} }
+func (q *Queue[V]) source(request *queuepb.ReceiveRequest) source[*queuepb.Message, *Message[V]] {
+	return source[*queuepb.Message, *Message[V]]{
+		inbox: q, timeout: duration(request.VisibilityMs),
+		claim:   func(m *queuepb.Message) *claim { return newClaim(q, receipt{number: m.Receipt}, m.Deliveries) },
+		message: func(o *operation, m *queuepb.Message, c *claim) *Message[V] { return &Message[V]{q.queued(o, m), c} },
+		start: func(id string, count uint64) *grouppb.ConsumeRequest {
+			request.RequestId, request.Count = id, count
+			return &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Queue{Queue: request}}
+		},
+		unpack: (*grouppb.ConsumeResponse).GetMessages,
+	}
 }
 
-// Receive returns ready messages, or none. By default, it does not wait.
+// Receive returns ready messages, or none. By default, it does not wait. If the context is done first, the client returns
+// the messages that were on their way.
 //
 // Options: [Wait], [Count], [Visibility], [MaxDeliveries], [FromBack].
 func (q *Queue[V]) Receive(ctx context.Context, options ...Option) ([]*Message[V], error) {
 	o := q.beginWrite(ctx, options, optReceive|optWait)
-	request := o.receiveRequest()
-	response := send[queuepb.ReceiveResponse](o, o.receiveCall("Receive", request, &request.RequestId, &request.MaxWaitMs))
-	return result(o, decodeEach(o, response.Messages, q.received(o)))
+	request, response := o.receiveRequest(), &queuepb.ReceiveResponse{}
+	c := call{method: "Receive", request: request, response: response}
+	return q.source(request).receive(o, c, &request.RequestId, &request.MaxWaitMs, response.GetMessages)
 }
 
 // Consume delivers messages as they arrive. [Count] is the number of messages that the client holds at a time, including
-// the one that the program processes. Their visibility timeouts run from their arrival.
+// the one that the program processes. The client extends those that wait in it, and returns them at the end.
 //
 // Options: [Count], [Visibility], [MaxDeliveries], [FromBack].
 func (q *Queue[V]) Consume(ctx context.Context, options ...Option) (*Subscription[*Message[V]], error) {
 	o := q.beginWrite(ctx, options, optReceive)
-	request := o.receiveRequest()
-	request.Count = o.responseCount()
-	start := &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Queue{Queue: request}}
-	return consume(o, start, (*grouppb.ConsumeResponse).GetMessages, q.received(o))
+	return q.source(o.receiveRequest()).consume(o)
 }
 
-// settled returns the error of a call that should have changed one message.
-func (o *operation) settled(changed bool) error {
-	if o.err == nil && !changed {
-		return errorf(ErrNotHeld, "the message of %q was delivered again, acknowledged or removed", o.Name())
+// Work runs a function for each message, and extends the message meanwhile. It acknowledges the message after a success,
+// and rejects it with a growing delay after an error, unless the function has settled it. The function's context is
+// canceled if the message is lost.
+//
+// Work continues through outages. When ctx is done, it returns the messages that it has not started, gives the functions
+// their grace period, waits for them, and returns nil. It stops in the same way after an error that cannot pass.
+//
+// Options: [Concurrency], [Prefetch], [RetryDelay], [MaxRetryDelay], [GracePeriod], [Visibility], [MaxDeliveries], [FromBack].
+func (q *Queue[V]) Work(ctx context.Context, f func(context.Context, *Message[V]) error, options ...Option) error {
+	o := q.begin(ctx, options, optWork|optReceive&^optCount)
+	if o.has(optVisibility) && (o.visible < 100*time.Millisecond || o.visible > day) {
+		o.invalid("the option Visibility is %v: use 100ms to %v", o.visible, day)
 	}
-	return o.failure()
+	return q.source(o.receiveRequest()).work(o, f)
 }
+
+// Receipt identifies this delivery. With it, any process can call [Queue.Ack], [Queue.Reject] and [Queue.Extend].
+func (m *Message[V]) Receipt() uint64 { return m.claim.current().number }
 
 // Ack removes the message from the queue.
 func (m *Message[V]) Ack(ctx context.Context, options ...Option) error {
-	o := m.queue.beginWrite(ctx, options, 0)
-	request := &queuepb.AcknowledgeRequest{Primitive: o.ref, Receipts: []uint64{m.receipt}}
-	return o.settled(write[queuepb.AcknowledgeResponse](o, "Acknowledge", request).Acknowledged > 0)
+	return m.claim.acknowledge(ctx, options)
 }
 
 // Reject returns the message to the queue. Options: [Delay].
 func (m *Message[V]) Reject(ctx context.Context, options ...Option) error {
-	o := m.queue.beginWrite(ctx, options, optDelay)
-	request := &queuepb.RejectRequest{Primitive: o.ref, Receipts: []uint64{m.receipt}, DelayMs: o.delay}
-	return o.settled(write[queuepb.RejectResponse](o, "Reject", request).Rejected > 0)
+	return m.claim.reject(ctx, options)
 }
 
 // Extend gives the message a new visibility timeout from now.
 func (m *Message[V]) Extend(ctx context.Context, visibility time.Duration) error {
-	o := m.queue.plain(ctx)
-	request := &queuepb.ExtendRequest{Primitive: o.ref, Receipt: m.receipt, VisibilityMs: o.millis("the visibility", visibility)}
-	write[queuepb.ExtendResponse](o, "Extend", request)
+	return m.claim.extend(ctx, visibility, 0)
+}
+
+// Ack removes the messages with these receipts, and returns how many of them were still held.
+func (q *Queue[V]) Ack(ctx context.Context, receipts []uint64, options ...Option) (int, error) {
+	o := q.beginWrite(ctx, options, 0)
+	return result(o, q.acknowledge(o, convert(receipts, numberReceipt)))
+}
+
+// Reject returns the messages with these receipts to the queue, and returns how many were still held. Options: [Delay].
+func (q *Queue[V]) Reject(ctx context.Context, receipts []uint64, options ...Option) (int, error) {
+	o := q.beginWrite(ctx, options, optDelay)
+	return result(o, q.reject(o, convert(receipts, numberReceipt), false))
+}
+
+// Extend gives the message with a receipt a new visibility timeout from now, or returns [ErrNotHeld].
+func (q *Queue[V]) Extend(ctx context.Context, receipt uint64, visibility time.Duration) error {
+	o := q.plain(ctx)
+	q.extend(o, numberReceipt(receipt), visibility)
 	return o.failure()
+}
+
+func numberReceipt(number uint64) receipt { return receipt{number: number} }
+
+func receiptNumber(r receipt) uint64 { return r.number }
+
+func (q *Queue[V]) acknowledge(o *operation, receipts []receipt) int {
+	request := &queuepb.AcknowledgeRequest{Primitive: o.ref, Receipts: convert(receipts, receiptNumber)}
+	return int(write[queuepb.AcknowledgeResponse](o, "Acknowledge", request).Acknowledged)
+}
+
+func (q *Queue[V]) reject(o *operation, receipts []receipt, unstarted bool) int {
+	request := &queuepb.RejectRequest{Primitive: o.ref, Receipts: convert(receipts, receiptNumber), DelayMs: o.delay, Unstarted: unstarted}
+	return int(write[queuepb.RejectResponse](o, "Reject", request).Rejected)
+}
+
+func (q *Queue[V]) extend(o *operation, r receipt, visibility time.Duration) receipt {
+	request := &queuepb.ExtendRequest{Primitive: o.ref, Receipt: r.number, VisibilityMs: o.millis("the visibility", visibility)}
+	write[queuepb.ExtendResponse](o, "Extend", request)
+	return r
+}
+
+func (q *Queue[V]) withdraw(o *operation, requestID string) {
+	read[queuepb.WithdrawResponse](o, "Withdraw", &queuepb.WithdrawRequest{Primitive: o.ref, RequestId: requestID})
 }
 
 // Peek lists the ready messages in the order of their delivery. Options: [Limit].
@@ -185,6 +240,22 @@ func (q *Queue[V]) Redrive(ctx context.Context, options ...Option) (int, error) 
 // DiscardDeadLetters removes the dead letters, and returns their number.
 func (q *Queue[V]) DiscardDeadLetters(ctx context.Context, options ...Option) (int, error) {
 	return q.redrive(ctx, true, options)
+}
+
+// RedriveOne returns the dead letter with an ID to the end of the queue, and reports whether it existed.
+func (q *Queue[V]) RedriveOne(ctx context.Context, id uint64, options ...Option) (bool, error) {
+	return q.redriveOne(ctx, id, false, options)
+}
+
+// DiscardDeadLetter removes the dead letter with an ID, and reports whether it existed.
+func (q *Queue[V]) DiscardDeadLetter(ctx context.Context, id uint64, options ...Option) (bool, error) {
+	return q.redriveOne(ctx, id, true, options)
+}
+
+func (q *Queue[V]) redriveOne(ctx context.Context, id uint64, discard bool, options []Option) (bool, error) {
+	o := q.beginWrite(ctx, options, 0)
+	request := &queuepb.RedriveOneRequest{Primitive: o.ref, Discard: discard, DeadLetterId: id}
+	return result(o, write[queuepb.RedriveResponse](o, "RedriveOne", request).Moved > 0)
 }
 
 // redrive ends after the number of dead letters at its start, also if messages keep failing.

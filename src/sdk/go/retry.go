@@ -57,7 +57,7 @@ func (r *retry) after(used route, e *Error) *Error {
 		} else if used.grant == nil || time.Now().Before(used.grant.renewAt) {
 			r.rejected++
 		}
-	case e.Code == ErrTimeout && e.final, e.Code == ErrLocked && !e.final:
+	case e.Code == ErrTimeout && e.final, e.Code == ErrLocked && !e.final, e.raced:
 	case e.transient() && !e.final:
 		if e.Code == ErrTimeout {
 			r.patience = min(2*r.patience, time.Minute)
@@ -69,6 +69,7 @@ func (r *retry) after(used route, e *Error) *Error {
 		return e
 	}
 	r.last = e
+	r.client.log().Debug("synod: attempt failed, will retry", "code", e.Code.String(), "error", e.Message)
 	return r.pause()
 }
 
@@ -80,6 +81,22 @@ func (r *retry) pause() *Error {
 	case <-r.client.router.ctx.Done():
 	}
 	r.delay = min(2*r.delay+5*time.Millisecond, 500*time.Millisecond)
+	if ended := r.ended(); ended != nil {
+		return r.explain(ended)
+	}
+	return nil
+}
+
+// await waits for a cleanup that must precede the next attempt, if there is one. It returns an error if the call must end.
+func (r *retry) await(cleanup <-chan struct{}) *Error {
+	if cleanup == nil {
+		return nil
+	}
+	select {
+	case <-cleanup:
+	case <-time.After(time.Until(r.deadline)):
+	case <-r.ctx.Done():
+	}
 	if ended := r.ended(); ended != nil {
 		return r.explain(ended)
 	}

@@ -19,6 +19,7 @@ type router struct {
 	controller *controller // nil: the client has only addresses.
 	grants     *grants
 	current    atomic.Pointer[node]
+	connection connection
 
 	mu           sync.Mutex
 	addresses    []string
@@ -60,7 +61,7 @@ func (r *router) advance() (*node, *Error) {
 	n := r.nodes[address]
 	if n == nil || n.ctx.Err() != nil {
 		var e *Error
-		if n, e = newNode(r.ctx, address, r.ca, r.settings.clientCertificate, r.grants); e != nil {
+		if n, e = newNode(r, address); e != nil {
 			return nil, e
 		}
 		r.nodes[address] = n
@@ -76,7 +77,13 @@ func (r *router) leave(n *node, e *Error) {
 	} else if e.transport {
 		signal(n.suspect)
 	}
-	if !r.current.CompareAndSwap(n, nil) || r.controller == nil || !e.transport {
+	if !r.current.CompareAndSwap(n, nil) {
+		return
+	}
+	if e.transport || e.Code == ErrUnavailable {
+		r.connection.failed(n, e)
+	}
+	if r.controller == nil || !e.transport {
 		return
 	}
 	r.mu.Lock()

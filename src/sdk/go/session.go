@@ -9,13 +9,17 @@ import (
 	"time"
 )
 
-// sessions numbers writes, so that a retry counts once. It starts a new session when one has ended.
+// sessionTimeout applies to the session that counts the writes of a client.
+const sessionTimeout = time.Minute
+
+// sessions numbers writes, so that a retry counts once. It starts a new session when one has ended, or might have.
 type sessions struct {
 	timeout time.Duration
 
 	mu      sync.Mutex
 	current *session
-	minTime uint64 // For the UUID of the next session.
+	used    time.Time // The start of the last write.
+	minTime uint64    // For the UUID of the next session.
 }
 
 type session struct {
@@ -31,10 +35,11 @@ type ticket struct {
 	sequence, acknowledged uint64
 }
 
-func (s *sessions) begin() ticket {
+func (s *sessions) begin(now time.Time) ticket {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.current == nil {
+	idle := now.Sub(s.used)
+	if s.used = now; s.current == nil || idle > s.timeout/2 {
 		s.current = &session{id: newUUID(s.minTime), ended: map[uint64]struct{}{}}
 	}
 	s.current.last++

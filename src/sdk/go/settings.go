@@ -2,11 +2,14 @@ package synod
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,11 +29,18 @@ type settings struct {
 	token, tokenFile              string
 	namespace, group, application string
 	timeout                       time.Duration
+	tls                           *tls.Config
+	dialer                        func(context.Context, string) (net.Conn, error)
+	logger                        *slog.Logger
+	hooks                         []Hook
 }
 
-// WithAddresses connects to these nodes, each as "host:port", instead of those that the controller names. One address
-// is enough, also that of the group's Service. With a token or [WithController], the controller still provides the CA
-// certificate and the grant.
+// defaultPort is the client port of a node.
+const defaultPort = "5678"
+
+// WithAddresses connects to these nodes, each as "host" or "host:port", instead of those that the controller names. One
+// address is enough, also that of the group's Service. With a token or [WithController], the controller still provides the
+// CA certificate and the grant. Defaults to the list in SYNOD_ADDRESSES, unless a controller is set.
 func WithAddresses(addresses ...string) ConnectOption {
 	return func(s *settings) { s.addresses, s.direct = addresses, true }
 }
@@ -50,8 +60,31 @@ func WithControllerCA(pem []byte) ConnectOption { return func(s *settings) { s.c
 func WithCA(pem []byte) ConnectOption { return func(s *settings) { s.ca = pem } }
 
 // WithTLSDir sets the directory with ca.crt, tls.crt and tls.key, for the nodes of a group on plain machines. Each new
-// connection reads the certificate and its key again.
+// connection reads the certificate and its key again. With addresses, it defaults to SYNOD_TLS_DIR.
 func WithTLSDir(path string) ConnectOption { return func(s *settings) { s.tlsDir = path } }
+
+// WithTLSConfig makes the connections to the nodes use TLS with this configuration. Other settings provide the CA
+// certificates and the client's certificate if it has none.
+func WithTLSConfig(config *tls.Config) ConnectOption { return func(s *settings) { s.tls = config } }
+
+// WithDialer sets the function that opens the connections to the nodes and the controller. It gets "host:port".
+func WithDialer(dial func(ctx context.Context, address string) (net.Conn, error)) ConnectOption {
+	return func(s *settings) { s.dialer = dial }
+}
+
+// WithLogger sets the logger. Defaults to [slog.Default]. In normal operation, the client logs only debug messages.
+func WithLogger(logger *slog.Logger) ConnectOption { return func(s *settings) { s.logger = logger } }
+
+// WithHook adds a hook that observes each call. The module otelsynod has one for OpenTelemetry.
+func WithHook(hook Hook) ConnectOption {
+	return func(s *settings) {
+		if hook != nil {
+			s.hooks = append(s.hooks, hook)
+		}
+	}
+}
+
+func (s *settings) log() *slog.Logger { return cmp.Or(s.logger, slog.Default()) }
 
 // WithToken sets the ServiceAccount token for the controller. Defaults to SYNOD_TOKEN.
 func WithToken(token string) ConnectOption { return func(s *settings) { s.token = token } }
@@ -88,19 +121,35 @@ func readSettings(options []ConnectOption) (*settings, *Error) {
 		s.namespace, s.group = namespace, name
 	}
 	s.namespace = cmp.Or(s.namespace, os.Getenv("SYNOD_NAMESPACE"))
-	return s, cmp.Or(
-		s.checkAddresses(), s.readTimeout(), s.findController(), s.readTLSDir(),
-		readCA(&s.ca, "SYNOD_CA"), readCA(&s.controllerCA, "SYNOD_CONTROLLER_CA"),
-	)
+	hasController := s.controller != "" || os.Getenv("SYNOD_CONTROLLER") != ""
+	// Those addresses are of plain machines, as for the command line.
+	listed := !s.direct && !hasController && os.Getenv("SYNOD_ADDRESSES") != ""
+	if listed {
+		s.addresses, s.direct = convert(strings.Split(os.Getenv("SYNOD_ADDRESSES"), ","), strings.TrimSpace), true
+	}
+	if !s.direct && !hasController && s.group == "" && os.Getenv("SYNOD_CONFIG") != "" {
+		s.log().Warn("synod: only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR")
+	}
+	e := cmp.Or(s.checkAddresses(), s.readTimeout(), s.readCertificates())
+	if e == nil && !listed {
+		e = s.findController()
+	}
+	return s, e
 }
 
+// checkAddresses also adds the default port.
 func (s *settings) checkAddresses() *Error {
 	if s.direct && len(s.addresses) == 0 {
 		return errorf(ErrInvalid, "the list of addresses is empty: name at least one node")
 	}
-	for _, address := range s.addresses {
-		if !isHostPort(address) {
-			return errorf(ErrInvalid, "invalid address %q: use \"host:port\"", address)
+	s.addresses = slices.Clone(s.addresses)
+	for i, address := range s.addresses {
+		host := strings.TrimSuffix(strings.TrimPrefix(address, "["), "]")
+		if !strings.Contains(address, ":") || net.ParseIP(host) != nil {
+			s.addresses[i] = net.JoinHostPort(host, defaultPort)
+		}
+		if !isHostPort(s.addresses[i]) {
+			return errorf(ErrInvalid, "invalid address %q: use \"host\" or \"host:port\"", address)
 		}
 	}
 	return nil
@@ -131,7 +180,8 @@ func (s *settings) findController() *Error {
 		s.token, s.tokenFile = os.Getenv("SYNOD_TOKEN"), os.Getenv("SYNOD_TOKEN_FILE")
 	}
 	_, err := os.Stat(pod.TokenFile)
-	hasPodToken := err == nil
+	// Nodes with certificates from a directory are on plain machines, which the pod's operator does not know.
+	hasPodToken := err == nil && !(s.direct && s.tlsDir != "" && s.controller == "")
 	if hasPodToken {
 		s.tokenFile = cmp.Or(s.tokenFile, pod.TokenFile)
 	}
@@ -152,6 +202,16 @@ func (s *settings) findController() *Error {
 		s.controller = "http://127.0.0.1:5679"
 	}
 	return nil
+}
+
+// readCertificates prefers WithCA, then WithTLSDir, then SYNOD_CA, then SYNOD_TLS_DIR.
+func (s *settings) readCertificates() *Error {
+	e := cmp.Or(s.readTLSDir(), readCA(&s.ca, "SYNOD_CA"), readCA(&s.controllerCA, "SYNOD_CONTROLLER_CA"))
+	if e != nil || !s.direct || s.tlsDir != "" {
+		return e
+	}
+	s.tlsDir = os.Getenv("SYNOD_TLS_DIR")
+	return cmp.Or(s.readTLSDir(), readCA(&s.ca, "SYNOD_CA"))
 }
 
 func (s *settings) readTLSDir() *Error {

@@ -103,23 +103,15 @@ func (o *operation) parseCursor() map[uint32]uint64 {
 	return positions
 }
 
-// Watcher delivers the changes of a primitive without a gap or a duplicate. Those of one key are in order.
-type Watcher[E any] struct {
-	*Subscription[E]
-	positions map[uint32]uint64
-	initial   *feed // The listing before the changes, until it has ended.
-}
-
-// Cursor returns the position after the last event that was read. With [Initial], it is empty before [Synced].
-func (w *Watcher[E]) Cursor() Cursor {
-	if w.initial != nil {
-		return ""
-	}
-	pairs := convert(slices.Sorted(maps.Keys(w.positions)), func(partition uint32) string {
-		return fmt.Sprintf("%d:%d", partition, w.positions[partition])
+func formatCursor(positions map[uint32]uint64) Cursor {
+	pairs := convert(slices.Sorted(maps.Keys(positions)), func(partition uint32) string {
+		return fmt.Sprintf("%d:%d", partition, positions[partition])
 	})
 	return Cursor(strings.Join(pairs, ","))
 }
+
+// Watcher delivers the changes of a primitive without a gap or a duplicate. Those of one key are in order.
+type Watcher[E any] struct{ *Subscription[E] }
 
 // watch returns after the group has acknowledged the watch.
 func watch[E any](o *operation, event func(*commandpb.Event) E) (*Watcher[E], error) {
@@ -128,68 +120,78 @@ func watch[E any](o *operation, event func(*commandpb.Event) E) (*Watcher[E], er
 
 // watchListed also supports Initial. It converts an entry to a Present event, and nil to the Synced event.
 func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed func(*mappb.Entry) E) (*Watcher[E], error) {
-	w := &Watcher[E]{positions: o.parseCursor()}
-	if o.has(optInitial) && o.has(optAfter) {
+	positions, listing := o.parseCursor(), o.has(optInitial)
+	if listing && o.has(optAfter) {
 		o.invalid("the options Initial and After exclude each other")
 	}
 	if o.err != nil {
 		return nil, o.err
 	}
-	w.Subscription = subscribe[E](o)
-	changes := &feed{client: o.client, ctx: o.ctx, method: groupService + "Watch", endless: true}
-	changes.request = func() proto.Message {
+	s := subscribe[E](o)
+	// A feed reads only after the program has taken all events, so the cursor is also its position.
+	changes := o.feed("Watch", func() proto.Message {
 		request := &grouppb.WatchRequest{Primitive: o.ref, Kind: o.kind, Key: o.key, Prefix: o.prefix}
-		if w.positions != nil {
-			request.After = &grouppb.Cursor{Positions: w.positions}
+		if positions != nil {
+			request.After = &grouppb.Cursor{Positions: maps.Clone(positions)}
 		}
 		return request
+	})
+	changes.endless, s.stale = true, changes.stale
+	s.cursor = func() Cursor {
+		if listing {
+			return ""
+		}
+		return formatCursor(positions)
+	}
+	var response grouppb.WatchResponse
+	follow := func(err error) {
+		for ; err == nil; err = changes.receive(&response) {
+			partition := response.Partition
+			s.deliver(convert(response.Events, func(e *commandpb.Event) element[E] {
+				return element[E]{decode: func() (E, error) { return item(o, event(e)) }, advance: func() { positions[partition] = e.Position }}
+			}), func() {
+				if response.Position != 0 {
+					positions[partition] = response.Position
+				}
+			})
+		}
+		s.end(err)
 	}
 
-	var entries []*mappb.Entry
-	var advance func(*grouppb.ListResponse) []*mappb.Entry
-	response := &grouppb.WatchResponse{}
-	receive := func() (err error) {
-		var cursor *grouppb.Cursor
-		if w.initial != nil {
-			var chunk grouppb.ListResponse
-			err = w.initial.receive(&chunk)
-			cursor, entries = chunk.Cursor, advance(&chunk)
-		} else if err = changes.receive(response); err == nil {
-			cursor = response.Cursor
+	if !listing {
+		if err := changes.start(&response); err != nil {
+			s.Close()
+			return nil, err
 		}
-		if w.positions == nil {
-			w.positions = cursor.GetPositions()
+		if positions == nil {
+			positions = response.Cursor.GetPositions()
 		}
-		return err
+		go follow(nil)
+		return &Watcher[E]{s}, nil
 	}
-	w.pull = func() (element E, skipped, ended error) {
-		for ended == nil {
-			if len(entries) > 0 {
-				element, skipped = item(o, listed(entries[0]))
-				entries = entries[1:]
-				return element, skipped, nil
-			}
-			if events := response.Events; len(events) > 0 {
-				w.positions[response.Partition], response.Events = events[0].Position, events[1:]
-				element, skipped = item(o, event(events[0]))
-				return element, skipped, nil
-			}
-			if response.Position != 0 {
-				w.positions[response.Partition] = response.Position
-			}
-			if ended = receive(); ended == io.EOF {
-				w.initial, changes.started = nil, true
-				return listed(nil), nil, nil
-			}
-		}
-		return element, nil, ended
-	}
-	if o.has(optInitial) {
-		w.initial, advance = o.listFeed()
-	}
-	if err := receive(); err != nil {
-		w.Close()
+	initial, advance := o.listFeed()
+	var chunk grouppb.ListResponse
+	if err := initial.start(&chunk); err != nil {
+		s.Close()
 		return nil, err
 	}
-	return w, nil
+	positions, changes.started = chunk.Cursor.GetPositions(), true
+	present := func(entry *mappb.Entry) element[E] {
+		return element[E]{decode: func() (E, error) { return item(o, listed(entry)) }}
+	}
+	// The listing counts as the stream of the watch, until that has responded.
+	changes.live.Store(initial.used.node)
+	go func() {
+		var err error
+		for ; err == nil; err = initial.receive(&chunk) {
+			s.deliver(convert(advance(&chunk), present), func() {})
+		}
+		if err == io.EOF {
+			synced := present(nil)
+			synced.advance, err = func() { listing = false }, nil
+			s.deliver([]element[E]{synced}, func() {})
+		}
+		follow(err)
+	}()
+	return &Watcher[E]{s}, nil
 }

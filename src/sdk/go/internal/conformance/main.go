@@ -17,13 +17,45 @@ import (
 )
 
 type request struct {
-	ID, Of                                       int64
-	Op, Name, Key, Value, Destination, Candidate string
-	Cursor                                       synod.Cursor
-	Delta, LeaseMs, TimeoutMs, Ms                int64
-	WaitMs                                       *int64
-	IfVersion                                    *uint64
-	Inserts                                      map[string]string
+	ID, Of                                                 int64
+	Op, Name, Key, Value, Destination, Candidate, Consumer string
+	Names                                                  []string
+	Cursor                                                 synod.Cursor
+	Delta, TimeoutMs, Ms                                   int64
+	WaitMs, LeaseMs, VisibilityMs, RetryDelayMs, GraceMs   *int64
+	Limit, Concurrency, Prefetch                           *int
+	IfVersion                                              *uint64
+	Inserts                                                map[string]string
+	Fail                                                   bool
+}
+
+// options returns the options of the fields that are set.
+func (r request) options() (options []synod.Option) {
+	addTime := func(field *int64, option func(time.Duration) synod.Option) {
+		if field != nil {
+			options = append(options, option(millis(*field)))
+		}
+	}
+	addNumber := func(field *int, option func(int) synod.Option) {
+		if field != nil {
+			options = append(options, option(*field))
+		}
+	}
+	addTime(r.WaitMs, synod.Wait)
+	addTime(r.LeaseMs, synod.LeaseTime)
+	addTime(r.VisibilityMs, synod.Visibility)
+	addTime(r.RetryDelayMs, synod.RetryDelay)
+	addTime(r.GraceMs, synod.GracePeriod)
+	addNumber(r.Limit, synod.PermitLimit)
+	addNumber(r.Concurrency, synod.Concurrency)
+	addNumber(r.Prefetch, synod.Prefetch)
+	if r.IfVersion != nil {
+		options = append(options, synod.IfVersion(*r.IfVersion))
+	}
+	if r.Cursor != "" {
+		options = append(options, synod.After(r.Cursor))
+	}
+	return options
 }
 
 type object = map[string]any
@@ -31,7 +63,9 @@ type object = map[string]any
 type driver struct {
 	client *synod.Client
 	output sync.Mutex
-	held   sync.Map // Guards and leaderships, by the ID of their request.
+	// The keys are the IDs of requests.
+	held, watchers, cancels sync.Map
+	jobs                    jobs
 }
 
 func main() {
@@ -55,7 +89,13 @@ func main() {
 		if err := input.Decode(&r); err != nil {
 			log.Fatal(err)
 		}
-		go d.serve(ctx, r)
+		ctx, cancel := context.WithCancel(ctx)
+		d.cancels.Store(r.ID, cancel)
+		go func() {
+			defer d.cancels.Delete(r.ID)
+			defer cancel()
+			d.serve(ctx, r)
+		}()
 	}
 }
 
@@ -91,16 +131,8 @@ func (d *driver) serve(ctx context.Context, r request) {
 // execute returns the result of a request. It sets later to a function that prints further lines.
 func (d *driver) execute(ctx context.Context, r request, later *func()) (object, error) {
 	m, queue := synod.MapOf(d.client, r.Name, synod.Text), synod.QueueOf(d.client, r.Name, synod.Text)
-	var options []synod.Option
-	if r.WaitMs != nil {
-		options = append(options, synod.Wait(millis(*r.WaitMs)))
-	}
-	if r.IfVersion != nil {
-		options = append(options, synod.IfVersion(*r.IfVersion))
-	}
-	if r.Cursor != "" {
-		options = append(options, synod.After(r.Cursor))
-	}
+	options, consumer := r.options(), synod.StreamOf(d.client, r.Name, synod.Text).Consumer(r.Consumer)
+	uncanceled := context.WithoutCancel(ctx)
 	switch r.Op {
 	case "counter.increment":
 		value, err := d.client.Counter(r.Name).Increment(ctx, r.Delta)
@@ -129,8 +161,15 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		return object{}, err
 	case "map.watch":
 		watcher, err := m.Watch(ctx, options...)
+		d.watchers.Store(r.ID, watcher)
 		*later = func() { d.forward(r.ID, watcher) }
 		return object{}, err
+	case "watch.stale":
+		watcher, ok := d.watchers.Load(r.Of)
+		if !ok {
+			return nil, fmt.Errorf("request %d is no watch", r.Of)
+		}
+		return object{"stale": watcher.(*synod.Watcher[synod.MapEvent[string]]).Stale()}, nil
 	case "queue.push":
 		return object{}, queue.Push(ctx, r.Value)
 	case "queue.move":
@@ -144,14 +183,80 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		if len(messages) == 0 {
 			return object{}, err
 		}
-		return object{"value": messages[0].Value}, messages[0].Ack(ctx)
-	case "lock.acquire":
-		guard, err := d.client.Lock(r.Name).Acquire(ctx, append(options, synod.LeaseTime(millis(r.LeaseMs)))...)
+		return object{"value": messages[0].Value}, messages[0].Ack(uncanceled)
+	case "stream.take":
+		messages, err := consumer.Fetch(ctx, options...)
+		if len(messages) == 0 {
+			return object{}, err
+		}
+		return object{"value": messages[0].Value}, messages[0].Ack(uncanceled)
+	case "stream.consume":
+		messages, err := consumer.Consume(ctx, synod.Count(16))
+		if err != nil {
+			return nil, err
+		}
+		defer messages.Close()
+		message, err := messages.Next()
+		if err != nil {
+			return nil, err
+		}
+		return object{"value": message.Value}, message.Ack(uncanceled)
+	case "queue.work":
+		*later = func() {
+			d.ended(r.ID, queue.Work(ctx, func(ctx context.Context, m *synod.Message[string]) error {
+				return d.runJob(ctx, job{r.ID, m.Value}, m.Deliveries)
+			}, options...))
+		}
+		return object{}, nil
+	case "stream.work":
+		*later = func() {
+			d.ended(r.ID, consumer.Work(ctx, func(ctx context.Context, m *synod.Delivery[string]) error {
+				return d.runJob(ctx, job{r.ID, m.Value}, m.Deliveries)
+			}, options...))
+		}
+		return object{}, nil
+	case "job.finish":
+		d.jobs.finish(job{r.Of, r.Value}, r.Fail)
+		return object{}, nil
+	case "lock.acquire", "semaphore.acquire":
+		acquire := d.client.Lock(r.Name).Acquire
+		if r.Op == "semaphore.acquire" {
+			acquire = d.client.Semaphore(r.Name).Acquire
+		}
+		guard, err := acquire(ctx, options...)
 		if err != nil {
 			return nil, err
 		}
 		*later = d.hold(r.ID, guard, guard.Release)
 		return object{"fence": guard.Fence()}, nil
+	case "lock.acquireAll":
+		var locks []synod.LockRequest
+		for _, name := range r.Names {
+			locks = append(locks, synod.LockRequest{Name: name})
+		}
+		guard, err := d.client.AcquireAll(ctx, locks, options...)
+		if err != nil {
+			return nil, err
+		}
+		*later = d.hold(r.ID, guard, guard.Release)
+		return object{}, nil
+	case "election.lead":
+		*later = func() {
+			d.ended(r.ID, d.client.Election(r.Name).Lead(ctx, r.Candidate, func(ctx context.Context, l *synod.Leadership) error {
+				d.print(object{"id": r.ID, "leading": l.Term()})
+				<-ctx.Done()
+				d.print(object{"id": r.ID, "stopped": l.Term()})
+				return ctx.Err()
+			}, synod.LeaseTime(millis(r.TimeoutMs))))
+		}
+		return object{}, nil
+	case "cancel":
+		if cancel, ok := d.cancels.Load(r.Of); ok {
+			cancel.(context.CancelFunc)()
+		}
+		return object{}, nil
+	case "state":
+		return object{"connected": d.client.Connected()}, nil
 	case "election.campaign":
 		leadership, err := d.client.Election(r.Name).Campaign(ctx, r.Candidate, synod.LeaseTime(millis(r.TimeoutMs)))
 		if err != nil {
@@ -174,6 +279,15 @@ func (d *driver) execute(ctx context.Context, r request, later *func()) (object,
 		return object{}, nil
 	}
 	return nil, fmt.Errorf("unknown op %q", r.Op)
+}
+
+// ended reports the end of a worker or leader loop.
+func (d *driver) ended(id int64, err error) {
+	if err != nil {
+		d.fail(id, err)
+	} else {
+		d.print(object{"id": id, "ended": true})
+	}
 }
 
 func (d *driver) forward(id int64, watcher *synod.Watcher[synod.MapEvent[string]]) {

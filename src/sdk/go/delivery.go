@@ -1,0 +1,158 @@
+package synod
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/grouppb"
+	"github.com/synod-dev/synod/src/sdk/go/internal/pb/streampb"
+)
+
+// Delivery is a message that a consumer has delivered. After it was delivered again, its methods return [ErrNotHeld].
+// With [AckNone], they do nothing.
+type Delivery[V any] struct {
+	StreamMessage[V]
+	// Deliveries counts how often the message was delivered, including this time.
+	Deliveries int
+
+	consumer *Consumer[V]
+	claim    *claim
+}
+
+func (c *Consumer[V]) source(o *operation, config ConsumerConfig) source[*streampb.Delivery, *Delivery[V]] {
+	return source[*streampb.Delivery, *Delivery[V]]{
+		inbox: c, timeout: config.timeout(),
+		claim: func(d *streampb.Delivery) *claim { return newClaim(c, bytesReceipt(d.Receipt), d.Deliveries) },
+		message: func(o *operation, d *streampb.Delivery, held *claim) *Delivery[V] {
+			return &Delivery[V]{c.stream.message(o, d.Message), int(d.Deliveries), c, held}
+		},
+		start: func(id string, count uint64) *grouppb.ConsumeRequest {
+			request := &streampb.FetchRequest{Primitive: o.ref, RequestId: id, Consumer: c.name, Count: count}
+			return &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Stream{Stream: request}}
+		},
+		unpack: (*grouppb.ConsumeResponse).GetDeliveries,
+	}
+}
+
+// Fetch returns the next messages, or none, as [Queue.Receive] does. By default, it does not wait. Options: [Wait], [Count].
+func (c *Consumer[V]) Fetch(ctx context.Context, options ...Option) ([]*Delivery[V], error) {
+	o := c.stream.beginWrite(ctx, options, optWait|optCount)
+	request, response := &streampb.FetchRequest{Primitive: o.ref, Consumer: c.name, Count: uint64(o.count)}, &streampb.FetchResponse{}
+	fetch := call{method: "Fetch", request: request, response: response}
+	return c.source(o, ConsumerConfig{}).receive(o, fetch, &request.RequestId, &request.MaxWaitMs, response.GetDeliveries)
+}
+
+// Consume delivers messages as they arrive, as [Queue.Consume] does. If the consumer does not exist, the subscription
+// ends with [ErrNotFound]. Options: [Count].
+func (c *Consumer[V]) Consume(ctx context.Context, options ...Option) (*Subscription[*Delivery[V]], error) {
+	o := c.stream.beginWrite(ctx, options, optCount)
+	if o.err != nil {
+		return nil, o.err
+	}
+	info, err := c.Info(unobserved(ctx))
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return nil, err
+	}
+	return c.source(o, info.Config).consume(o)
+}
+
+// Work runs a function for each message, as [Queue.Work] does. The consumer must have [AckEach].
+//
+// Options: [Concurrency], [Prefetch], [RetryDelay], [MaxRetryDelay], [GracePeriod].
+func (c *Consumer[V]) Work(ctx context.Context, f func(context.Context, *Delivery[V]) error, options ...Option) error {
+	o := c.stream.begin(ctx, options, optWork)
+	if o.err != nil {
+		return o.err
+	}
+	patient, cancel := context.WithTimeout(unobserved(ctx), forever)
+	defer cancel()
+	info, err := c.Info(patient)
+	if err != nil {
+		return unlessStopped(ctx, err)
+	}
+	if info.Config.Acknowledgment != AckEach {
+		o.invalid("consumer %q does not acknowledge each message: create a consumer with AckEach for the worker", c.name)
+	}
+	return c.source(o, info.Config).work(o, f)
+}
+
+// Receipt identifies this delivery, until the next Extend. With it, any process can call [Consumer.Ack], [Consumer.Fail],
+// [Consumer.Reject] and [Consumer.Extend]. It waits for an extension in flight.
+func (d *Delivery[V]) Receipt() []byte { return d.claim.current().bytes }
+
+// Ack ends the delivery of the message.
+func (d *Delivery[V]) Ack(ctx context.Context, options ...Option) error {
+	return d.claim.acknowledge(ctx, options)
+}
+
+// Fail ends the delivery of a message that cannot be processed. A [Failed] event names it.
+func (d *Delivery[V]) Fail(ctx context.Context, options ...Option) error {
+	return d.claim.settle(ctx, options, 0, func(o *operation, receipts []receipt) int { return d.consumer.end(o, receipts, true) })
+}
+
+// Reject lets the message be delivered again. Options: [Delay].
+func (d *Delivery[V]) Reject(ctx context.Context, options ...Option) error {
+	return d.claim.reject(ctx, options)
+}
+
+// Extend restarts the time until the message is delivered again.
+func (d *Delivery[V]) Extend(ctx context.Context) error { return d.claim.extend(ctx, 0, 0) }
+
+// Ack ends the deliveries with these receipts, and returns how many of them were still held.
+func (c *Consumer[V]) Ack(ctx context.Context, receipts [][]byte, options ...Option) (int, error) {
+	o := c.stream.beginWrite(ctx, options, 0)
+	return result(o, c.acknowledge(o, convert(receipts, bytesReceipt)))
+}
+
+// Fail is like Ack for messages that cannot be processed.
+func (c *Consumer[V]) Fail(ctx context.Context, receipts [][]byte, options ...Option) (int, error) {
+	o := c.stream.beginWrite(ctx, options, 0)
+	return result(o, c.end(o, convert(receipts, bytesReceipt), true))
+}
+
+// Reject lets the messages with these receipts be delivered again, and returns how many were still held. Options: [Delay].
+func (c *Consumer[V]) Reject(ctx context.Context, receipts [][]byte, options ...Option) (int, error) {
+	o := c.stream.beginWrite(ctx, options, optDelay)
+	return result(o, c.reject(o, convert(receipts, bytesReceipt), false))
+}
+
+// Extend restarts the time of the message with a receipt. It returns the receipt that replaces it, or [ErrNotHeld].
+func (c *Consumer[V]) Extend(ctx context.Context, receipt []byte) ([]byte, error) {
+	o := c.stream.plain(ctx)
+	return result(o, c.extend(o, bytesReceipt(receipt), 0).bytes)
+}
+
+func bytesReceipt(bytes []byte) receipt { return receipt{bytes: bytes} }
+
+func receiptBytes(r receipt) []byte { return r.bytes }
+
+func (c *Consumer[V]) base() *handle { return &c.stream.handle }
+
+func (c *Consumer[V]) acknowledge(o *operation, receipts []receipt) int {
+	return c.end(o, receipts, false)
+}
+
+func (c *Consumer[V]) end(o *operation, receipts []receipt, failed bool) int {
+	request := &streampb.AcknowledgeRequest{Primitive: o.ref, Consumer: c.name, Receipts: convert(receipts, receiptBytes), Failed: failed}
+	return int(write[streampb.AcknowledgeResponse](o, "Acknowledge", request).Acknowledged)
+}
+
+func (c *Consumer[V]) reject(o *operation, receipts []receipt, unstarted bool) int {
+	return int(write[streampb.RejectResponse](o, "Reject", &streampb.RejectRequest{
+		Primitive: o.ref, Consumer: c.name, Receipts: convert(receipts, receiptBytes), DelayMs: o.delay, Unstarted: unstarted,
+	}).Rejected)
+}
+
+func (c *Consumer[V]) extend(o *operation, r receipt, _ time.Duration) receipt {
+	request := &streampb.ExtendRequest{Primitive: o.ref, Consumer: c.name, Receipts: [][]byte{r.bytes}}
+	next := bytesReceipt(first(write[streampb.ExtendResponse](o, "Extend", request).Receipts))
+	if next.empty() {
+		o.messageIsGone()
+	}
+	return next
+}
+
+func (c *Consumer[V]) withdraw(o *operation, requestID string) {
+	read[streampb.WithdrawResponse](o, "Withdraw", &streampb.WithdrawRequest{Primitive: o.ref, RequestId: requestID})
+}

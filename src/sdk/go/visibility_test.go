@@ -1,0 +1,151 @@
+package synod_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	synod "github.com/synod-dev/synod/src/sdk/go"
+	"github.com/synod-dev/synod/src/sdk/go/internal/expect"
+)
+
+// logs collects the messages of a client, from the level info up.
+type logs struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logs) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+func (l *logs) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
+func (l *logs) has(text string) bool { return strings.Contains(l.String(), text) }
+
+func (l *logs) option() synod.ConnectOption {
+	return synod.WithLogger(slog.New(slog.NewTextHandler(l, nil)))
+}
+
+// outage is a network that the test can take away.
+type outage struct {
+	*proxy
+	down atomic.Bool
+}
+
+func (o *outage) begin() { o.down.Store(true); o.cut() }
+
+func (o *outage) end() { o.down.Store(false) }
+
+// withOutage returns a client that can be cut off, and one of the same application that cannot.
+func withOutage(t *testing.T, options ...synod.ConnectOption) (ctx context.Context, o *outage, client, direct *synod.Client) {
+	application := synod.WithApplication(t.Name())
+	ctx, direct = start(t, application)
+	o = &outage{proxy: newProxy(t)}
+	dialer := synod.WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		if o.down.Load() || address != "node.invalid:5678" {
+			return nil, errors.New("the network is down")
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", o.address)
+	})
+	client = expect.Must(synod.Connect(ctx, append(options, synod.WithAddresses("node.invalid"), dialer, application)...))
+	t.Cleanup(func() { client.Close() })
+	return ctx, o, client, direct
+}
+
+func TestIdleClientReportsOutageAndItsEnd(t *testing.T) {
+	defer expect.Run(t)
+	logs := &logs{}
+	ctx, outage, client, _ := withOutage(t, logs.option())
+	expect.Must(client.Counter("c").Increment(ctx, 1))
+	changed := client.ConnectionChanged()
+	expect.True(client.Connected())
+	outage.begin()
+	expect.Receive(changed)
+	changed = client.ConnectionChanged()
+	expect.True(!client.Connected())
+	outage.end()
+	expect.Receive(changed)
+	expect.Eventually(func() bool {
+		return client.Connected() && logs.has(`WARN msg="synod: connection lost`) && logs.has(`INFO msg="synod: connection restored`)
+	})
+	expect.OK(client.Close())
+	expect.True(!client.Connected())
+}
+
+func TestSubscriptionsAreStaleDuringOutage(t *testing.T) {
+	defer expect.Run(t)
+	logs := &logs{}
+	ctx, outage, client, direct := withOutage(t, logs.option())
+	entries, followed := expect.Must(client.Map("m").Watch(ctx)), expect.Must(client.Stream("s").Follow(ctx, 0, ""))
+	messages := expect.Must(client.Queue("q").Consume(ctx))
+	all := []interface{ Stale() bool }{entries, followed, messages, expect.Must(client.Keyspace("k").Watch(ctx))}
+	await := func(stale bool) {
+		for _, subscription := range all {
+			expect.Eventually(func() bool { return subscription.Stale() == stale })
+		}
+	}
+	await(false)
+	outage.begin()
+	await(true)
+	expect.Eventually(func() bool { return logs.has("subscription is stale") })
+	expect.Must(direct.Map("m").Put(ctx, "key", nil))
+	expect.Must(direct.Stream("s").Publish(ctx, "a", nil))
+	outage.end()
+	await(false)
+	expect.OK(direct.Queue("q").Push(ctx, []byte("job")))
+	expect.Equal(expect.Must(entries.Next()).Key, "key")
+	expect.Equal(expect.Must(followed.Next()).Sequence, 1)
+	expect.Equal(string(expect.Must(messages.Next()).Value), "job")
+	expect.Eventually(func() bool { return logs.has("subscription resumed") })
+}
+
+func TestNormalOperationLogsNothing(t *testing.T) {
+	defer expect.Run(t)
+	logs := &logs{}
+	ctx, client := start(t, logs.option())
+	expect.OK(expect.Must(client.Lock("a").Acquire(ctx)).Release(ctx))
+	expect.OK(expect.Must(client.Election("a2").Campaign(ctx, "a")).Resign(ctx))
+	guard := expect.Must(client.Lock("b").Acquire(ctx))
+	expect.Must(client.Election("b2").Campaign(ctx, "b"))
+	expect.Must(client.Election("b2").Enter(ctx, "c"))
+	expect.Must(client.Map("m").Watch(ctx))
+	expect.Must(client.Queue("q").Consume(ctx))
+	expect.OK(client.Close())
+	expect.Is(guard.Release(ctx), synod.ErrCancelled)
+	expect.Equal(logs, "")
+}
+
+func TestHookSeesEachCallOnce(t *testing.T) {
+	defer expect.Run(t)
+	seen := &logs{}
+	ctx, outage, client, _ := withOutage(t, synod.WithHook(func(_ context.Context, o synod.Operation) (string, func(error)) {
+		return "no\nheader", func(err error) { fmt.Fprintln(seen, o.Method, o.Primitive, err != nil) }
+	}))
+	outage.cut()
+	expect.Must(client.Map("m").Put(ctx, "key", nil))
+	expect.Is(expect.Err(client.Map("m").Get(ctx, "other")), synod.ErrNotFound)
+	expect.All(client.Map("m").Keys(ctx))
+	expect.Must(client.Map("m").Watch(ctx))
+	expect.Must(client.Lock("l").Acquire(ctx, synod.LeaseTime(time.Hour)))
+	expect.OK(client.Close())
+	expect.Equal(seen, `synod.map.v1.Map/Put m false
+synod.map.v1.Map/Get m true
+synod.group.v1.Group/List m false
+synod.group.v1.Group/Watch m false
+synod.lock.v1.Lock/Acquire l false
+`)
+}
