@@ -1,11 +1,13 @@
 """The driver for the conformance suite of docs/protocol.md. With `bench SECONDS`, it measures puts instead."""
 
 import asyncio
+import functools
 import json
+import logging
 import random
 import sys
 import time
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 
 import synod
@@ -25,25 +27,36 @@ def report(number: int, error: synod.SynodError) -> None:
     say(id=number, error={**fields, "message": error.message})
 
 
+def text(message: aio.Message | aio.Delivery) -> str:
+    """Returns the content of a message."""
+    return (message.value if isinstance(message, aio.Message) else message.message.payload).decode()
+
+
 class Driver:
     """Executes requests concurrently."""
 
     def __init__(self, client: aio.Client) -> None:
         self._client = client
-        self._held: dict[int, aio.Held] = {}
+        self._held: dict[int, aio.Owned] = {}
+        self._watches: dict[int, aio.Watch[synod.MapEvent]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
+        # What `cancel` does for a request, and the outcomes for which the functions of the workers wait.
+        self._cancel: dict[int, Callable[[], object]] = {}
+        self._jobs: dict[asyncio.Future[bool], tuple[int, str]] = {}
 
     async def run(self) -> None:
         """Serves the requests until the input ends."""
         say(ready=True)
         while line := await asyncio.to_thread(sys.stdin.readline):
             request = json.loads(line)
-            self._spawn(request["id"], self._serve(request))
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+            self._cancel[request["id"]] = self._spawn(request["id"], self._serve(request)).cancel
+        # The second cancellation ends the grace period of a worker.
+        while self._tasks:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.wait(self._tasks, timeout=0.1)
 
-    def _spawn(self, number: int, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, number: int, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         async def guarded() -> None:
             try:
                 await work
@@ -53,9 +66,61 @@ class Driver:
         task = asyncio.create_task(guarded())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
 
     async def _serve(self, request: Json) -> None:
-        say(id=request["id"], ok=await self._execute(request, request.get("name", "")))
+        number, cancel = request["id"], self._cancel[request["id"]]
+        try:
+            say(id=number, ok=await self._execute(request, request.get("name", "")))
+        except asyncio.CancelledError:
+            is_read = request["op"] in ("counter.get", "map.get", "map.keys", "map.watch")
+            report(number, synod.SynodError(synod.Code.CANCELLED, "the request was canceled", not is_read))
+        finally:
+            if self._cancel.get(number) is cancel:
+                del self._cancel[number]
+
+    def _loop(self, number: int, run: Callable[[synod.Stop], Awaitable[None]]) -> None:
+        async def until_stopped() -> None:
+            await run(stop)
+            say(id=number, ended=True)
+
+        stop = synod.Stop()
+        self._cancel[number] = stop.set
+        self._spawn(number, until_stopped())
+
+    async def _lead(self, number: int, leadership: aio.Held) -> None:
+        say(id=number, leading=leadership.fence)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            say(id=number, stopped=leadership.fence)
+
+    async def _job(self, number: int, message: aio.Message | aio.Delivery) -> None:
+        fails, value = asyncio.get_running_loop().create_future(), text(message)
+        self._jobs[fails] = number, value
+        say(id=number, started=value, deliveries=message.deliveries)
+        try:
+            if await fails:
+                raise RuntimeError("the suite has failed the job")
+        except asyncio.CancelledError:
+            say(id=number, aborted=value)
+            raise
+        finally:
+            del self._jobs[fails]
+
+    def _work(self, request: Json, source: aio.Queue | aio.Consumer) -> None:
+        times = {"visibility": "visibilityMs", "retry_delay": "retryDelayMs", "grace": "graceMs"}
+        options = {option: request[field] / 1000 for option, field in times.items() if field in request}
+        options |= {option: request[option] for option in ("concurrency", "prefetch") if option in request}
+        number = request["id"]
+        self._loop(number, lambda stop: source.work(lambda message: self._job(number, message), stop=stop, **options))
+
+    async def _acknowledge(self, number: int, messages: Sequence[aio.Message | aio.Delivery | None]) -> Json:
+        self._cancel.pop(number, None)
+        for message in messages:
+            if message is not None and await message.ack():
+                return {"value": text(message)}
+        return {}
 
     def _keep(self, number: int, held: aio.Held) -> int:
         self._held[number] = held
@@ -68,6 +133,8 @@ class Driver:
 
     async def _execute(self, request: Json, name: str) -> Json:
         client, number = self._client, request["id"]
+        wait = request["waitMs"] / 1000 if "waitMs" in request else None
+        lease = (request.get("leaseMs") or request.get("timeoutMs", 0)) / 1000
         match request["op"]:
             case "counter.increment":
                 return {"value": await client.counter(name).increment(request["delta"])}
@@ -84,26 +151,55 @@ class Driver:
             case "map.transact":
                 await client.map(name).transact(*(synod.MapOp.insert(*entry) for entry in request["inserts"].items()))
             case "map.watch":
-                self._spawn(number, self._forward(number, await client.map(name).watch(after=request.get("cursor"))))
+                watch = self._watches[number] = await client.map(name).watch(after=request.get("cursor"))
+                self._spawn(number, self._forward(number, watch))
+            case "watch.stale":
+                return {"stale": self._watches[request["of"]].stale}
             case "queue.push":
                 await client.queue(name).push(request["value"])
             case "queue.move":
                 moved = await client.queue(name).move_to(request["destination"])
                 return {} if moved is None else {"value": moved.decode()}
             case "queue.take":
-                for message in await client.queue(name).receive(wait=request["waitMs"] / 1000):
-                    if await message.ack():
-                        return {"value": message.value.decode()}
+                visibility = request.get("visibilityMs", 30_000) / 1000
+                return await self._acknowledge(
+                    number, await client.queue(name).receive(wait=wait or 0, visibility=visibility)
+                )
+            case "stream.take":
+                consumer = client.stream(name).consumer(request["consumer"])
+                return await self._acknowledge(number, await consumer.fetch(wait=wait or 0))
+            case "stream.consume":
+                async with client.stream(name).consumer(request["consumer"]).consume(prefetch=16) as deliveries:
+                    return await self._acknowledge(number, [await deliveries.next(wait)])
+            case "queue.work":
+                self._work(request, client.queue(name))
+            case "stream.work":
+                self._work(request, client.stream(name).consumer(request["consumer"]))
+            case "job.finish":
+                for fails, job in self._jobs.items():
+                    if job == (request["of"], request["value"]) and not fails.done():
+                        fails.set_result(request.get("fail", False))
             case "lock.acquire":
-                held = await client.lock(name).acquire(lease=request["leaseMs"] / 1000, wait=request["waitMs"] / 1000)
+                return {"fence": self._keep(number, await client.lock(name).acquire(lease=lease, wait=wait))}
+            case "lock.acquireAll":
+                self._held[number] = await client.lock_all(*request["names"], lease=lease, wait=wait)
+            case "semaphore.acquire":
+                held = await client.semaphore(name).acquire(limit=request["limit"], lease=lease, wait=wait)
                 return {"fence": self._keep(number, held)}
             case "lock.held":
                 return {"held": self._held[request["of"]].held}
             case "lock.release" | "election.resign":
                 await self._held[request["of"]].release()
             case "election.campaign":
-                held = await client.election(name).campaign(request["candidate"], timeout=request["timeoutMs"] / 1000)
+                held = await client.election(name).campaign(request["candidate"], timeout=lease)
                 return {"term": self._keep(number, held)}
+            case "election.lead":
+                election, lead = client.election(name), functools.partial(self._lead, number)
+                self._loop(number, lambda stop: election.lead(request["candidate"], lead, timeout=lease, stop=stop))
+            case "cancel":
+                self._cancel.pop(request["of"], lambda: None)()
+            case "state":
+                return {"connected": client.connected}
             case "block":
                 time.sleep(request["ms"] / 1000)  # noqa: ASYNC251
             case unknown:
@@ -139,4 +235,5 @@ async def main() -> int:
 
 
 if __name__ == "__main__":
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
     sys.exit(asyncio.run(main()))

@@ -16,7 +16,5 @@ with synod.connect() as client:
 
     try:
         users.insert("alice", "admin")
-    except synod.SynodError as error:
-        if error.code is not synod.Code.ALREADY_EXISTS:
-            raise
+    except synod.AlreadyExistsError as error:
         print(error.code.value, error.retryable, error.may_have_happened)

@@ -9,8 +9,16 @@ async def main() -> None:
     async with synod.aio.connect() as client:
         print(await client.counter("starts").increment())
 
-        async with client.election("scheduler").campaign("worker-1") as leadership:
+        async def deploy(lock: synod.aio.Held) -> None:
+            await client.value("release").fenced(lock).set("v3")
+
+        async with client.lock("deploy").acquire() as lock:
+            await lock.run(deploy)
+
+        async def schedule(leadership: synod.aio.Held) -> None:
             print("leading", leadership.held)
+
+        await client.election("scheduler").lead("worker-1", schedule)
 
         states = client.map("states")
         async with states.watch(prefix="job/") as changes:

@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar
 
 import pytest
@@ -10,6 +10,8 @@ import pytest
 import synod
 
 T = TypeVar("T")
+Scenario = Callable[[synod.aio.Client], Awaitable[None]]
+Run = Callable[[Scenario], None]
 
 # Only a test that fails waits this long.
 PATIENCE = 60

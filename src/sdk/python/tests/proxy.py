@@ -13,6 +13,8 @@ class Proxy:
         self._sockets: list[socket.socket] = []
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self.requests = self.replies = True
+        self.refuses = False
+        self.sent = bytearray()
         self._acceptor = threading.Thread(target=self._accept, daemon=True)
         self._acceptor.start()
 
@@ -20,6 +22,9 @@ class Proxy:
         with contextlib.suppress(OSError):
             while True:
                 near = self._listener.accept()[0]
+                if self.refuses:
+                    near.close()
+                    continue
                 far = socket.create_connection(self._target)
                 self._sockets += near, far
                 for ends in ((near, far, "requests"), (far, near, "replies")):
@@ -29,6 +34,8 @@ class Proxy:
     def _copy(self, source: socket.socket, sink: socket.socket, direction: str) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 16):
+                if direction == "requests":
+                    self.sent += data
                 if getattr(self, direction):
                     sink.sendall(data)
             if getattr(self, direction):

@@ -1,32 +1,21 @@
 """What is special about asyncio: concurrency, cancellation, and a loop that blocks."""
 
 import asyncio
+import io
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 
 import grpc
 import pytest
-from expect import PATIENCE, eventually
+from expect import Run, eventually
 
 from synod import Client, aio
-from synod._core.runtime import mailbox
+from synod._core.runtime import current
 from synod.testing import Group
-
-Scenario = Callable[[aio.Client], Awaitable[None]]
-Run = Callable[[Scenario], None]
-
-
-@pytest.fixture
-def run(synod_group: Group, synod_client: Client) -> Run:
-    async def main(scenario: Scenario) -> None:
-        async with synod_group.connect_async(application=synod_client.application) as client:
-            await asyncio.wait_for(scenario(client), PATIENCE)
-
-    return lambda scenario: asyncio.run(main(scenario))
 
 
 def background_tasks() -> int:
-    return len(asyncio.all_tasks(mailbox().loop))
+    return len(asyncio.all_tasks(current().mailbox.loop))
 
 
 def test_concurrent_writes_count_once(run: Run) -> None:
@@ -125,9 +114,16 @@ def test_object_from_an_asynchronous_source(run: Run) -> None:
         yield b"ab"
         yield b"c"
 
+    class Upload:
+        file = io.BytesIO(b"abc")
+
+        async def read(self, size: int) -> bytes:
+            return self.file.read(size)
+
     async def scenario(client: aio.Client) -> None:
-        await client.objects("files").put("a", source())
-        assert await client.objects("files").get("a") == b"abc"
+        for content in (source(), Upload()):
+            await client.objects("files").put("a", content, chunk_size=2)
+            assert await client.objects("files").get("a") == b"abc"
 
     run(scenario)
 

@@ -83,9 +83,10 @@ def test_election(synod_client: Client) -> None:
     assert election.term() == synod.Term(0)
     with ThreadPoolExecutor() as pool:
         first = election.campaign("a", timeout=60)
+        synod_client.value("plan").fenced(first).set("a")
         assert take(changes).term == synod.Term(first.fence, "a")
-        with fails("ALREADY_EXISTS"):
-            election.campaign("a")
+        with fails("EXPIRED", "earlier candidacy"):
+            election.campaign("a", wait=0.05)
         with fails("EXPIRED"):
             election.campaign("b", wait=0.05)
         waiting = {}

@@ -10,6 +10,7 @@ from expect import eventually, fails, take
 
 import synod
 from synod import Client, Compare, KeyspaceOp, MapOp
+from synod._core.streams import parse_cursor
 
 
 def test_counter(synod_client: Client) -> None:
@@ -84,7 +85,8 @@ def test_watch_continues_after_the_cursor_of_a_listing_or_event(synod_client: Cl
         users.put(key, key)
     with users.watch(after=listing.cursor) as changes:
         first = [take(changes) for _ in range(2)]
-    assert changes.cursor == first[1].cursor
+    after, taken = parse_cursor(changes.cursor), parse_cursor(first[1].cursor)
+    assert all(after[partition] >= position for partition, position in taken.items())
     assert list(changes) == []
     with users.watch(after=changes.cursor) as changes:
         rest = [take(changes) for _ in range(4)]
@@ -381,3 +383,43 @@ def test_bad_input_names_its_cause_and_leaves_the_client_usable(synod_client: Cl
     with fails("FORBIDDEN", "map"):
         synod_client.counter("users").increment()
     assert users.get("a").value == b"1"
+
+
+def test_put_skips_an_equal_value(synod_client: Client) -> None:
+    users = synod_client.map("users")
+    version = users.put("a", "1").version
+    assert users.put("a", "1", skip_if_equal=True).version == version < users.put("a", "1").version
+
+
+def test_watch_starts_with_the_existing_entries(synod_client: Client) -> None:
+    users, online = synod_client.map("users"), synod_client.set("online")
+    for key in ("a", "ab"):
+        users.put(key, key)
+        online.add(key)
+    with users.watch("a", initial=True) as changes, online.watch(initial=True) as elements:
+        users.remove("a")
+        assert (changes.stale, changes.cursor) == (True, "")
+        events = [take(changes) for _ in range(2)]
+        assert [(event.kind, event.value, event.initial) for event in events] == [
+            ("inserted", b"a", True),
+            ("removed", b"a", False),
+        ]
+        assert (changes.stale, [take(elements).element for _ in range(2)]) == (False, ["a", "ab"])
+    with fails("INVALID", "initial"):
+        users.watch(initial=True, after=changes.cursor)
+
+
+def test_upload_continues_after_a_failure(synod_client: Client) -> None:
+    def broken() -> Iterator[bytes]:
+        yield b"abcd"
+        raise OSError
+
+    files = synod_client.objects("files")
+    for upload in ("first", "second"):
+        with pytest.raises(OSError):  # noqa: PT011
+            files.put("a", broken(), chunk_size=2, upload_id=upload)
+    assert (files.uploaded("first"), files.abort_upload("second"), files.uploaded("second")) == (4, True, 0)
+    with fails("CONFLICT"):
+        files.put("a", b"ABCD", upload_id="first")
+    files.put("a", b"abcdefg", chunk_size=3, upload_id="first")
+    assert files.get("a") == b"abcdefg"

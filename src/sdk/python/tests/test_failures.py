@@ -1,25 +1,23 @@
 """Lost replies, broken connections and paused nodes."""
 
+import asyncio
+import math
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from expect import PATIENCE, connect_briefly, eventually, fails, take
 from proxy import Proxy
 
 import synod
 from synod import Client
-from synod._core.runtime import mailbox
+from synod._core.runtime import current
 from synod._wire import rpc
 from synod.testing import Group
 
 
 def through(addresses: str | list[str], direct: Client, timeout: float = PATIENCE) -> Client:
     return synod.connect(addresses, application=direct.application, timeout=timeout)
-
-
-def shorten(client: Client, timeout: float) -> None:
-    """Sets a timeout that a busy machine could exceed while the client connects."""
-    object.__setattr__(client._link.settings, "timeout", timeout)
 
 
 def test_write_whose_reply_is_lost_counts_once(proxy: Proxy, synod_client: Client) -> None:
@@ -35,16 +33,16 @@ def test_write_whose_reply_is_lost_counts_once(proxy: Proxy, synod_client: Clien
 
 def test_only_a_write_might_have_happened(proxy: Proxy, synod_client: Client) -> None:
     with through(proxy.address, synod_client) as client:
-        shorten(client, 1)
+        hits = client.counter("hits")
         proxy.pause()
         with fails("TIMEOUT", proxy.address, may_have_happened=True):
-            client.counter("hits").increment()
-        shorten(client, 0.2)
+            hits.with_timeout(1).increment()
         with fails("TIMEOUT"):
-            client.counter("hits").get()
+            hits.with_timeout(0.2).get()
         # The new connection has never worked, so the client has not sent this write.
         with fails("TIMEOUT"):
-            client.counter("hits").increment()
+            client.with_timeout(0.2).counter("hits").increment()
+        proxy.reset()
 
 
 def end_session(client: Client, direct: Client) -> None:
@@ -118,7 +116,7 @@ def test_loss_is_noticed_by_the_clock_while_no_timer_runs(synod_client: Client) 
     held = synod_client.lock("deploy").acquire(lease=1)
     with ThreadPoolExecutor() as pool:
         checked = pool.submit(eventually, lambda: not held.held)
-        mailbox().post(checked.exception)
+        current().post(checked.exception)
         checked.result()
     assert held.wait_lost(PATIENCE)
 
@@ -134,3 +132,51 @@ def test_wrong_address_is_named(synod_group: Group) -> None:
         synod.connect(synod_group.controller, timeout=PATIENCE)
     with fails("NOT_FOUND", "other"):
         synod.connect(controller=synod_group.controller, group="other", timeout=PATIENCE)
+
+
+def test_idle_session_is_replaced_before_a_write(proxy: Proxy, synod_client: Client) -> None:
+    with through(proxy.address, synod_client) as client, ThreadPoolExecutor() as pool:
+        hits = client.counter("hits")
+        hits.increment()
+        end_session(client, synod_client)
+        client._link.writer.session.idle_at -= PATIENCE
+        proxy.replies = False
+        increment = pool.submit(hits.increment)
+        eventually(lambda: synod_client.counter("hits").get() == 2)
+        proxy.reset()
+        assert increment.result() == 2
+
+
+def test_failed_recovery_does_not_release_the_lock(proxy: Proxy, synod_client: Client) -> None:
+    held = synod_client.lock("deploy").acquire(request_id="job-1", lease=600)
+    with through(proxy.address, synod_client) as client:
+        proxy.pause()
+        with pytest.raises(synod.SynodError) as raised:
+            client.lock("deploy").with_timeout(0.1).acquire(request_id="job-1", wait=0)
+        assert (raised.value.may_have_happened, raised.value.retryable) == (True, False)
+        proxy.reset()
+    assert synod_client.lock("deploy").check_fence(held.fence)
+
+
+def test_release_continues_after_its_timeout(proxy: Proxy, synod_client: Client) -> None:
+    with through(proxy.address, synod_client) as client:
+        held = client.lock("deploy").with_timeout(0.5).acquire(lease=600)
+        proxy.pause()
+        with fails("TIMEOUT", may_have_happened=True):
+            held.release()
+        proxy.reset()
+        eventually(lambda: not synod_client.lock("deploy").info().holders)
+
+
+def test_too_many_watches_cost_no_lock(synod_client: Client) -> None:
+    held, users = synod_client.lock("deploy").acquire(lease=60), synod_client.map("users")
+    # As if the node had announced this limit.
+    settings = synod_client._link._node.channel._http.remote_settings
+    settings.max_concurrent_streams = 20
+    settings.acknowledge()
+    watches = []
+    with fails("RESOURCE_EXHAUSTED", "allows 20 calls"):
+        watches.extend(users.watch() for _ in range(20))
+    users.put("a", "")
+    assert {take(changes).key for changes in watches} == {"a"}
+    asyncio.run_coroutine_threadsafe(held._owned._renew(math.inf), current().mailbox.loop).result(PATIENCE)

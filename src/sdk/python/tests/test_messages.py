@@ -88,3 +88,43 @@ def test_stream_consumers(synod_client: Client) -> None:
     assert (billing.info().pending, billing.fetch(wait=0.05), billing.delete()) == (0, [], True)
     with fails("NOT_FOUND"):
         billing.consume().next(PATIENCE)
+
+
+def test_messages_are_settled_by_their_receipts(synod_client: Client) -> None:
+    jobs, orders = synod_client.queue("jobs"), synod_client.stream("orders")
+    jobs.push(*"abcd")
+    a, b, c, d = (message.receipt for message in jobs.receive(4, max_deliveries=1))
+    jobs.extend(a, 60)
+    assert (jobs.ack(a, b), jobs.ack(a), jobs.reject(c, d)) == (2, 0, 2)
+    first, second = (letter.dead_letter_id for letter in jobs.messages(dead=True))
+    assert (jobs.redrive_one(second), jobs.redrive_one(first, discard=True), jobs.redrive_one(first)) == (
+        True,
+        True,
+        False,
+    )
+    assert (jobs.pop(5), jobs.info().dead) == ([b"d"], 0)
+
+    billing = orders.create_consumer("billing")
+    orders.publish_all(*(synod.NewMessage(subject, "") for subject in "abcde"))
+    a, b, c, d = (delivery.receipt for delivery in billing.fetch(4))
+    assert (billing.backlog(), billing.ack(billing.extend(a)), billing.fail(b, c), billing.reject(d, delay=600)) == (
+        1,
+        1,
+        2,
+        1,
+    )
+    assert [(failed.message.subject, failed.deliveries) for failed in billing.failed()] == [("b", 1), ("c", 1)]
+    assert (billing.redrive(2), billing.redrive(3, discard=True), billing.redrive(3)) == (True, True, False)
+    assert [delivery.message.subject for delivery in billing.fetch(5)] == ["b", "e"]
+
+
+def test_stream_is_followed_without_a_consumer(synod_client: Client) -> None:
+    orders = synod_client.stream("orders")
+    orders.publish_all(synod.NewMessage("eu.1", ""), synod.NewMessage("us.2", ""))
+    with orders.follow("eu.*") as european, orders.follow(start=None) as new:
+        for subject in ("us.3", "eu.4"):
+            orders.publish(subject, "")
+        assert [take(feed).sequence for feed in (european, european, new, new)] == [1, 4, 3, 4]
+        orders.delete()
+        with fails("COMPACTED", "deleted"):
+            take(new)

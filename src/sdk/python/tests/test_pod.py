@@ -2,14 +2,16 @@
 
 import contextlib
 from collections.abc import Iterator
+from typing import Any
 
-import grpc
 import pytest
 from cluster import CONTROLLER_HOST, GROUP, Controller, Identity, Node, api_server
 from expect import PATIENCE, connect_briefly, eventually, fails, take
 
 import synod
-from synod._core import settings, transport
+from synod._core import settings
+from synod._core.runtime import _Loop
+from synod.testing import Group
 
 
 @pytest.fixture(scope="module")
@@ -21,21 +23,20 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 @pytest.fixture
 def controller(node: Node, monkeypatch: pytest.MonkeyPatch) -> Iterator[Controller]:
     """Turns the process into a pod."""
-    open_channel = transport.open_channel
+    connect = _Loop.create_connection
 
-    def resolve(target: str, ca: str | None, identity: tuple[bytes, ...] = ()) -> grpc.aio.Channel:
+    async def resolve(loop: _Loop, protocol: Any, host: str, port: int, **options: Any) -> Any:
         """Stands in for the DNS of the cluster. The certificate must still have the name of the Service."""
-        if target != f"{CONTROLLER_HOST}:5679":
-            assert target.startswith("127.0.0.1:")
-            return open_channel(target, ca, identity)
-        options = [("grpc.ssl_target_name_override", CONTROLLER_HOST), *transport._OPTIONS]
-        return grpc.aio.secure_channel(controller.address, grpc.ssl_channel_credentials(ca.encode()), options)
+        if (host, port) == (CONTROLLER_HOST, 5679):
+            host, port = "127.0.0.1", int(controller.address.rpartition(":")[2])
+        assert host == "127.0.0.1"
+        return await connect(loop, protocol, host, port, **options)
 
     with contextlib.closing(Controller(node)) as controller, api_server(settings.SERVICE_ACCOUNT, controller) as port:
         settings.POD_TOKEN.write_text("first\n")
         monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
         monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(port))
-        monkeypatch.setattr(transport, "open_channel", resolve)
+        monkeypatch.setattr(_Loop, "create_connection", resolve)
         yield controller
 
 
@@ -90,3 +91,30 @@ def test_address_of_a_node_needs_a_controller_for_the_grant(node: Node, controll
     address, ca = f"https://{controller.address}", controller.ca.pem.decode()
     with synod.connect(f"https://{node.address}", controller=address, controller_ca=ca, token="first") as client:
         assert client.value("outside").set("a").version > 0
+
+
+def test_address_in_a_pod_gets_the_ca_and_the_grant(node: Node, controller: Controller) -> None:
+    with synod.connect(node.address, timeout=PATIENCE) as client:
+        assert (client.group, client.value("address").set("a").version > 0) == (GROUP, True)
+    assert controller.grants == 1
+
+
+@pytest.mark.parametrize("namespace", ["shop", "default"], ids=["other group", "no group"])
+def test_plain_text_group_works_in_a_pod(controller: Controller, synod_group: Group, namespace: str) -> None:
+    (settings.SERVICE_ACCOUNT / "namespace").write_text(namespace)
+    with synod.connect(synod_group.addresses, application=namespace, timeout=PATIENCE) as client:
+        assert (client.group, client.counter("plain").increment()) == ("default/test", 1)
+    assert controller.tokens
+
+
+def test_named_group_never_falls_back_to_plain_text(controller: Controller, synod_group: Group) -> None:
+    with fails("UNAVAILABLE", "SSL"):
+        connect_briefly(addresses=synod_group.addresses, group="main")
+
+
+def test_debug_log_has_no_token(controller: Controller, caplog: pytest.LogCaptureFixture) -> None:
+    controller.token = "a-secret"
+    with caplog.at_level("DEBUG"), synod.connect(token="a-secret", timeout=PATIENCE) as client:
+        client.value("logged").set("a-secret")
+    assert controller.tokens
+    assert "a-secret" not in caplog.text

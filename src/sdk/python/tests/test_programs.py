@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from expect import PATIENCE
 
 from synod.testing import Group
@@ -19,7 +20,6 @@ def environment(group: Group) -> dict[str, str]:
         **os.environ,
         "SYNOD_CONTROLLER": group.controller,
         "PYTHONPATH": str(SDK / "src"),
-        "GRPC_VERBOSITY": "ERROR",
     }
 
 
@@ -35,13 +35,15 @@ def test_examples(synod_group: Group) -> None:
     assert output(synod_group, "examples/first.py") == ["alice guest", "ALREADY_EXISTS False False"]
     expected = ["1", "leading True", "inserted job/1 b'queued'", "working on resize"]
     assert output(synod_group, "examples/worker.py") == expected
+    assert output(synod_group, "examples/loops.py") == ["leading", "working on {'image': 1}"]
+    assert output(synod_group, "examples/observed.py") == ["connected True", "synod.counter.v1.Counter/Increment"]
 
 
 def test_blocks_of_the_manual_are_parts_of_the_examples() -> None:
     def lines(text: str) -> str:
         return "".join(f"\n{line.strip()}" for line in text.strip().splitlines()) + "\n"
 
-    examples = lines("".join(path.read_text() for path in (SDK / "examples").glob("*.py")))
+    examples = lines("".join(path.read_text() for path in (SDK / "examples").rglob("*.py")))
     blocks = re.findall(r"(?s)```python\n(.*?)```", (SDK / "../../../docs/python.md").read_text())
     assert blocks
     assert [block for block in blocks if lines(block) not in examples] == []
@@ -65,24 +67,20 @@ def test_driver(synod_group: Group) -> None:
     assert int(*output(synod_group, "conformance.py", "bench", "0.1")) > 0
 
 
-def test_program_coexists_with_etcd_forks_and_exits_without_closing(synod_group: Group) -> None:
+def test_program_coexists_with_etcd_and_exits_without_closing(synod_group: Group) -> None:
     program = """
-import os, warnings
-os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # As docs/python.md says: otherwise gRPC can abort the child.
+import sys
 from google.protobuf import descriptor_pool, descriptor_pb2
 etcd = descriptor_pb2.FileDescriptorProto(name="etcd/kv.proto", package="mvccpb", message_type=[{"name": "KeyValue"}])
 descriptor_pool.Default().AddSerializedFile(etcd.SerializeToString())
 import synod
 client = synod.connect(application="exit", timeout=60)
 held, changes = client.lock("lock").acquire(), client.keyspace("keys").watch()
-print(client.keyspace("keys").put("a", "b"), flush=True)
-warnings.simplefilter("ignore", DeprecationWarning)
-if os.fork() == 0:
-    try:
-        client.counter("hits").get()
-    except synod.SynodError as error:
-        print(error.code.value, flush=True)
-    os._exit(0)
-os.wait()
+print(client.keyspace("keys").put("a", "b"), "opentelemetry" in sys.modules)
 """
-    assert output(synod_group, "-c", program) == ["2", "NOT_SUPPORTED"]
+    assert output(synod_group, "-c", program) == ["2 False"]
+
+
+@pytest.mark.parametrize("program", ["inherited", "bystanders", "pools", "interrupted"])
+def test_processes(synod_group: Group, program: str) -> None:
+    assert output(synod_group, "tests/processes.py", program) == ["ok"]

@@ -76,7 +76,8 @@ def test_pod_without_its_service_account_does_not_use_the_local_controller() -> 
 
 def test_error_survives_pickling() -> None:
     error = pickle.loads(pickle.dumps(synod.SynodError(synod.Code.TIMEOUT, "late", True)))
-    assert (error.code, error.message, error.may_have_happened, error.retryable) == ("TIMEOUT", "late", True, True)
+    assert (error.code, error.message, error.may_have_happened, error.retryable) == ("TIMEOUT", "late", True, False)
+    assert type(error) is synod.TimedOutError
 
 
 def test_group_that_cannot_start_names_the_cause() -> None:
@@ -84,3 +85,32 @@ def test_group_that_cannot_start_names_the_cause() -> None:
         Group(program="./missing")
     with fails("UNAVAILABLE", "partitions"):
         Group(partitions=0)
+
+
+def test_each_code_has_a_class() -> None:
+    classes = {type(synod.SynodError(code, "")) for code in synod.Code}
+    assert len(classes - {synod.SynodError}) == len(synod.Code)
+    assert all(getattr(synod, kind.__name__) is kind for kind in classes)
+
+
+def test_variables_of_the_command_line_select_the_group(synod_group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert read(addresses=["node", "[::1]"]).addresses == ("node:5678", "[::1]:5678")
+    monkeypatch.setenv("SYNOD_ADDRESSES", ",".join(synod_group.addresses))
+    monkeypatch.setenv("SYNOD_TIMEOUT", "1m30s")
+    with synod.connect() as client, synod.connect(timeout=10) as other:
+        assert (client.group, client._link.settings.timeout, other._link.settings.timeout) == ("default/test", 90, 10)
+    for name, value in {"SYNOD_TIMEOUT": "10", "SYNOD_CA": "missing.crt", "SYNOD_TLS_DIR": "missing"}.items():
+        with monkeypatch.context() as patch, fails("INVALID", value):
+            patch.setenv(name, value)
+            synod.connect()
+    monkeypatch.setenv("SYNOD_ADDRESSES", "not:valid")
+    monkeypatch.setenv("SYNOD_CONTROLLER", synod_group.controller)
+    synod.connect().close()
+
+
+def test_config_of_the_command_line_is_a_warning(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setenv("SYNOD_CONFIG", "group.yaml")
+    settings.resolve(*[None] * 10, timeout=10)
+    assert "SYNOD_ADDRESSES" in caplog.text

@@ -1,6 +1,7 @@
-"""The error type."""
+"""The error types."""
 
 import enum
+from typing import Any
 
 
 class Code(str, enum.Enum):
@@ -43,7 +44,7 @@ class Code(str, enum.Enum):
     CORRUPT = "CORRUPT"
     """Data is damaged."""
     CANCELLED = "CANCELLED"
-    """The client was closed."""
+    """The client was closed, or a function was canceled."""
     INTERNAL = "INTERNAL"
     """A bug in Synod, or a code that this client does not know."""
     LOCKED = "LOCKED"
@@ -58,11 +59,18 @@ _RETRYABLE = frozenset(
 class SynodError(Exception):
     """Why an operation failed. The client has already retried for its whole timeout wherever that was safe.
 
+    Each code has a subclass, such as `NotFoundError`.
+
     Attributes:
         code: The category.
         message: The cause, for people.
         may_have_happened: The write might have been executed, or might still be. Always false for reads.
     """
+
+    def __new__(cls, *args: Any, **fields: Any) -> Any:
+        """Chooses the subclass for the code."""
+        code: Any = args[0] if args else fields.get("code")
+        return super().__new__(_CLASSES.get(code, cls) if cls is SynodError else cls, *args)
 
     def __init__(self, code: Code, message: str, may_have_happened: bool = False) -> None:
         super().__init__(code, message, may_have_happened)
@@ -72,9 +80,128 @@ class SynodError(Exception):
 
     @property
     def retryable(self) -> bool:
-        """Whether the cause can pass. With `may_have_happened`, a retry can execute the write twice."""
-        return self.code in _RETRYABLE
+        """Whether a later retry is safe and can succeed: the cause can pass, and nothing might have happened."""
+        return self.code in _RETRYABLE and not self.may_have_happened
 
     def __str__(self) -> str:
         hint = "; the write might have been executed: read the state before you retry" if self.may_have_happened else ""
         return f"{self.code.value}: {self.message}{hint}"
+
+
+class InvalidError(SynodError):
+    """An error with the code INVALID."""
+
+
+class NotFoundError(SynodError):
+    """An error with the code NOT_FOUND."""
+
+
+class AlreadyExistsError(SynodError):
+    """An error with the code ALREADY_EXISTS."""
+
+
+class ConflictError(SynodError):
+    """An error with the code CONFLICT."""
+
+
+class ForbiddenError(SynodError):
+    """An error with the code FORBIDDEN."""
+
+
+class NotHeldError(SynodError):
+    """An error with the code NOT_HELD."""
+
+
+class ExpiredError(SynodError):
+    """An error with the code EXPIRED."""
+
+
+class WrongPartitionError(SynodError):
+    """An error with the code WRONG_PARTITION."""
+
+
+class NotLeaderError(SynodError):
+    """An error with the code NOT_LEADER."""
+
+
+class UnavailableError(SynodError):
+    """An error with the code UNAVAILABLE."""
+
+
+class TimedOutError(SynodError):
+    """An error with the code TIMEOUT."""
+
+
+class ResourceExhaustedError(SynodError):
+    """An error with the code RESOURCE_EXHAUSTED."""
+
+
+class CompactedError(SynodError):
+    """An error with the code COMPACTED."""
+
+
+class SessionNotFoundError(SynodError):
+    """An error with the code SESSION_NOT_FOUND."""
+
+
+class StaleSequenceError(SynodError):
+    """An error with the code STALE_SEQUENCE."""
+
+
+class UnauthenticatedError(SynodError):
+    """An error with the code UNAUTHENTICATED."""
+
+
+class NotSupportedError(SynodError):
+    """An error with the code NOT_SUPPORTED."""
+
+
+class CorruptError(SynodError):
+    """An error with the code CORRUPT."""
+
+
+class CancelledError(SynodError):
+    """An error with the code CANCELLED."""
+
+
+class InternalError(SynodError):
+    """An error with the code INTERNAL."""
+
+
+class LockedError(SynodError):
+    """An error with the code LOCKED."""
+
+
+class DecodeError(InvalidError):
+    """The codec has rejected a stored value.
+
+    Attributes:
+        data: The bytes of all values of the result, so that those of a removal are not lost.
+    """
+
+    data: tuple[bytes, ...] = ()
+
+
+_CLASSES: dict[Code, type[SynodError]] = {
+    Code.INVALID: InvalidError,
+    Code.NOT_FOUND: NotFoundError,
+    Code.ALREADY_EXISTS: AlreadyExistsError,
+    Code.CONFLICT: ConflictError,
+    Code.FORBIDDEN: ForbiddenError,
+    Code.NOT_HELD: NotHeldError,
+    Code.EXPIRED: ExpiredError,
+    Code.WRONG_PARTITION: WrongPartitionError,
+    Code.NOT_LEADER: NotLeaderError,
+    Code.UNAVAILABLE: UnavailableError,
+    Code.TIMEOUT: TimedOutError,
+    Code.RESOURCE_EXHAUSTED: ResourceExhaustedError,
+    Code.COMPACTED: CompactedError,
+    Code.SESSION_NOT_FOUND: SessionNotFoundError,
+    Code.STALE_SEQUENCE: StaleSequenceError,
+    Code.UNAUTHENTICATED: UnauthenticatedError,
+    Code.NOT_SUPPORTED: NotSupportedError,
+    Code.CORRUPT: CorruptError,
+    Code.CANCELLED: CancelledError,
+    Code.INTERNAL: InternalError,
+    Code.LOCKED: LockedError,
+}

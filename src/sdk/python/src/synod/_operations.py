@@ -15,23 +15,23 @@ _OPERATORS = {"==": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 
 @dataclass(frozen=True)
 class MapOp:
-    """An operation of `Map.transact`. Each key can occur once."""
+    """An operation of `Map.transact`. Each key can occur once. The codec of the map encodes the values."""
 
     _wire: dict[str, Any]
 
     @classmethod
-    def put(cls, key: str, value: Data, *, ttl: Duration | None = None, if_version: int | None = None) -> "MapOp":
+    def put(cls, key: str, value: Any, *, ttl: Duration | None = None, if_version: int | None = None) -> "MapOp":
         """Sets an entry. With `if_version` 0, it is `insert`."""
-        entry = {"key": key, "value": encode(value), "ttl_ms": millis("ttl", ttl)}
+        entry = {"key": key, "value": value, "ttl_ms": millis("ttl", ttl)}
         return cls({"insert": entry} if if_version == 0 else {"put": {**entry, "expected_version": if_version}})
 
     @classmethod
-    def insert(cls, key: str, value: Data, *, ttl: Duration | None = None) -> "MapOp":
+    def insert(cls, key: str, value: Any, *, ttl: Duration | None = None) -> "MapOp":
         """Creates an entry. Fails with ALREADY_EXISTS if the key exists."""
         return cls.put(key, value, ttl=ttl, if_version=0)
 
     @classmethod
-    def update(cls, key: str, value: Data, *, ttl: Duration | None = None, if_version: int | None = None) -> "MapOp":
+    def update(cls, key: str, value: Any, *, ttl: Duration | None = None, if_version: int | None = None) -> "MapOp":
         """Sets an existing entry. Fails with NOT_FOUND otherwise."""
         return cls({"update": cls.put(key, value, ttl=ttl, if_version=expected(if_version) or None)._wire["put"]})
 
@@ -135,14 +135,14 @@ class NewMessage:
 
     Attributes:
         subject: Tokens with dots between them, such as `orders.eu.17`.
-        payload: The content.
+        payload: The content: bytes, text, or a value for the codec of the stream.
         headers: Names and values.
         message_id: Within the duplicate window of the stream, a second message with this ID is not stored.
         if_subject_sequence: Fail with CONFLICT unless the last message of the subject has this number. 0: it has none.
     """
 
     subject: str
-    payload: Data
+    payload: Any
     headers: Mapping[str, str] | Sequence[tuple[str, str]] = field(default=(), kw_only=True)
     message_id: str = field(default="", kw_only=True)
     if_subject_sequence: int | None = field(default=None, kw_only=True)

@@ -1,9 +1,14 @@
 """Results of operations. Durations are in seconds, and points in time in seconds since 1970."""
 
 from dataclasses import dataclass
-from typing import Literal
+from typing import Generic, Literal
+
+from typing_extensions import TypeVar
 
 from synod._options import ConsumerOptions
+
+V = TypeVar("V", default=bytes)
+"""The type of the values of a primitive: bytes, or that of its codec."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,46 +28,46 @@ class PrimitiveInfo:
 
 
 @dataclass(frozen=True, slots=True)
-class Versioned:
+class Versioned(Generic[V]):
     """A value and its version."""
 
-    value: bytes
+    value: V
     version: int
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(Generic[V]):
     """An entry of a map."""
 
     key: str
-    value: bytes
+    value: V
     version: int
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class Written(Generic[V]):
     """The version of an entry after an operation, 0 if it does not exist, and the entry before."""
 
     version: int
-    previous: Versioned | None = None
+    previous: Versioned[V] | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Field:
+class Field(Generic[V]):
     """A field of a hash."""
 
     name: str
-    value: bytes
+    value: V
     version: int
 
 
 @dataclass(frozen=True, slots=True)
-class IndexedEntry:
+class IndexedEntry(Generic[V]):
     """An entry of an indexed map."""
 
     index: int
     key: str
-    value: bytes
+    value: V
     version: int
 
 
@@ -121,23 +126,32 @@ class QueueInfo:
 
 
 @dataclass(frozen=True, slots=True)
-class QueuedMessage:
-    """A message in a queue."""
+class QueuedMessage(Generic[V]):
+    """A message in a queue. A dead letter has an ID for `redrive_one`."""
 
-    value: bytes
+    value: V
     deliveries: int
     priority: int
+    dead_letter_id: int = 0
 
 
 @dataclass(frozen=True, slots=True)
-class StreamMessage:
+class StreamMessage(Generic[V]):
     """A message in a stream."""
 
     subject: str
-    payload: bytes
+    payload: V
     headers: tuple[tuple[str, str], ...]
     sequence: int
     time: float
+
+
+@dataclass(frozen=True, slots=True)
+class FailedMessage(Generic[V]):
+    """A message that a consumer has given up."""
+
+    message: StreamMessage[V]
+    deliveries: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,36 +263,38 @@ class CounterEvent(Event):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ValueEvent(Event):
+class ValueEvent(Event, Generic[V]):
     """A change of a value. A deletion has the deleted value."""
 
     kind: Literal["created", "updated", "deleted"]
-    value: bytes
+    value: V
     version: int
-    previous: Versioned | None = None
+    previous: Versioned[V] | None = None
     expired: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
-class MapEvent(Event):
-    """A change of an entry of a map. A removal has the removed value."""
+class MapEvent(Event, Generic[V]):
+    """A change of an entry of a map. A removal has the removed value. `initial`: it existed before the watch."""
 
     kind: Literal["inserted", "updated", "removed"]
     key: str
-    value: bytes
+    value: V
     version: int
-    previous: Versioned | None = None
+    previous: Versioned[V] | None = None
     expired: bool = False
     evicted: bool = False
+    initial: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
 class SetEvent(Event):
-    """A change of a set."""
+    """A change of a set. `initial`: the element existed before the watch."""
 
     kind: Literal["added", "removed"]
     element: str
     expired: bool = False
+    initial: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -291,36 +307,36 @@ class MultiMapEvent(Event):
 
 
 @dataclass(frozen=True, kw_only=True)
-class HashEvent(Event):
+class HashEvent(Event, Generic[V]):
     """A change of a hash: "updated" has `fields`, and "removed" has `names`. Each partition reports "cleared"."""
 
     kind: Literal["updated", "removed", "deleted", "cleared"]
     key: str
-    fields: tuple[Field, ...] = ()
+    fields: tuple[Field[V], ...] = ()
     names: tuple[str, ...] = ()
     expired: bool = False
     evicted: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
-class ListEvent(Event):
+class ListEvent(Event, Generic[V]):
     """A change of a list at a position. After "trimmed", only the values from `start` to before `end` remain."""
 
     kind: Literal["inserted", "updated", "removed", "cleared", "trimmed"]
     position: int = 0
-    values: tuple[bytes, ...] = ()
-    previous: bytes | None = None
+    values: tuple[V, ...] = ()
+    previous: V | None = None
     start: int = 0
     end: int = 0
 
 
 @dataclass(frozen=True, kw_only=True)
-class IndexedMapEvent(Event):
+class IndexedMapEvent(Event, Generic[V]):
     """A change of an indexed map."""
 
     kind: Literal["appended", "updated", "removed", "cleared"]
-    entry: IndexedEntry | None = None
-    previous: IndexedEntry | None = None
+    entry: IndexedEntry[V] | None = None
+    previous: IndexedEntry[V] | None = None
     expired: bool = False
 
 

@@ -4,6 +4,7 @@ A field of a dataclass corresponds to the field of a message with the same name,
 """
 
 import dataclasses
+import inspect
 import math
 import reprlib
 from collections.abc import Iterable
@@ -60,6 +61,17 @@ def positive(name: str, number: int) -> int:
     if not isinstance(number, int) or number < 1:
         raise SynodError(Code.INVALID, f"invalid {name} {reprlib.repr(number)}: use an integer from 1")
     return number
+
+
+def takes(function: Any, count: int) -> bool:
+    """Returns whether a function can be called with this many arguments."""
+    try:
+        inspect.signature(function).bind(*range(count))
+    except TypeError:
+        return False
+    except ValueError:  # It has no signature.
+        return True
+    return True
 
 
 def _names(enum: Any) -> dict[int, str]:

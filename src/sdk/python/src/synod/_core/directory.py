@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import http.client
 import json
 import math
@@ -11,10 +12,11 @@ import ssl
 from collections import deque
 
 from synod._core import settings, transport
-from synod._core.runtime import Shared, Tasks, now
+from synod._core.failure import Failure
+from synod._core.runtime import Shared, Tasks, log, now, within
 from synod._core.schema import R, Request
 from synod._core.settings import ControllerSettings, Settings
-from synod._core.transport import Failure, Metadata
+from synod._core.transport import Metadata
 from synod._errors import Code, SynodError
 from synod._wire import rpc
 
@@ -22,6 +24,8 @@ _CALL_SECONDS = 5
 # Minimum time between two requests to the API server, and between two searches for nodes.
 _REFRESH_SECONDS = 2
 _CONFIG_MAP = "synod-controller-ca"
+# How the controller responds if it has no group that fits, or none for this client.
+_NO_GROUP = frozenset({Code.NOT_FOUND, Code.FORBIDDEN, Code.INVALID})
 
 
 def _published_ca(namespace: str) -> str:
@@ -72,30 +76,53 @@ class _Controller:
             self._ca_read = now()
         if isinstance(self._ca, SynodError):
             raise SynodError(self._ca.code, self._ca.message)
-        metadata = self._options.metadata()
-        async with transport.open_channel(self._options.address.target, self._ca) as channel:
-            try:
-                return await transport.unary(channel, self.name, request, metadata, _CALL_SECONDS)
-            except Failure as failure:
-                self._ca_doubted |= failure.code is Code.UNAVAILABLE
-                raise Failure(failure.code, failure.message) from None
+        metadata, ca = self._options.metadata(), self._ca
+
+        async def ask() -> R:
+            channel = await transport.open_channel(self._options.address.target, self.name, ca)
+            with contextlib.closing(channel):
+                return await channel.unary(request, metadata, _CALL_SECONDS)
+
+        try:
+            return await within(_CALL_SECONDS, ask(), lambda: Failure.silence(self.name))
+        except Failure as failure:
+            self._ca_doubted |= failure.code is Code.UNAVAILABLE
+            raise Failure(failure.code, failure.message) from None
 
 
 class Directory:
     """Finds the nodes, and keeps the grant valid."""
 
     def __init__(self, options: Settings, tasks: Tasks) -> None:
-        self._options, self._tasks = options, tasks
-        self._controller = _Controller(options.controller) if options.controller else None
-        self._addresses = list(options.addresses)
-        self._untried = deque(self._addresses)
+        self._tasks = tasks
         self._load = Shared(tasks, self._ask)
         self._asked = -math.inf
         self._renewal: asyncio.Task[None] | None = None
+        self._use(options)
+
+    def _use(self, options: Settings) -> None:
+        if self._renewal is not None:
+            self._renewal.cancel()
+        self.options = options
+        self._controller = _Controller(options.controller) if options.controller else None
+        self._addresses = list(options.addresses)
+        self._untried = deque(self._addresses)
+        self._unrelated = False
         self.known = self._controller is None
         self.ca = options.ca
         self.grant: Metadata = ()
         self.group = f"{options.namespace}/{options.group}" if options.namespace and options.group else options.group
+
+    def confirm(self, group: str) -> None:
+        """Keeps the group that a node has described, and the way to reach it."""
+        namespace, _, name = group.rpartition("/")
+        self.group = group
+        self.options = dataclasses.replace(self.options, namespace=namespace, group=name, fallback=None)
+
+    def found_plain_text(self) -> None:
+        """Uses the addresses without the controller, if nothing has said that they are those of its group."""
+        if self._unrelated and self.options.fallback is not None:
+            self._use(self.options.fallback)
 
     async def refresh(self, seconds: float) -> bool:
         """Asks the controller for the nodes and a new grant. Returns false if there is no controller."""
@@ -103,10 +130,6 @@ class Directory:
             return False
         await self._load.result(seconds, lambda: Failure.silence(controller.name, sent=False))
         return True
-
-    def identity(self) -> tuple[bytes, ...]:
-        """Returns the key and the certificate for a new connection, if there are any."""
-        return () if self._options.tls_dir is None else settings.identity(self._options.tls_dir)
 
     def next_address(self) -> str:
         """Returns the nodes in turn. After all of them, it asks the controller again without waiting for it."""
@@ -117,13 +140,27 @@ class Directory:
         return self._untried.popleft()
 
     async def _ask(self) -> None:
+        try:
+            await self._ask_controller()
+        except Failure as failure:
+            if self.options.fallback is None or failure.code not in _NO_GROUP:
+                raise
+            log.info("using the addresses without TLS and grant: %s", failure.message)
+            self._use(self.options.fallback)
+
+    async def _ask_controller(self) -> None:
         assert self._controller is not None
-        self._asked, options = now(), self._options
+        self._asked, options = now(), self.options
         namespace, name = self.group.split("/") if self.known else (options.namespace, options.group)
         group = await self._controller.call(rpc.Controller.GetGroup(namespace=namespace, name=name))
+        if options.fallback is not None and not group.ca_pem and not group.requires_grant:
+            self._use(options.fallback)
+            return
         members = [(member.id != part.leader, member.endpoint) for part in group.partitions for member in part.members]
         members.sort(key=lambda member: (member[0], random.random()))
         addresses = list(options.addresses or dict.fromkeys(endpoint for _, endpoint in members if endpoint))
+        hosts = {address.partition(".")[0].partition(":")[0] for address in addresses}
+        self._unrelated = not name and group.name not in hosts and not any(end in addresses for _, end in members)
         if not addresses:
             raise SynodError(Code.UNAVAILABLE, f'group "{group.name}" has no nodes yet: {group.message}')
         if options.ca == "" and not group.ca_pem:
@@ -147,5 +184,7 @@ class Directory:
         """Asks after half of the lifetime, and again until a new grant cancels this task."""
         await asyncio.sleep(max(lifetime / 2, 0.1))
         while True:
-            await asyncio.wait([self._load.start()])
+            await asyncio.wait([load := self._load.start()])
+            if not load.cancelled() and (error := load.exception()) is not None:
+                log.warning("cannot renew the grant, will retry: %s", error)
             await asyncio.sleep(min(max(lifetime / 20, 0.1), 10))

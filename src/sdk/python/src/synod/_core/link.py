@@ -1,38 +1,53 @@
 """Calls to the group: retries on any node, and writes that count once."""
 
 import asyncio
+import contextlib
+import math
 import os
 import random
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from synod._core import runtime
 from synod._core.directory import Directory
+from synod._core.failure import Failure
+from synod._core.health import Health
 from synod._core.node import Node, Ticket
-from synod._core.runtime import Tasks, now
+from synod._core.runtime import Shared, Tasks, left, log, now
 from synod._core.schema import R, Request
 from synod._core.settings import Settings
-from synod._core.transport import Failure, Metadata
+from synod._core.transport import Metadata
 from synod._errors import Code, SynodError
 from synod._wire import rpc
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Tracer
 
 T = TypeVar("T")
 
 PATIENCE = 3.0
 """Seconds without a response after which a call moves to the next node."""
 
+NEXT_NODE = frozenset({Code.UNAVAILABLE, Code.NOT_LEADER, Code.TIMEOUT})
+"""The errors after which a call moves to the next node."""
+
 _CALLS_MAX = 512
 _CLOSE_SECONDS = 5
-_NEXT_NODE = frozenset({Code.UNAVAILABLE, Code.NOT_LEADER, Code.TIMEOUT})
+_PROBE_SECONDS = 0.25
 
 
 class Retry:
     """The attempts of one operation: their time, and whether one of them might have been executed."""
 
-    def __init__(self, deadline: float, *, write: bool = False, patience: float = PATIENCE) -> None:
-        self.deadline, self.write, self._patience = deadline, write, patience
+    def __init__(
+        self, deadline: float, *, write: bool = False, session: bool = False, patience: float = PATIENCE
+    ) -> None:
+        self.deadline, self.write, self._session, self._patience = deadline, write, session, patience
         self.ambiguous = False
+        self.outlasts_limits = False
+        self.overloaded_since = math.inf
         self.delay = 0.0
         self.grant: Metadata = ()
         self._timeouts = 0
@@ -40,11 +55,15 @@ class Retry:
 
     def limit(self) -> float:
         """Returns the time for the next attempt. It grows, so that a slow operation completes."""
-        return max(min(self._patience * (1 + self._timeouts // 2), self.deadline - now()), 0.001)
+        return max(min(self._patience * min(1 + self._timeouts // 2, 10), self.deadline - now()), 0.001)
+
+    def restart(self) -> None:
+        """Forgets the failures before a success."""
+        self.delay = self._timeouts = 0
 
     def note(self, error: SynodError) -> None:
         """Records a failed attempt."""
-        final = isinstance(error, Failure) and error.final and error.code is not Code.SESSION_NOT_FOUND
+        final = self._session and isinstance(error, Failure) and error.final
         self.ambiguous = self.write and not final and (self.ambiguous or error.may_have_happened)
         self._timeouts += error.code is Code.TIMEOUT
         # An attempt that the deadline has cut short says less than the one before.
@@ -72,6 +91,7 @@ class _Session:
         uuid[6], uuid[8] = uuid[6] & 0x0F | 0x70, uuid[8] & 0x3F | 0x80
         self.id, self.timeout_ms = bytes(uuid), timeout_ms
         self.last = 0
+        self.idle_at = math.inf
         self.in_flight: OrderedDict[int, None] = OrderedDict()
 
     def ticket(self, sequence: int) -> Ticket:
@@ -85,12 +105,19 @@ class Writer:
         self._link = link
         self.session = _Session(session_timeout_ms)
 
-    async def write(self, request: Request[R]) -> R:
-        """Executes a write once."""
-        retry = self._link.retry(write=True)
-        async with self._link.admission:
+    async def write(self, request: Request[R], *, urgent: bool = False) -> R:
+        """Executes a write once. An urgent one does not queue behind the calls of the program."""
+        link = self._link
+        retry = Retry(now() + (request.timeout or link.settings.timeout), write=True, session=True)
+        if not urgent:
+            await (link.admit(retry) if link.admission.locked() else link.admission.acquire())
+        try:
             while True:
-                session = self.session
+                session, started = self.session, now()
+                if started >= session.idle_at:
+                    # The session might end during this write, whose outcome would then be unknown.
+                    session = self.session = _Session(session.timeout_ms)
+                session.idle_at = started + session.timeout_ms / 2000
                 try:
                     return await self._numbered(request, session, retry)
                 except Failure as failure:
@@ -101,6 +128,9 @@ class Writer:
                     if retry.ambiguous or not (ended or aborted):
                         raise
                 await retry.pause()
+        finally:
+            if not urgent:
+                link.admission.release()
 
     async def _numbered(self, request: Request[R], session: _Session, retry: Retry) -> R:
         sequence = session.last = session.last + 1
@@ -121,63 +151,133 @@ class Link:
         cleanup: Releases that continue without the program. `close` gives them time.
         background: Everything else.
         resources: The functions that end open locks and streams.
+        closed: The program can start no more operations.
     """
 
-    def __init__(self, settings: Settings) -> None:
-        self.settings = settings
+    def __init__(self, settings: Settings, tracer: "Tracer | None" = None) -> None:
+        self.settings, self.tracer = settings, tracer
+        self.runtime = runtime.current()
         self.calls, self.cleanup, self.background = Tasks(), Tasks(), Tasks()
         self.resources: set[Callable[[], object]] = set()
         self.directory = Directory(settings, self.background)
+        self.health = Health()
         self.admission = asyncio.Semaphore(_CALLS_MAX)
         self.writer = Writer(self, int(min(max(60, 2 * settings.timeout), 86_400) * 1000))
-        self.closing: asyncio.Task[None] | None = None
-        self._connected = False
+        self.closed = self._ended = self._has_connected = False
+        self._closing: asyncio.Task[None] | None = None
+        self._probe = Shared(self.background, self._find_leader)
         self._node: Node | None = None
         self._nodes: set[Node] = set()
 
-    def retry(self, *, write: bool = False) -> Retry:
-        """Starts an operation with the timeout of the client."""
-        return Retry(now() + self.settings.timeout, write=write)
+    def for_child(self) -> "Link":
+        """Returns a link to the same group for a forked child. It connects when it is used."""
+        child = Link(self.directory.options, self.tracer)
+        child.closed, child._has_connected = self.closed, True
+        return child
+
+    def timeout(self, request: Request[Any]) -> float:
+        """Returns for how long a request is retried."""
+        return request.timeout or self.settings.timeout
+
+    def waiting(self, request: Request[Any], until: float) -> Retry:
+        """Starts an operation that waits on the server, at most until a time."""
+        return Retry(max(until + PATIENCE, now() + self.timeout(request)), write=True)
 
     async def connect(self) -> None:
         """Finds a node of the group."""
         try:
-            await self.attempt(self.retry(), lambda node, limit: asyncio.sleep(0))
+            await self.attempt(Retry(now() + self.settings.timeout), lambda node, limit: asyncio.sleep(0))
         except BaseException:
             self.close()
             raise
-        self._connected = True
+        self._has_connected = True
 
-    async def call(self, request: Request[R], *, write: bool = False) -> R:
-        """Executes a read, or a write that can be repeated without a session."""
-        retry = self.retry(write=write)
-        async with self.admission:
+    async def admit(self, retry: Retry) -> None:
+        """Waits for a place among the calls in flight."""
+        place = asyncio.ensure_future(self.admission.acquire())
+        try:
+            await asyncio.wait([place], timeout=left(retry.deadline))
+            if not place.done():
+                raise Failure(Code.TIMEOUT, f"the time was over while {_CALLS_MAX} other calls were in flight")
+        except BaseException:
+            if not place.cancel():
+                self.admission.release()
+            raise
+
+    async def call(self, request: Request[R]) -> R:
+        """Executes a read."""
+        retry = Retry(now() + self.timeout(request))
+        await (self.admit(retry) if self.admission.locked() else self.admission.acquire())
+        try:
             return await self.attempt(retry, lambda node, limit: node.batched(request, limit))
+        finally:
+            self.admission.release()
+
+    async def insist(self, request: Request[R], seconds: float = 0) -> R:
+        """Executes a write that can be repeated without a session, and retries it for at least this time."""
+        retry = Retry(now() + max(seconds, self.settings.timeout), write=True)
+        retry.outlasts_limits = True
+        return await self.attempt(retry, lambda node, limit: node.batched(request, limit))
+
+    def clean_up(self, what: str, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a cleanup, which the program cannot cancel. Its failure is a warning."""
+
+        def report(task: asyncio.Task[T]) -> None:
+            if (cause := "the client is closed" if task.cancelled() else task.exception()) is not None:
+                log.warning("cannot %s: %s", what, cause)
+
+        task = self.cleanup.spawn(coroutine)
+        task.add_done_callback(report)
+        return task
+
+    async def outcome(self, task: asyncio.Task[T], seconds: float) -> T:
+        """Waits for a cleanup, which continues after this time."""
+        await asyncio.wait([task], timeout=seconds)
+        if task.done() and not task.cancelled():
+            return task.result()
+        cause = self.health.cause or Failure.silence("the group")
+        raise Failure(cause.code, cause.message, True)
+
+    async def undoable(self, write: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[T], object]) -> T:
+        """Waits for a write. After a cancellation, it continues and `undo` gets its result: so undoing comes last."""
+        task = self.cleanup.spawn(write())
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError:
+            task.add_done_callback(lambda _: task.cancelled() or task.exception() or undo(task.result()))
+            raise
+        return task.result()
 
     async def attempt(self, retry: Retry, action: Callable[[Node, float], Awaitable[T]]) -> T:
         """Calls `action` with a node and a time limit, until it succeeds or fails for good."""
         if now() >= retry.deadline:
             raise retry.report(Failure(Code.TIMEOUT, "the time was over before the request could be sent"))
-        while True:
+        while not self._ended:
             node = None
             try:
                 if not self.directory.known:
-                    await self.directory.refresh(retry.deadline - now())
+                    await self.directory.refresh(min(retry.deadline - now(), 60))
                 if self._node is None or self._node.retired:
-                    self._node = Node(self.directory, self.background, self._nodes)
+                    self.runtime.links.add(self)
+                    self._node = Node(self.directory, self.background, self._nodes, self._failed)
                 node, retry.grant = self._node, self.directory.grant
                 with node:
                     if node.description is None:
                         await self._verify(node, retry.limit())
-                    return await action(node, retry.limit())
+                    result = await action(node, retry.limit())
             except SynodError as error:
                 await self.recover(retry, error, node)
+            else:
+                if not self.health.connected and not node.retired:
+                    self.health.responded(node.name)
+                return result
+        raise retry.report(Failure(Code.CANCELLED, "the client is closed"))
 
     async def _verify(self, node: Node, limit: float) -> None:
         try:
             await node.verify(limit)
         except Failure as failure:
-            if self._connected and failure.code in (Code.NOT_FOUND, Code.NOT_SUPPORTED):
+            if self._has_connected and failure.code in (Code.NOT_FOUND, Code.NOT_SUPPORTED):
                 # Another server has the address now.
                 raise Failure(Code.UNAVAILABLE, failure.message) from None
             raise
@@ -185,9 +285,17 @@ class Link:
     async def recover(self, retry: Retry, error: SynodError, node: Node | None) -> None:
         """Prepares the attempt after a failed one, or raises the error for the program."""
         retry.note(error)
-        if isinstance(error, Failure) and error.final:
+        code, final = error.code, isinstance(error, Failure) and error.final
+        if node is not None and not node.retired and (final or code not in NEXT_NODE) and code is not Code.CANCELLED:
+            self.health.responded(node.name)
+        if code is Code.RESOURCE_EXHAUSTED:
+            retry.overloaded_since = min(retry.overloaded_since, now())
+            passing = retry.write and not final and now() < retry.overloaded_since + self.settings.timeout
+            if not passing and not retry.outlasts_limits:
+                raise retry.report(error) from None
+        elif final:
             raise retry.report(error) from None
-        if error.code is Code.UNAUTHENTICATED and node is not None:
+        elif code is Code.UNAUTHENTICATED and node is not None:
             try:
                 renewable = retry.grant is not self.directory.grant or await self.directory.refresh(retry.limit())
             except SynodError as refusal:
@@ -195,19 +303,42 @@ class Link:
                 return
             if not renewable:
                 message = f"{error.message}: pass `controller` to connect, so that the client gets a grant"
-                raise retry.report(Failure(error.code, message)) from None
-        elif error.code in _NEXT_NODE:
+                raise retry.report(Failure(code, message)) from None
+        elif code in NEXT_NODE:
             if node is not None:
-                node.retire()
-        elif error.code is not Code.LOCKED and not (error.code is Code.RESOURCE_EXHAUSTED and retry.write):
+                self._failed(node, error)
+        elif code is not Code.LOCKED:
             raise retry.report(error) from None
+        log.debug("attempt failed, will retry: %s", error)
         await retry.pause()
+
+    def _failed(self, node: Node, error: SynodError) -> None:
+        # A connection that was replaced says nothing about the current one.
+        if node is self._node and self._has_connected:
+            self.health.failed(error)
+            self.probe()
+        node.retire()
+
+    def probe(self) -> None:
+        """Looks for a node that reaches a leader, unless the client is connected."""
+        if not self.closed and not self.health.connected:
+            self._probe.start()
+
+    async def _find_leader(self) -> None:
+        reference = {"group": self.directory.group, "application": self.settings.application, "name": "synod-probe"}
+        read = rpc.Group.GetOptions(primitive=reference, kind="KIND_COUNTER")
+        while True:
+            await asyncio.sleep(_PROBE_SECONDS)
+            if self.health.connected:
+                return
+            with contextlib.suppress(SynodError):  # NOT_FOUND is a response, too.
+                await self.attempt(Retry(now() + PATIENCE), lambda node, limit: node.batched(read, limit))
 
     def close(self) -> asyncio.Task[None]:
         """Starts to close the client."""
-        if self.closing is None:
-            self.closing = asyncio.create_task(self._close())
-        return self.closing
+        if self._closing is None:
+            self.closed, self._closing = True, self.runtime.tasks.spawn(self._close())
+        return self._closing
 
     def close_if_unused(self) -> None:
         """Closes a client that the program has dropped. A lock stays held without a handle, so it prevents that."""
@@ -215,14 +346,19 @@ class Link:
             self.close()
 
     async def _close(self) -> None:
+        deadline = now() + min(self.settings.timeout, _CLOSE_SECONDS)
         await self.calls.end()
         for end in list(self.resources):
             end()
+        await self.cleanup.wait(deadline)
         if self.writer.session.last:
             goodbye = rpc.Group.CloseSession(primitive={"group": self.directory.group}, session=self.writer.session.id)
-            self.cleanup.spawn(self.call(goodbye))
-        await self.cleanup.wait(min(self.settings.timeout, _CLOSE_SECONDS))
+            self.cleanup.spawn(self.insist(goodbye))
+            await self.cleanup.wait(deadline)
+        self._ended = True
         await self.cleanup.end()
         await self.background.end()
         for node in list(self._nodes):
             await node.close()
+        self.health.connected = False
+        self.runtime.links.discard(self)

@@ -1,18 +1,17 @@
 """The connection to one node, and the stream that carries its unary calls in batches."""
 
 import asyncio
-import contextlib
 import uuid
 from collections import deque
+from collections.abc import Callable
 from typing import Any
-
-import grpc
 
 from synod._core import transport
 from synod._core.directory import Directory
-from synod._core.runtime import Shared, Tasks
+from synod._core.failure import Failure
+from synod._core.runtime import Shared, Tasks, within
 from synod._core.schema import R, Request
-from synod._core.transport import Failure, Metadata
+from synod._core.transport import Call, Channel, Metadata
 from synod._errors import Code
 from synod._wire import group_pb2, rpc
 
@@ -24,55 +23,25 @@ Ticket = tuple[bytes, int, int, int]
 NO_TICKET: Ticket = (b"", 0, 0, 0)
 
 
-class Stream:
-    """One attempt of a streaming call."""
-
-    def __init__(self, node: "Node", path: str, request: bytes | None = None) -> None:
-        """Starts the call. Without `request`, the caller streams its requests."""
-        self._server = node.name
-        channel: Any = node.channel
-        if request is None:
-            self._call = channel.stream_stream(path)(metadata=node.directory.grant)
-        else:
-            self._call = channel.unary_stream(path)(request, metadata=node.directory.grant)
-
-    async def write(self, message: Any) -> None:
-        """Sends a request. If the call has failed, `read` reports why."""
-        with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            await self._call.write(message.SerializeToString())
-
-    async def read(self) -> bytes | None:
-        """Returns the next response, or None at the end."""
-        try:
-            response = await self._call.read()
-        except grpc.aio.AioRpcError as status:
-            raise Failure.of_status(status, self._server) from None
-        return response if isinstance(response, bytes) else None
-
-    def cancel(self) -> None:
-        """Ends the call."""
-        self._call.cancel()
-
-
 class _Batch:
     def __init__(self, node: "Node") -> None:
         self.grant: Metadata = node.directory.grant
         self.accepting = True
         self._server = node.name
-        self._stream = Stream(node, rpc.Group.Batch.path)
+        self.stream = node.channel.call(rpc.Group.Batch.path, self.grant)
         self._results: dict[int, asyncio.Future[bytes]] = {}
-        self._unsent: deque[tuple[int, str, bytes, float, Ticket]] = deque()
+        self._unsent: deque[tuple[int, Request[Any], bytes, float, Ticket]] = deque()
         self._canceled: list[int] = []
         self._last_tag = self._last_sent = 0
         self._work = asyncio.Event()
         self._tasks = node.tasks.spawn(self._send()), node.tasks.spawn(self._receive())
 
-    async def call(self, path: str, request: bytes, seconds: float, ticket: Ticket) -> bytes:
+    async def call(self, request: Request[Any], encoded: bytes, seconds: float, ticket: Ticket) -> bytes:
         loop = asyncio.get_running_loop()
         tag = self._last_tag = self._last_tag + 1
         result: asyncio.Future[bytes] = loop.create_future()
         self._results[tag] = result
-        self._unsent.append((tag, path, request, seconds, ticket))
+        self._unsent.append((tag, request, encoded, seconds, ticket))
         self._work.set()
         timer = loop.call_later(seconds, self._expire, tag)
         try:
@@ -89,7 +58,7 @@ class _Batch:
         """Ends the stream after its calls."""
         self.accepting = False
         if not self._results:
-            self._stream.cancel()
+            self.stream.cancel()
             for task in self._tasks:
                 task.cancel()
 
@@ -102,12 +71,12 @@ class _Batch:
             batch, size = group_pb2.BatchRequest(canceled=self._canceled), 0
             self._canceled.clear()
             while self._unsent and (not size or size + len(self._unsent[0][2]) <= _BATCH_BYTES):
-                tag, path, request, seconds, (session, sequence, acknowledged, timeout) = self._unsent.popleft()
+                tag, request, encoded, seconds, (session, sequence, acknowledged, timeout) = self._unsent.popleft()
                 if (result := self._results.get(tag)) is not None and not result.done():
-                    batch.calls.add(
+                    call = batch.calls.add(
                         tag=tag,
-                        method=path,
-                        request=request,
+                        method=request.path,
+                        request=encoded,
                         # The node gives up first, so that its error names the cause.
                         timeout_ms=int(seconds * 800) + 1,
                         session=session,
@@ -115,16 +84,19 @@ class _Batch:
                         acknowledged=acknowledged,
                         session_timeout_ms=timeout,
                     )
-                    self._last_sent, size = tag, size + len(request) + 100
+                    if request.trace_id:
+                        call.trace_id = request.trace_id
+                    self._last_sent, size = tag, size + len(encoded) + 100
             if not self._unsent:
                 self._work.clear()
             if batch.calls or batch.canceled:
-                await self._stream.write(batch)
+                self.stream.write(batch)
+                await self.stream.drain()
 
     async def _receive(self) -> None:
         code, message = Code.UNAVAILABLE, f"{self._server} ended the stream"
         try:
-            while (response := await self._stream.read()) is not None:
+            while (response := await self.stream.read()) is not None:
                 for done in group_pb2.BatchResponse.FromString(response).results:
                     if (result := self._results.pop(done.tag, None)) is None or result.done():
                         continue
@@ -146,11 +118,15 @@ class _Batch:
 class Node:
     """A connection. Calls use it in a `with` block, so that it stays open for them after it was retired."""
 
-    def __init__(self, directory: Directory, tasks: Tasks, open_nodes: set["Node"]) -> None:
-        address = directory.next_address()
-        self.name = f"the node at {address}"
-        self.directory, self.tasks = directory, tasks
-        self.channel = transport.open_channel(address, directory.ca, directory.identity())
+    channel: Channel
+
+    def __init__(
+        self, directory: Directory, tasks: Tasks, open_nodes: set["Node"], broken: Callable[["Node", Failure], object]
+    ) -> None:
+        """`broken` is called when the connection fails."""
+        self._address = directory.next_address()
+        self.name = f"the node at {self._address}"
+        self.directory, self.tasks, self._broken = directory, tasks, broken
         self.description: group_pb2.DescribeResponse | None = None
         self.retired = False
         self._describe = Shared(tasks, self._ask_description)
@@ -177,7 +153,8 @@ class Node:
         if self._batch is not None:
             self._batch.drain()
         await self._describe.cancel()
-        await self.channel.close()
+        if hasattr(self, "channel"):
+            self.channel.close()
         self._open_nodes.discard(self)
 
     async def verify(self, seconds: float) -> None:
@@ -185,31 +162,56 @@ class Node:
         await self._describe.result(seconds, lambda: Failure.silence(self.name, sent=False))
 
     async def _ask_description(self) -> None:
+        directory = self.directory
         try:
-            self.description = await self.unary(rpc.Group.Describe(group=self.directory.group), _DESCRIBE_SECONDS)
+            if not hasattr(self, "channel"):
+                await within(_DESCRIBE_SECONDS, self._open(), lambda: Failure.silence(self.name))
+            self.description = await self.unary(rpc.Group.Describe(group=directory.group), _DESCRIBE_SECONDS)
         except Failure as failure:
+            if failure.plain_text:
+                directory.found_plain_text()
             raise Failure(failure.code, failure.message) from None
-        self.directory.group = self.description.group
+        directory.confirm(self.description.group)
 
-    async def unary(self, request: Request[R], seconds: float | None, metadata: Metadata = ()) -> R:
+    async def _open(self) -> None:
+        ca, identity = self.directory.ca, self.directory.options.tls_dir
+        self.channel = await transport.open_channel(self._address, self.name, ca, identity, self._ended)
+
+    def _ended(self, failure: Failure | None) -> None:
+        if failure is not None:
+            self._broken(self, failure)
+        self.retire()
+
+    def _metadata(self, request: Request[Any]) -> Metadata:
+        return self.directory.grant + ((("traceparent", request.traceparent),) if request.traceparent else ())
+
+    def stream(self, request: Request[Any], *, last: bool) -> Call:
+        """Starts one attempt of a streaming call. Without `last`, the caller sends more requests."""
+        call = self.channel.call(request.path, self._metadata(request), waits=True)
+        call.write(request.message, last=last)
+        return call
+
+    async def unary(
+        self, request: Request[R], seconds: float | None, metadata: Metadata = (), *, waits: bool = False
+    ) -> R:
         """Makes one attempt, as a call of its own."""
-        return await transport.unary(self.channel, self.name, request, self.directory.grant + metadata, seconds)
+        return await self.channel.unary(request, self._metadata(request) + metadata, seconds, waits=waits)
 
     async def batched(self, request: Request[R], seconds: float, ticket: Ticket = NO_TICKET) -> R:
         """Makes one attempt on the stream of batches."""
         encoded = request.message.SerializeToString()
         if len(encoded) > _BATCH_BYTES:
             # A request that is too large for the node would end the stream for all calls.
-            return await self.unary(request, seconds, _metadata(ticket))
+            return await self.unary(request, seconds, _session_metadata(ticket))
         batch = self._batch
-        if batch is None or not batch.accepting or batch.grant is not self.directory.grant:
+        if batch is None or not batch.accepting or batch.stream.ended or batch.grant is not self.directory.grant:
             if batch is not None:
                 batch.drain()
             batch = self._batch = _Batch(self)
-        return request.response.FromString(await batch.call(request.path, encoded, seconds, ticket))
+        return request.response.FromString(await batch.call(request, encoded, seconds, ticket))
 
 
-def _metadata(ticket: Ticket) -> Metadata:
+def _session_metadata(ticket: Ticket) -> Metadata:
     session, *numbers = ticket
     names = "synod-sequence", "synod-acknowledged", "synod-session-timeout-ms"
     if not session:

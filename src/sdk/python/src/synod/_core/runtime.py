@@ -1,7 +1,13 @@
 """The thread on which all clients of the process do their work, so that renewals continue while the program blocks."""
 
 import asyncio
+import concurrent.futures
+import contextlib
+import logging
+import math
 import os
+import selectors
+import sys
 import threading
 import time
 from collections import deque
@@ -11,6 +17,9 @@ from typing import Any, Generic, TypeVar
 from synod._errors import Code, SynodError
 
 T = TypeVar("T")
+
+THREAD = "synod"
+log = logging.getLogger("synod")
 
 # Unlike the monotonic clock of Linux, this one also runs while the host is suspended.
 _BOOTTIME: int | None = getattr(time, "CLOCK_BOOTTIME", None)
@@ -46,39 +55,96 @@ class Mailbox:
             self.loop.call_soon(self._functions.popleft())
 
 
-class _Runtime:
+class _Loop(asyncio.SelectorEventLoop):
+    def run_in_executor(self, executor: object, function: Any, *args: Any) -> Any:  # type: ignore[override]
+        """Runs a function on a new thread. An executor would refuse it after the end of the main thread."""
+        future: concurrent.futures.Future[Any] = concurrent.futures.Future()
+
+        def run() -> None:
+            if future.set_running_or_notify_cancel():
+                try:
+                    future.set_result(function(*args))
+                except Exception as error:
+                    future.set_exception(error)
+
+        threading.Thread(target=run, name=f"{THREAD}-lookup", daemon=True).start()
+        return asyncio.wrap_future(future, loop=self)
+
+
+class Runtime:
+    """The thread of one process, which starts when a client needs it.
+
+    Attributes:
+        inherited: This is a forked child, and the thread belongs to the parent.
+        links: The open clients. A child must never finalize their tasks.
+        tasks: Work that belongs to no open client.
+    """
+
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._mailbox: Mailbox | None = None
-        self._forked = False
-        if hasattr(os, "register_at_fork"):
-            os.register_at_fork(after_in_child=self._after_fork)
+        self.inherited = False
+        self.links: set[object] = set()
+        self.tasks = Tasks()
+        self.mailbox: Mailbox | None = None
+        self._lock = threading.RLock()
+        self._resumed = threading.Event()
 
-    def _after_fork(self) -> None:
-        self._lock, self._forked = threading.Lock(), self._mailbox is not None
-
-    def mailbox(self) -> Mailbox:
-        if self._forked:
+    def start(self) -> None:
+        """Starts the thread, unless it runs."""
+        if self.inherited:
+            message = "this lock, watch or message belongs to the parent process: get another one after the fork"
+            raise SynodError(Code.NOT_SUPPORTED, message)
+        if self.mailbox is not None:
+            return
+        if (monkey := sys.modules.get("gevent.monkey")) is not None and monkey.is_module_patched("threading"):
             raise SynodError(
                 Code.NOT_SUPPORTED,
-                "the process was forked after its first connection, and gRPC does not survive that: "
-                'connect only after the fork, or start processes with the method "spawn"',
+                "gevent has replaced threads, and the client needs one to renew locks: "
+                "use threads or processes, such as `gunicorn -k gthread` or `celery worker -P prefork`",
             )
-        if self._mailbox is None:
-            with self._lock:
-                if self._mailbox is None:
-                    loop = asyncio.new_event_loop()
-                    threading.Thread(target=loop.run_forever, name="synod", daemon=True).start()
-                    self._mailbox = Mailbox(loop)
-        return self._mailbox
+        with self._lock:
+            if self.mailbox is None:
+                # A child would share the state of epoll or kqueue with its parent.
+                self._selector = getattr(selectors, "PollSelector", selectors.SelectSelector)()
+                loop = _Loop(self._selector)
+                threading.Thread(target=loop.run_forever, name=THREAD, daemon=True).start()
+                self.mailbox = Mailbox(loop)
 
+    def post(self, function: Callable[[], object]) -> None:
+        """Runs a function on the thread, if this process has it. Takes no lock, so a finalizer can call it."""
+        if self.mailbox is not None and not self.inherited:
+            self.mailbox.post(function)
 
-mailbox = _Runtime().mailbox
-"""Returns the mailbox of the thread, which starts with the first call."""
+    def pause(self) -> None:
+        """Stops the thread between two steps, where it holds no lock of a library that a child could need."""
+        self._lock.acquire()
+        if self.mailbox is not None and threading.current_thread().name != THREAD:
+            paused, resumed = threading.Event(), threading.Event()
+            self._resumed = resumed
+
+            def wait() -> None:
+                paused.set()
+                resumed.wait(1)
+
+            self.post(wait)
+            paused.wait(1)
+
+    def resume(self) -> None:
+        """Ends the pause."""
+        self._resumed.set()
+        self._lock.release()
+
+    def disown(self) -> None:
+        """Detaches a child from the connections of its parent, so that they end with the parent."""
+        self.inherited = True
+        if self.mailbox is not None:
+            # The descriptors stay in use, because objects of the parent still refer to their numbers.
+            with contextlib.suppress(OSError), open(os.devnull, "rb") as nothing:
+                for key in list(self._selector.get_map().values()):
+                    os.dup2(nothing.fileno(), key.fd, inheritable=False)
 
 
 class Tasks:
-    """Tasks that can be ended together. Errors that no caller waits for are dropped."""
+    """Tasks that can be ended together. A `SynodError` that no caller waits for is dropped."""
 
     def __init__(self) -> None:
         self._running: set[asyncio.Task[Any]] = set()
@@ -92,13 +158,13 @@ class Tasks:
 
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._running.discard(task)
-        if not task.cancelled():
-            task.exception()
+        if not task.cancelled() and (error := task.exception()) is not None and not isinstance(error, SynodError):
+            log.error("a task of the client has failed", exc_info=error)
 
-    async def wait(self, seconds: float) -> None:
-        """Gives the tasks that run now time to finish."""
-        if self._running:
-            await asyncio.wait(self._running, timeout=seconds)
+    async def wait(self, deadline: float) -> None:
+        """Gives the tasks time to finish, and those that they start."""
+        while self._running and now() < deadline:
+            await asyncio.wait(self._running, timeout=deadline - now())
 
     async def end(self) -> None:
         """Cancels the tasks, and waits for them."""
@@ -106,6 +172,30 @@ class Tasks:
             for task in self._running:
                 task.cancel()
             await asyncio.wait(self._running)
+
+
+_RUNTIMES = [Runtime()]
+
+
+def current() -> Runtime:
+    """Returns the runtime of this process."""
+    return _RUNTIMES[-1]
+
+
+def _after_fork() -> None:
+    current().disown()
+    _RUNTIMES.append(Runtime())
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=lambda: current().pause(), after_in_parent=lambda: current().resume(), after_in_child=_after_fork
+    )
+
+
+def left(deadline: float) -> float | None:
+    """Returns the seconds until a deadline, or None if it is infinite."""
+    return None if deadline == math.inf else max(deadline - now(), 0)
 
 
 async def within(seconds: float | None, awaitable: Awaitable[T], late: Callable[[], SynodError]) -> T:

@@ -44,11 +44,21 @@ def build(message: Callable[P, M], /, *args: P.args, **fields: P.kwargs) -> M:
 
 @dataclass(slots=True)
 class Request(Generic[R]):
-    """A request for a method that returns `R`."""
+    """A request for a method that returns `R`. Without `timeout`, it has that of the client."""
 
     path: str
     message: Any
     response: type[R]
+    timeout: float | None = None
+    trace_id: bytes = b""
+    traceparent: str = ""
+
+    def primitive(self) -> str:
+        """Returns the name of the primitive, if the request has one."""
+        message = self.message
+        if hasattr(message, "credit"):
+            message = getattr(message, message.WhichOneof("source"))
+        return str(message.primitive.name) if hasattr(message, "primitive") else ""
 
 
 class Method(Generic[P, R]):

@@ -1,14 +1,21 @@
 """Settings of a client, from arguments, environment variables and the files of a pod."""
 
+import dataclasses
+import functools
 import os
 import re
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import ParamSpec, TypeVar
 
 from synod._core.convert import Duration, seconds
+from synod._core.runtime import log
 from synod._errors import Code, SynodError
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 # Has the audience synod.dev. The token in SERVICE_ACCOUNT is valid for the API server, and is sent only there.
@@ -19,6 +26,8 @@ LOCAL_CONTROLLER = "http://127.0.0.1:5679"
 Certificates = str | os.PathLike[str]
 """CA certificates: PEM text, or the path of a PEM file."""
 
+_NODE_PORT = 5678
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 _LABEL = "[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?"
 
 
@@ -30,13 +39,13 @@ class Address:
     target: str
 
     @classmethod
-    def parse(cls, text: str) -> "Address":
+    def parse(cls, text: str, default_port: int = 0) -> "Address":
         """Parses `host:port`, optionally after `http://` or `https://`."""
-        pattern = r"(?:(https?)://)?((?:[\w.-]+|\[[0-9a-fA-F:.]+\]):(\d{1,5}))/?"
+        pattern = r"(?:(https?)://)?([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?/?"
         match = re.fullmatch(pattern, text, re.ASCII) if isinstance(text, str) else None
-        if match is None or not 0 < int(match[3]) < 65536:
+        if match is None or not 0 < (port := int(match[3] or default_port)) < 65536:
             raise SynodError(Code.INVALID, f"invalid address {text!r}: use host:port or https://host:port")
-        return cls(match[1] or "", match[2])
+        return cls(match[1] or "", f"{match[2]}:{port}")
 
     def operator_namespace(self) -> str | None:
         """Returns the namespace of the operator, if this is the address of its Service."""
@@ -62,12 +71,6 @@ def certificates(source: Certificates, what: str, code: Code = Code.INVALID) -> 
     return pem
 
 
-def identity(directory: Path) -> tuple[bytes, bytes]:
-    """Returns the private key and the certificate of the client."""
-    key, certificate = (read_file(directory / name, "file", Code.INVALID) for name in ("tls.key", "tls.crt"))
-    return key.encode(), certificate.encode()
-
-
 def bearer(token: str, what: str, code: Code = Code.UNAUTHENTICATED) -> str:
     """Returns the value of the header `authorization`."""
     if not isinstance(token, str) or not re.fullmatch("[!-~]+", token.strip()):
@@ -77,6 +80,29 @@ def bearer(token: str, what: str, code: Code = Code.UNAUTHENTICATED) -> str:
 
 def _variable(name: str) -> str | None:
     return os.environ.get(name) or None
+
+
+def timeout_seconds(timeout: Duration) -> float:
+    """Checks the timeout of a client or a handle."""
+    if not 0.001 <= (limit := seconds("timeout", timeout)) <= 86_400:
+        raise SynodError(Code.INVALID, f"invalid timeout {timeout!r}: use 1 millisecond to 24 hours")
+    return limit
+
+
+def timeout_from_variable(connect: Callable[P, T]) -> Callable[P, T]:
+    """Lets `SYNOD_TIMEOUT` replace the default of the argument `timeout`."""
+
+    @functools.wraps(connect)
+    def wrapper(*args: P.args, **arguments: P.kwargs) -> T:
+        if "timeout" not in arguments and (text := _variable("SYNOD_TIMEOUT")) is not None:
+            part = r"(\d{1,9}(?:\.\d+)?) ?(ms|[smhdw]) ?"
+            total = sum(float(number) * _UNITS[unit] for number, unit in re.findall(part, text))
+            if not re.fullmatch(f"(?:{part})+", text) or not 0.001 <= total <= 86_400:
+                raise SynodError(Code.INVALID, f'invalid SYNOD_TIMEOUT "{text}": use 1ms to 24h, such as "1m30s"')
+            arguments["timeout"] = total
+        return connect(*args, **arguments)
+
+    return wrapper
 
 
 @dataclass(frozen=True)
@@ -132,7 +158,10 @@ class ControllerSettings:
 
 @dataclass(frozen=True)
 class Settings:
-    """Everything that a client needs to find its group. Empty names are not set."""
+    """Everything that a client needs to find its group. Empty names are not set.
+
+    `fallback` applies instead if the controller has no such group.
+    """
 
     addresses: tuple[str, ...]
     controller: ControllerSettings | None
@@ -142,6 +171,7 @@ class Settings:
     application: str
     timeout: float
     tls_dir: Path | None = None
+    fallback: "Settings | None" = None
 
     @classmethod
     def read(
@@ -158,9 +188,10 @@ class Settings:
         """Checks the arguments, and adds the defaults."""
         directory = None if tls_dir is None else Path(tls_dir)
         if directory is not None:
-            identity(directory)
+            for name in ("tls.key", "tls.crt"):
+                read_file(directory / name, "file", Code.INVALID)
             ca = ca if ca is not None else directory / "ca.crt"
-        nodes = [Address.parse(text) for text in ([addresses] if isinstance(addresses, str) else addresses or ())]
+        nodes = _nodes(addresses)
         if addresses is not None and not nodes:
             raise SynodError(Code.INVALID, "the list of addresses is empty: name a node, or pass None")
         for node in nodes:
@@ -180,10 +211,68 @@ class Settings:
         application = application if application is not None else _variable("SYNOD_APPLICATION") or "default"
         if not isinstance(application, str) or not 0 < len(application.encode(errors="replace")) < 256:
             raise SynodError(Code.INVALID, "invalid application: use a text of 1 to 255 bytes")
-        if not 0.001 <= (limit := seconds("timeout", timeout)) <= 86_400:
-            raise SynodError(Code.INVALID, f"invalid timeout {timeout!r}: use 1 millisecond to 24 hours")
+        limit = timeout_seconds(timeout)
         pem = None if ca is None else certificates(ca, "CA of the nodes")
         targets = tuple(node.target for node in nodes)
         if pem is None and any(node.scheme == "https" for node in nodes):
             pem = ""  # TLS is required, and the controller provides the CA.
         return cls(targets, controller, pem, namespace or "", group, application, limit, directory)
+
+
+def _nodes(addresses: str | Sequence[str] | None) -> list[Address]:
+    return [
+        Address.parse(text, _NODE_PORT) for text in ([addresses] if isinstance(addresses, str) else addresses or ())
+    ]
+
+
+def _pod_controller() -> ControllerSettings | None:
+    """Returns the controller of a pod with a token, unless the pod lacks the means to reach it."""
+    has_token = _variable("SYNOD_TOKEN") or _variable("SYNOD_TOKEN_FILE")
+    if not POD_TOKEN.exists() and not (has_token and (SERVICE_ACCOUNT / "namespace").exists()):
+        return None
+    try:
+        return ControllerSettings.read(None, None, None, None)
+    except SynodError as error:
+        log.warning("using the addresses without the controller: %s", error.message)
+        return None
+
+
+def resolve(
+    addresses: str | Sequence[str] | None,
+    controller: str | None,
+    controller_ca: Certificates | None,
+    token: str | None,
+    token_file: os.PathLike[str] | str | None,
+    ca: Certificates | None,
+    tls_dir: os.PathLike[str] | str | None,
+    namespace: str | None,
+    group: str | None,
+    application: str | None,
+    timeout: Duration,
+) -> Settings:
+    """Returns the settings for the arguments of `connect`."""
+    has_credentials = (controller_ca, token, token_file) != (None, None, None)
+    if addresses is None and controller is None and not has_credentials and not _variable("SYNOD_CONTROLLER"):
+        if (listed := _variable("SYNOD_ADDRESSES")) is not None:
+            addresses = listed.replace(",", " ").split()
+        elif _variable("SYNOD_CONFIG"):
+            log.warning("only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR instead")
+    nodes = _nodes(addresses)
+    plain = any(node.scheme == "http" for node in nodes)
+    if not plain:
+        ca = _variable("SYNOD_CA") if ca is None and tls_dir is None else ca
+        tls_dir = _variable("SYNOD_TLS_DIR") if tls_dir is None and nodes else tls_dir
+
+    def read(access: ControllerSettings | None, name: str | None = group) -> Settings:
+        return Settings.read(addresses, access, ca, namespace, name, application, timeout, tls_dir)
+
+    if addresses is None or controller is not None:
+        return read(ControllerSettings.read(controller, controller_ca, token, token_file))
+    if has_credentials:
+        raise SynodError(Code.INVALID, "a token and controller_ca are only for a controller: also pass `controller`")
+    if plain or not nodes or ca is not None or tls_dir is not None or (access := _pod_controller()) is None:
+        return read(None)
+    service = re.fullmatch(rf"({_LABEL})\.({_LABEL})\.svc(?:\..*)?:\d+", nodes[0].target)
+    named = group is not None or _variable("SYNOD_GROUP")
+    asking = read(access, f"{service[2]}/{service[1]}" if service and not named else group)
+    return asking if asking.ca == "" else dataclasses.replace(asking, fallback=read(None))

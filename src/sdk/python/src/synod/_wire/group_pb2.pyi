@@ -259,14 +259,16 @@ class GetObjectResponse(_message.Message):
     def __init__(self, object: _Optional[_Union[_objects_pb2.Object, _Mapping]] = ..., data: _Optional[bytes] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("queue", "stream", "credit")
+    __slots__ = ("queue", "stream", "credit", "stop")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STREAM_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
+    STOP_FIELD_NUMBER: _ClassVar[int]
     queue: _queue_pb2.ReceiveRequest
     stream: _stream_pb2.FetchRequest
     credit: int
-    def __init__(self, queue: _Optional[_Union[_queue_pb2.ReceiveRequest, _Mapping]] = ..., stream: _Optional[_Union[_stream_pb2.FetchRequest, _Mapping]] = ..., credit: _Optional[int] = ...) -> None: ...
+    stop: bool
+    def __init__(self, queue: _Optional[_Union[_queue_pb2.ReceiveRequest, _Mapping]] = ..., stream: _Optional[_Union[_stream_pb2.FetchRequest, _Mapping]] = ..., credit: _Optional[int] = ..., stop: _Optional[bool] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
     __slots__ = ("messages", "deliveries")
@@ -309,7 +311,7 @@ class BatchRequest(_message.Message):
     def __init__(self, calls: _Optional[_Iterable[_Union[Call, _Mapping]]] = ..., canceled: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Call(_message.Message):
-    __slots__ = ("tag", "method", "request", "timeout_ms", "session", "sequence", "acknowledged", "session_timeout_ms")
+    __slots__ = ("tag", "method", "request", "timeout_ms", "session", "sequence", "acknowledged", "session_timeout_ms", "trace_id")
     TAG_FIELD_NUMBER: _ClassVar[int]
     METHOD_FIELD_NUMBER: _ClassVar[int]
     REQUEST_FIELD_NUMBER: _ClassVar[int]
@@ -318,6 +320,7 @@ class Call(_message.Message):
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKNOWLEDGED_FIELD_NUMBER: _ClassVar[int]
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    TRACE_ID_FIELD_NUMBER: _ClassVar[int]
     tag: int
     method: str
     request: bytes
@@ -326,7 +329,8 @@ class Call(_message.Message):
     sequence: int
     acknowledged: int
     session_timeout_ms: int
-    def __init__(self, tag: _Optional[int] = ..., method: _Optional[str] = ..., request: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., session: _Optional[bytes] = ..., sequence: _Optional[int] = ..., acknowledged: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ...) -> None: ...
+    trace_id: bytes
+    def __init__(self, tag: _Optional[int] = ..., method: _Optional[str] = ..., request: _Optional[bytes] = ..., timeout_ms: _Optional[int] = ..., session: _Optional[bytes] = ..., sequence: _Optional[int] = ..., acknowledged: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ..., trace_id: _Optional[bytes] = ...) -> None: ...
 
 class BatchResponse(_message.Message):
     __slots__ = ("results",)

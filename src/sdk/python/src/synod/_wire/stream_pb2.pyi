@@ -371,16 +371,18 @@ class AcknowledgeResponse(_message.Message):
     def __init__(self, acknowledged: _Optional[int] = ...) -> None: ...
 
 class RejectRequest(_message.Message):
-    __slots__ = ("primitive", "consumer", "receipts", "delay_ms")
+    __slots__ = ("primitive", "consumer", "receipts", "delay_ms", "unstarted")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    UNSTARTED_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     consumer: str
     receipts: _containers.RepeatedScalarFieldContainer[bytes]
     delay_ms: int
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., receipts: _Optional[_Iterable[bytes]] = ..., delay_ms: _Optional[int] = ...) -> None: ...
+    unstarted: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., consumer: _Optional[str] = ..., receipts: _Optional[_Iterable[bytes]] = ..., delay_ms: _Optional[int] = ..., unstarted: _Optional[bool] = ...) -> None: ...
 
 class RejectResponse(_message.Message):
     __slots__ = ("rejected",)

@@ -3,20 +3,38 @@
 import asyncio
 import contextlib
 import functools
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Generator, Iterable
+import inspect
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from contextlib import AbstractAsyncContextManager
-from typing import IO, Any, ParamSpec, TypeVar
+from typing import IO, Any, ParamSpec, Protocol, TypeVar
 
-from synod._core.convert import Data
-from synod._core.job import Job
+from synod._core.convert import Data, takes
+from synod._core.job import Job, Mode
 from synod._core.link import Link
 from synod._core.runtime import Mailbox
+from synod._core.schema import Request
+from synod._errors import Code, SynodError
+from synod._stop import Stop
 
 P = ParamSpec("P")
+A = TypeVar("A")
 T = TypeVar("T")
 C = TypeVar("C", bound=AbstractAsyncContextManager[Any, None])
 
-Content = Data | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes]
+Function = Callable[[A], Awaitable[T]]
+"""A function of the program. It runs as a task, which is canceled when the function must end."""
+
+_TASKS: set[asyncio.Task[None]] = set()
+
+
+class AsyncFile(Protocol):
+    """A file whose `read` is a coroutine."""
+
+    async def read(self, size: int, /) -> bytes:
+        """Returns the next bytes, or none at the end."""
+
+
+Content = Data | IO[bytes] | AsyncFile | Iterable[bytes] | AsyncIterable[bytes]
 """The content of an object: bytes, text, a binary file, or its parts."""
 
 
@@ -37,10 +55,12 @@ def on_caller(function: Callable[[], object]) -> Callable[[], None]:
 
 
 async def run(
-    link: Link | None,
+    link: Link,
     coroutine: Coroutine[Any, Any, T],
+    request: Request[Any] | None = None,
     *,
     write: bool = False,
+    mode: Mode = Mode.CALL,
     undo: Callable[[T], object] | None = None,
 ) -> T:
     """Runs a coroutine on the thread of the clients. If the caller is canceled, `undo` gets a result that was lost."""
@@ -50,13 +70,63 @@ async def run(
         if not done.done():
             done.set_result(None)
 
-    job = Job(link, coroutine, write, on_caller(finish))
+    job = Job(link, coroutine, request, write, mode, on_caller(finish))
     try:
+        job.start()
         await done
     except BaseException:
         job.abandon(undo)
         raise
     return job.result()
+
+
+def spawn(function: Callable[[A], Coroutine[Any, Any, None]], argument: A) -> None:
+    """Runs a function concurrently."""
+    task = asyncio.create_task(function(argument))
+    _TASKS.add(task)
+    task.add_done_callback(_TASKS.discard)
+
+
+async def wait(stop: Stop, seconds: float | None) -> None:
+    """Waits until a flag is set, or the time is over."""
+    flag: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    def wake() -> None:
+        if not flag.done():
+            flag.set_result(None)
+
+    with stop._calling(on_caller(wake)):
+        await asyncio.wait([flag], timeout=seconds)
+
+
+def checked(function: Function[A, T]) -> Function[A, T]:
+    """Raises INVALID unless `call` can call a function."""
+    if not takes(function, 1):
+        raise SynodError(Code.INVALID, f"invalid function {function!r}: use an `async def` with one argument")
+    return function
+
+
+async def call(function: Function[A, T], argument: A, canceled: Stop) -> T:
+    """Runs a function of the program, and cancels it with the flag or the caller. Always waits for its end."""
+
+    async def body() -> T:
+        result = function(argument)
+        return await result if inspect.isawaitable(result) else result
+
+    task = asyncio.create_task(body())
+    interruption = None
+    with canceled._calling(on_caller(task.cancel)):
+        while not task.done():
+            try:
+                await asyncio.wait([task])
+            except asyncio.CancelledError as error:
+                interruption = error
+                canceled.set()
+    if task.cancelled():
+        raise interruption or SynodError(Code.CANCELLED, "the function was canceled")
+    if interruption is not None:
+        raise interruption from task.exception()
+    return task.result()
 
 
 class Opening(Coroutine[Any, Any, C]):
@@ -100,7 +170,10 @@ def opening(function: Callable[P, Coroutine[Any, Any, C]]) -> Callable[P, Openin
 
 async def parts(content: Any, size: int) -> AsyncIterator[Any]:
     """Yields the parts of a file or an iterable, or else the content itself."""
-    if isinstance(content, AsyncIterable):
+    if inspect.iscoroutinefunction(getattr(content, "read", None)):
+        while part := await content.read(size):
+            yield part
+    elif isinstance(content, AsyncIterable):
         async for part in content:
             yield part
     elif hasattr(content, "read"):

@@ -1,18 +1,21 @@
 """The connection to a group."""
 
+import copy
 import os
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from synod._core import streams
+from synod._codecs import BYTES, Codec
+from synod._core import settings, streams
+from synod._core.connection import Connection
 from synod._core.convert import Duration, millis
-from synod._core.job import finished
+from synod._core.job import Mode, finished
 from synod._core.link import Link
-from synod._core.settings import Certificates, ControllerSettings, Settings
+from synod._core.settings import Certificates
 from synod._errors import Code, SynodError
-from synod._records import PrimitiveInfo
+from synod._records import PrimitiveInfo, V
 from synod._wire import group_pb2, rpc
-from synod.aio._base import Connection, Feed
+from synod.aio._base import Feed
 from synod.aio._bridge import opening, run
 from synod.aio._coordination import Election, HeldLocks, Lock, Semaphore, take
 from synod.aio._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
@@ -20,6 +23,9 @@ from synod.aio._keyspace import Keyspace
 from synod.aio._messages import Queue, Stream
 from synod.aio._objects import Objects
 from synod.aio._sketches import Bloom, CountMin, HyperLogLog, TDigest, TopK
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Tracer
 
 
 def _described(found: Any) -> PrimitiveInfo:
@@ -29,10 +35,39 @@ def _described(found: Any) -> PrimitiveInfo:
 
 
 class Client:
-    """A client of one group, from `connect`. Tasks and threads can share it."""
+    """A client of one group, from `connect`. Tasks and threads can share it, and a forked child can use it."""
 
     def __init__(self, connection: Connection) -> None:
-        self._connection, self._link = connection, connection.link
+        self._connection = connection
+        self._timeout: float | None = None
+
+    @property
+    def _link(self) -> Link:
+        return self._connection.link
+
+    @property
+    def connected(self) -> bool:
+        """Whether a node has responded since the last failure. Otherwise, the client looks for one."""
+        link = self._link
+        if not link.health.connected and not link.closed:
+            # A forked child has not tried yet.
+            link.runtime.start()
+            link.runtime.post(link.probe)
+        return link.health.connected
+
+    @opening
+    async def watch_connection(self) -> Feed[bool]:
+        """Starts a feed that has the value of `connected`, and then each change."""
+        link = self._link
+        feed = await Feed[bool](self._connection, streams.Source(link, link.health.states()), None)._start()
+        link.runtime.post(link.probe)
+        return feed
+
+    def with_timeout(self, timeout: Duration) -> "Client":
+        """Returns the same client with another timeout for its handles. Closing one closes both."""
+        client = copy.copy(self)
+        client._timeout = settings.timeout_seconds(timeout)
+        return client
 
     @property
     def group(self) -> str:
@@ -46,7 +81,7 @@ class Client:
 
     async def close(self) -> None:
         """Releases all locks, ends all streams, and lets calls in progress raise CANCELLED."""
-        await run(None, finished(self._link.close))
+        await run(self._link, finished(self._link.close), mode=Mode.RELEASE)
 
     async def __aenter__(self) -> "Client":
         return self
@@ -57,7 +92,9 @@ class Client:
     def primitives(self) -> Feed[PrimitiveInfo]:
         """Lists the primitives of the application, in no order."""
         request = rpc.Group.ListPrimitives(group=self.group, application=self.application)
-        return Feed(self._connection, streams.primitives(self._link, request, _described))
+        request.timeout = self._timeout
+        source = streams.Source(self._link, streams.primitives(self._link, request, _described))
+        return Feed(self._connection, source, request)
 
     @opening
     async def lock_all(
@@ -85,91 +122,92 @@ class Client:
             metadata=metadata,
             lock_delay_ms=millis("lock_delay", lock_delay),
         )
-        wanted = [*names, *readers]
-        owned, fences = await take(self._connection, rpc.Lock, request, wanted, wait)
-        return HeldLocks(self._connection, owned, dict(zip(wanted, fences, strict=True)))
+        wanted, request.timeout = [*names, *readers], self._timeout
+        owned, fences = await take(self._connection, request, rpc.Lock.Renew, rpc.Lock.Release, wanted, wait)
+        return HeldLocks(self._connection, owned, dict(zip(wanted, fences, strict=True)), self._timeout)
 
     def counter(self, name: str) -> Counter:
         """Returns the handle of a counter."""
-        return Counter(self._connection, name)
+        return Counter(self._connection, name, self._timeout)
 
-    def value(self, name: str) -> Value:
+    def value(self, name: str, codec: Codec[V] = BYTES) -> Value[V]:
         """Returns the handle of a value."""
-        return Value(self._connection, name)
+        return Value(self._connection, name, self._timeout, codec)
 
-    def map(self, name: str) -> Map:
+    def map(self, name: str, codec: Codec[V] = BYTES) -> Map[V]:
         """Returns the handle of a map, which can be a cache."""
-        return Map(self._connection, name)
+        return Map(self._connection, name, self._timeout, codec)
 
     def set(self, name: str) -> Set:
         """Returns the handle of a set."""
-        return Set(self._connection, name)
+        return Set(self._connection, name, self._timeout)
 
     def multimap(self, name: str) -> MultiMap:
         """Returns the handle of a multimap."""
-        return MultiMap(self._connection, name)
+        return MultiMap(self._connection, name, self._timeout)
 
-    def hash(self, name: str) -> Hash:
+    def hash(self, name: str, codec: Codec[V] = BYTES) -> Hash[V]:
         """Returns the handle of a hash, which can be a cache."""
-        return Hash(self._connection, name)
+        return Hash(self._connection, name, self._timeout, codec)
 
-    def list(self, name: str) -> List:
+    def list(self, name: str, codec: Codec[V] = BYTES) -> List[V]:
         """Returns the handle of a list."""
-        return List(self._connection, name)
+        return List(self._connection, name, self._timeout, codec)
 
-    def indexed_map(self, name: str) -> IndexedMap:
+    def indexed_map(self, name: str, codec: Codec[V] = BYTES) -> IndexedMap[V]:
         """Returns the handle of an indexed map."""
-        return IndexedMap(self._connection, name)
+        return IndexedMap(self._connection, name, self._timeout, codec)
 
     def keyspace(self, name: str) -> Keyspace:
         """Returns the handle of a keyspace."""
-        return Keyspace(self._connection, name)
+        return Keyspace(self._connection, name, self._timeout)
 
     def objects(self, name: str) -> Objects:
         """Returns the handle of a store of objects."""
-        return Objects(self._connection, name)
+        return Objects(self._connection, name, self._timeout)
 
     def lock(self, name: str) -> Lock:
         """Returns the handle of a lock."""
-        return Lock(self._connection, name)
+        return Lock(self._connection, name, self._timeout)
 
     def semaphore(self, name: str) -> Semaphore:
         """Returns the handle of a semaphore."""
-        return Semaphore(self._connection, name)
+        return Semaphore(self._connection, name, self._timeout)
 
     def election(self, name: str) -> Election:
         """Returns the handle of an election."""
-        return Election(self._connection, name)
+        return Election(self._connection, name, self._timeout)
 
-    def queue(self, name: str) -> Queue:
+    def queue(self, name: str, codec: Codec[V] = BYTES) -> Queue[V]:
         """Returns the handle of a queue."""
-        return Queue(self._connection, name)
+        return Queue(self._connection, name, self._timeout, codec)
 
-    def stream(self, name: str) -> Stream:
+    def stream(self, name: str, codec: Codec[V] = BYTES) -> Stream[V]:
         """Returns the handle of a stream."""
-        return Stream(self._connection, name)
+        return Stream(self._connection, name, self._timeout, codec)
 
     def bloom(self, name: str) -> Bloom:
         """Returns the handle of a Bloom filter."""
-        return Bloom(self._connection, name)
+        return Bloom(self._connection, name, self._timeout)
 
     def hyperloglog(self, name: str) -> HyperLogLog:
         """Returns the handle of a HyperLogLog."""
-        return HyperLogLog(self._connection, name)
+        return HyperLogLog(self._connection, name, self._timeout)
 
     def count_min(self, name: str) -> CountMin:
         """Returns the handle of a count-min sketch."""
-        return CountMin(self._connection, name)
+        return CountMin(self._connection, name, self._timeout)
 
     def top_k(self, name: str) -> TopK:
         """Returns the handle of a top-k list."""
-        return TopK(self._connection, name)
+        return TopK(self._connection, name, self._timeout)
 
     def t_digest(self, name: str) -> TDigest:
         """Returns the handle of a t-digest."""
-        return TDigest(self._connection, name)
+        return TDigest(self._connection, name, self._timeout)
 
 
+@settings.timeout_from_variable
 @opening
 async def connect(
     addresses: str | Sequence[str] | None = None,
@@ -184,29 +222,33 @@ async def connect(
     group: str | None = None,
     application: str | None = None,
     timeout: Duration = 10,
+    tracer: "Tracer | None" = None,
 ) -> Client:
     """Connects to a group. Without arguments: in a pod to the only group of its namespace, elsewhere to `synod dev`.
 
     Args:
-        addresses: `host:port` of one or more nodes. Then the client uses a controller only if the argument names one.
+        addresses: `host` or `host:port` of one or more nodes. Without a controller, defaults to `SYNOD_ADDRESSES`. In a
+            pod with a token, the controller provides their CA and the grant, unless they start with `http://`.
         controller: `https://host:port`, or `http://host:port` for plain text. Defaults to `SYNOD_CONTROLLER`.
         controller_ca: CA certificates of the controller, as PEM text or a path. Defaults to `SYNOD_CONTROLLER_CA`, then
             in a pod to those that the operator publishes.
         token: Token for the controller. Defaults to `SYNOD_TOKEN`.
         token_file: File with the token, read for each call. Defaults to `SYNOD_TOKEN_FILE`, then to that of the pod.
-        ca: CA certificates of the nodes, as PEM text or a path. Defaults to those that the controller provides.
+        ca: CA certificates of the nodes, as PEM text or a path. Defaults to `SYNOD_CA`, then to those that the
+            controller provides.
         tls_dir: Directory with `ca.crt`, `tls.crt` and `tls.key`, for the nodes of a group on plain machines.
+            Defaults to `SYNOD_TLS_DIR`.
         namespace: Defaults to `SYNOD_NAMESPACE`, then to the namespace of the pod, then to "default".
         group: "name" or "namespace/name". Defaults to `SYNOD_GROUP`, then to the only group of the namespace.
-        application: A separate set of names within the group.
-        timeout: How long this call and each later operation retries.
+        application: A separate set of names within the group. Defaults to `SYNOD_APPLICATION`.
+        timeout: How long this call and each later operation retries. `SYNOD_TIMEOUT` replaces the default.
+        tracer: A tracer of OpenTelemetry, which gets a span for each operation.
     """
-    if addresses is None or controller is not None:
-        access = ControllerSettings.read(controller, controller_ca, token, token_file)
-    elif (controller_ca, token, token_file) == (None, None, None):
-        access = None
-    else:
-        raise SynodError(Code.INVALID, "a token and controller_ca are only for a controller: also pass `controller`")
-    link = Link(Settings.read(addresses, access, ca, namespace, group, application, timeout, tls_dir))
-    await run(None, link.connect(), undo=lambda _: link.close())
+    if tracer is not None and not hasattr(tracer, "start_span"):
+        raise SynodError(Code.INVALID, f'invalid tracer {tracer!r}: use opentelemetry.trace.get_tracer("synod")')
+    found = settings.resolve(
+        addresses, controller, controller_ca, token, token_file, ca, tls_dir, namespace, group, application, timeout
+    )
+    link = Link(found, tracer)
+    await run(link, link.connect(), mode=Mode.OBSERVE, undo=lambda _: link.close())
     return Client(Connection(link))

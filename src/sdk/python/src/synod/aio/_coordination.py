@@ -1,21 +1,27 @@
 """Locks, semaphores and elections."""
 
+import contextlib
+import functools
 import time
 from collections.abc import Callable
 from typing import Any, ClassVar, TypeVar
 
-from synod._core import ownership
+from synod._core import election, ownership
+from synod._core.connection import Connection
 from synod._core.convert import Duration, load, millis, positive, seconds
+from synod._core.job import Mode, finished, stoppable
 from synod._core.ownership import Ownership
-from synod._core.runtime import mailbox
-from synod._core.schema import Request
+from synod._core.runtime import log
+from synod._core.schema import Method, Request
 from synod._errors import Code, SynodError
 from synod._options import SemaphoreOptions
 from synod._records import ElectionEvent, Fence, LockEvent, LockInfo, LockRequest, Term
+from synod._stop import Stop
 from synod._wire import lock_pb2, rpc
-from synod.aio._base import Configurable, Connection, Primitive, Watch, event_of
-from synod.aio._bridge import on_caller, opening, run
+from synod.aio._base import Configurable, Primitive, Watch, checked_stop, event_of
+from synod.aio._bridge import Function, call, checked, on_caller, opening, run
 
+T = TypeVar("T")
 Self = TypeVar("Self", bound="Owned")
 
 _MODE_READ = 2
@@ -25,10 +31,12 @@ class Owned:
     """Something that the client renews on a thread of its own, until it is released or lost.
 
     As a context manager, it is released at the end of the block, and then raises NOT_HELD if it was lost before.
+    A forked child does not hold it, and cannot release it.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, what: str) -> None:
+    def __init__(self, connection: Connection, owned: Ownership, what: str, timeout: float | None) -> None:
         self._connection, self._owned, self._what = connection, owned, what
+        self._link, self._timeout = owned.link, timeout or owned.link.settings.timeout
 
     def __repr__(self) -> str:
         return f"<{self._what}: {'held' if self.held else 'lost' if self.lost else 'released'}>"
@@ -50,21 +58,47 @@ class Owned:
 
     def check(self) -> None:
         """Raises NOT_HELD unless it is held."""
+        if self._link.runtime.inherited:
+            raise SynodError(Code.NOT_HELD, f"{self._what} belongs to the parent process")
         if not self.held:
             raise SynodError(Code.NOT_HELD, f"{self._what} was {'lost' if self.lost else 'released'}")
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls a function after the loss: with asyncio on the current event loop, otherwise on a new thread."""
         owned, notify = self._owned, on_caller(callback)
-        mailbox().post(lambda: owned.on_lost(notify))
+        self._link.runtime.post(lambda: owned.on_lost(notify))
 
     async def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits for the loss. Returns false after a release or the timeout."""
-        return await run(None, self._owned.wait(None if timeout is None else seconds("timeout", timeout)))
+        limit = None if timeout is None else seconds("timeout", timeout)
+        return await run(self._link, self._owned.wait(limit), mode=Mode.OBSERVE)
 
-    async def release(self) -> None:
-        """Releases it, unless it has ended. If no server responds, it ends with its lease."""
-        await run(None, self._owned.release())
+    async def run(self: Self, function: Function[Self, T]) -> T:
+        """Runs a function while it is held. At a loss, cancels the function, waits for its end, and raises NOT_HELD.
+
+        The function gets this object. In the blocking API, it also gets a `Stop` that is set to cancel it.
+        """
+        checked(function)
+        self.check()
+        canceled = Stop()
+        try:
+            with self._owned.ended._calling(canceled.set):
+                result = await call(function, self, canceled)
+        except Exception:
+            self.check()
+            raise
+        self.check()
+        return result
+
+    async def release(self) -> bool:
+        """Releases it, unless it has ended. Returns false if it was lost before.
+
+        The release continues after a cancellation or a timeout, until the lease would end anyway.
+        """
+        if not self._link.runtime.inherited:
+            request = self._owned.operation() if self._link.tracer else None
+            await run(self._link, self._owned.release(self._timeout, request), request, mode=Mode.RELEASE)
+        return not self.lost
 
     async def __aenter__(self: Self) -> Self:
         return self
@@ -87,8 +121,10 @@ class Held(Owned):
         fence: The fencing token, for a leadership its term. Pass it to the protected resource.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, kind: str, name: str, fence: int) -> None:
-        super().__init__(connection, owned, f'{kind} "{name}" with fencing token {fence}')
+    def __init__(
+        self, connection: Connection, owned: Ownership, kind: str, name: str, fence: int, timeout: float | None
+    ) -> None:
+        super().__init__(connection, owned, f'{kind} "{name}" with fencing token {fence}', timeout)
         self.name, self.fence = name, fence
 
 
@@ -99,8 +135,8 @@ class HeldLocks(Owned):
         fences: The fencing token for each name.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, fences: dict[str, int]) -> None:
-        super().__init__(connection, owned, f"the set of locks {', '.join(fences)}")
+    def __init__(self, connection: Connection, owned: Ownership, fences: dict[str, int], timeout: float | None) -> None:
+        super().__init__(connection, owned, f"the set of locks {', '.join(fences)}", timeout)
         self.fences = fences
 
     def __getitem__(self, name: str) -> Fence:
@@ -109,12 +145,17 @@ class HeldLocks(Owned):
 
 
 async def take(
-    connection: Connection, service: Any, request: Request[Any], names: list[str], wait: Duration | None
+    connection: Connection,
+    request: Request[Any],
+    renew: Method[..., Any],
+    release: Method[..., Any],
+    names: list[str],
+    wait: Duration | None,
 ) -> tuple[Ownership, list[int]]:
     """Acquires locks or permits."""
-    limit = None if wait is None else seconds("wait", wait)
-    acquisition = ownership.acquire(connection.link, service, request, names, limit)
-    return await run(connection.link, acquisition, write=True, undo=lambda acquired: acquired[0].end())
+    link, limit = connection.link, None if wait is None else seconds("wait", wait)
+    acquisition = ownership.acquire(link, request, renew, release, names, limit)
+    return await run(link, acquisition, request, write=True, undo=lambda acquired: acquired[0].abandon())
 
 
 class Lockable(Primitive):
@@ -123,8 +164,9 @@ class Lockable(Primitive):
     _SERVICE: ClassVar[Any]
 
     async def _acquire(self, request: Request[lock_pb2.AcquireResponse], wait: Duration | None) -> Held:
-        owned, (fence,) = await take(self._connection, self._SERVICE, self._to(request), [self.name], wait)
-        return Held(self._connection, owned, self._KIND, self.name, fence)
+        renew, release = self._SERVICE.Renew, self._SERVICE.Release
+        owned, (fence,) = await take(self._connection, self._to(request), renew, release, [self.name], wait)
+        return Held(self._connection, owned, self._KIND, self.name, fence, self._timeout)
 
     async def info(self) -> LockInfo:
         """Returns the holders and the queue."""
@@ -174,7 +216,8 @@ class Lock(Lockable):
             metadata: Description of the holder, for `info`.
             lock_delay: How long the lock stays unavailable after it was lost instead of released.
             request_id: With the ID of its earlier acquisition, a restarted program recovers a lock that it still
-                holds. Use each ID for one acquisition. Defaults to a random one.
+                holds. Use each ID for one acquisition. A call that fails or is canceled does not release it.
+                Defaults to a random one.
         """
         request = rpc.Lock.Acquire(
             request_id=request_id,
@@ -222,6 +265,38 @@ class Semaphore(Lockable, Configurable[SemaphoreOptions]):
         return await self._acquire(request, wait)
 
 
+class Candidacy:
+    """A candidate in an election, which stays there until it is withdrawn or evicted, or its leadership ends.
+
+    As a context manager, it is withdrawn at the end of the block.
+    """
+
+    def __init__(self, handle: "Election", entry: election.Entry) -> None:
+        self._election, self._link, self._entry = handle, handle._link, entry
+
+    async def leadership(self, *, wait: Duration | None = None) -> Held:
+        """Waits until the candidate leads. After the wait time, raises EXPIRED, and the candidate stays."""
+        limit = None if wait is None else seconds("wait", wait)
+        return self._election._held(await run(self._link, self._entry.leadership(limit)))
+
+    async def withdraw(self) -> None:
+        """Leaves the election, and resigns if the candidate leads."""
+        if not self._link.runtime.inherited:
+            await run(self._link, finished(self._entry.end), mode=Mode.RELEASE)
+
+    async def __aenter__(self) -> "Candidacy":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.withdraw()
+
+
+def _session_ms(timeout: Duration) -> int:
+    if not 1 <= seconds("timeout", timeout) <= 86_400:
+        raise SynodError(Code.INVALID, f"invalid timeout {timeout!r}: use 1 second to 24 hours")
+    return millis("timeout", timeout)
+
+
 class Election(Primitive):
     """A leader election. Candidates lead in the order in which they entered."""
 
@@ -231,19 +306,63 @@ class Election(Primitive):
     async def campaign(self, candidate: str, *, wait: Duration | None = None, timeout: Duration = 15) -> Held:
         """Enters a candidate, and waits until it leads. It leaves the election when the leadership ends.
 
-        Raises ALREADY_EXISTS if the name is in the election, and NOT_HELD if the candidate is evicted while it waits.
+        It also waits through outages, and for the end of an earlier candidacy with the name. Raises NOT_HELD if the
+        candidate is evicted while it waits.
 
         Args:
             candidate: The name of the candidate.
             wait: Withdraw and raise EXPIRED after this time. Defaults to no limit.
             timeout: Time until the next candidate leads after this process has died: 1 second to 24 hours.
         """
-        if not 1 <= seconds("timeout", timeout) <= 86_400:
-            raise SynodError(Code.INVALID, f"invalid timeout {timeout!r}: use 1 second to 24 hours")
+        return await self._campaign(candidate, wait, timeout, Stop())
+
+    async def _campaign(self, candidate: str, wait: Duration | None, timeout: Duration, stop: Stop) -> Held:
+        link, request = self._link, self._to(rpc.Election.Enter(candidate=candidate))
         limit = None if wait is None else seconds("wait", wait)
-        candidacy = ownership.campaign(self._link, self._reference, candidate, millis("timeout", timeout), limit)
-        owned, term = await run(self._link, candidacy, write=True, undo=lambda won: won[0].end())
-        return Held(self._connection, owned, "leadership of", self.name, term)
+        campaign = functools.partial(election.campaign, link, request, _session_ms(timeout), limit)
+        won = await run(link, stoppable(link, stop, campaign), request, write=True, undo=lambda won: won[0].end())
+        return self._held(won)
+
+    def _held(self, won: election.Leadership) -> Held:
+        return Held(self._connection, won[0], "leadership of", self.name, won[1], self._timeout)
+
+    @opening
+    async def enter(self, candidate: str, *, wait: Duration | None = None, timeout: Duration = 15) -> Candidacy:
+        """As `campaign`, but returns when the candidate is in the election. `wait` limits the time until then."""
+        link, request = self._link, self._to(rpc.Election.Enter(candidate=candidate))
+        entry = election.Entry(link, request, _session_ms(timeout))
+        limit = None if wait is None else seconds("wait", wait)
+        await run(link, entry.start(limit), request, write=True, undo=lambda _: entry.end())
+        return Candidacy(self, entry)
+
+    async def lead(
+        self, candidate: str, function: Function[Held, object], *, timeout: Duration = 15, stop: Stop | None = None
+    ) -> None:
+        """Runs a function whenever the candidate leads. At a loss, cancels it, waits for its end, and campaigns again.
+
+        When the function ends by itself, the candidate resigns, and this call returns or raises its exception.
+
+        Args:
+            candidate: The name of the candidate.
+            function: Gets the leadership. In the blocking API, it also gets a `Stop` that is set to cancel it.
+            timeout: As for `campaign`.
+            stop: Cancels the function, waits for its end, and resigns. So does a cancellation of this call.
+        """
+        function, stop = checked(function), checked_stop(stop)
+        while not stop.is_set():
+            try:
+                leadership = await self._campaign(candidate, None, timeout, stop)
+            except SynodError as error:
+                if stop.is_set() and error.code is Code.CANCELLED:
+                    return
+                raise
+            try:
+                if await _lead(leadership, function, stop):
+                    return
+            finally:
+                # The client logs a failure, and continues to retry.
+                with contextlib.suppress(SynodError):
+                    await leadership.release()
 
     async def term(self) -> Term:
         """Returns the term, the leader and the other candidates."""
@@ -269,3 +388,22 @@ class Election(Primitive):
     async def watch(self, *, after: str | None = None) -> Watch[ElectionEvent]:
         """Starts a watch, now or after a cursor."""
         return await self._watch(lambda event, cursor: ElectionEvent(term=load(Term, event.term), cursor=cursor), after)
+
+
+async def _lead(leadership: Held, function: Function[Held, object], stop: Stop) -> bool:
+    """Runs the function for one term. Returns whether it has ended by itself."""
+    canceled = Stop()
+    with stop._calling(canceled.set), leadership._owned.ended._calling(canceled.set):
+        if canceled.is_set() or not leadership.held:
+            return False
+        log.info("acquired the %s", leadership._what)
+        try:
+            await call(function, leadership, canceled)
+        except Exception as error:
+            if leadership.held and not stop.is_set():
+                raise
+            if not isinstance(error, SynodError) or error.code not in (Code.CANCELLED, Code.NOT_HELD):
+                log.warning(
+                    "the function has failed after its cancellation, with the %s", leadership._what, exc_info=True
+                )
+        return leadership.held

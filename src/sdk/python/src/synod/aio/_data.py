@@ -2,10 +2,11 @@
 
 import random
 from collections.abc import AsyncIterator, Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
+from synod._codecs import Values
 from synod._core import streams
-from synod._core.convert import Data, Duration, encode, expected, load, millis, positive
+from synod._core.convert import Data, Duration, expected, load, millis, positive
 from synod._operations import MapOp, wire
 from synod._options import CacheOptions, CollectionOptions, TtlOptions
 from synod._records import (
@@ -20,6 +21,7 @@ from synod._records import (
     MapEvent,
     MultiMapEvent,
     SetEvent,
+    V,
     ValueEvent,
     Versioned,
     Written,
@@ -42,8 +44,11 @@ from synod.aio._bridge import opening
 T = TypeVar("T")
 
 
-def _written(response: Any) -> Written:
-    return Written(response.version, nested(Versioned, response, "previous"))
+def _written(values: Values, response: Any, key: str = "") -> Written[Any]:
+    if not hasattr(response, "previous") or not response.HasField("previous"):
+        return Written(response.version)
+    previous = response.previous
+    return Written(response.version, values.record(Versioned(previous.value, previous.version), key))
 
 
 def _versions(change: Any) -> dict[str, Any]:
@@ -81,43 +86,56 @@ class Counter(Expiring[TtlOptions]):
         return await self._watch(event_of(CounterEvent), after)
 
 
-class Value(Primitive):
+class Value(Primitive, Generic[V]):
     """One byte string with a version. Every write replaces its TTL."""
 
     _KIND = "value"
 
-    async def get(self) -> Versioned | None:
+    async def get(self) -> Versioned[V] | None:
         """Returns the value, if it exists."""
         found = await self._unless_missing(self._read, rpc.Value.Get())
-        return None if found is None else Versioned(found.value, found.version)
+        return None if found is None else self._values.record(load(Versioned, found))
 
-    async def set(self, value: Data, *, ttl: Duration | None = None, if_version: int | None = None) -> Written:
+    async def set(self, value: V | Data, *, ttl: Duration | None = None, if_version: int | None = None) -> Written[V]:
         """Sets the value. Raises CONFLICT if its version is not `if_version`, where 0 means no value."""
         if if_version is None:
-            return _written(await self._write(rpc.Value.Set(value=encode(value), ttl_ms=millis("ttl", ttl))))
+            return _written(
+                self._values,
+                await self._write(rpc.Value.Set(value=self._values.encode(value), ttl_ms=millis("ttl", ttl))),
+            )
         if if_version == 0:
-            return _written(await self._conditional(rpc.Value.Insert(value=encode(value), ttl_ms=millis("ttl", ttl))))
-        request = rpc.Value.Update(value=encode(value), ttl_ms=millis("ttl", ttl), expected_version=if_version)
-        return _written(await self._conditional(request))
+            return _written(
+                self._values,
+                await self._conditional(rpc.Value.Insert(value=self._values.encode(value), ttl_ms=millis("ttl", ttl))),
+            )
+        request = rpc.Value.Update(
+            value=self._values.encode(value), ttl_ms=millis("ttl", ttl), expected_version=if_version
+        )
+        return _written(self._values, await self._conditional(request))
 
-    async def insert(self, value: Data, *, ttl: Duration | None = None) -> Written:
+    async def insert(self, value: V | Data, *, ttl: Duration | None = None) -> Written[V]:
         """Creates the value. Raises ALREADY_EXISTS if it exists."""
-        return _written(await self._write(rpc.Value.Insert(value=encode(value), ttl_ms=millis("ttl", ttl))))
+        return _written(
+            self._values,
+            await self._write(rpc.Value.Insert(value=self._values.encode(value), ttl_ms=millis("ttl", ttl))),
+        )
 
-    async def update(self, value: Data, *, ttl: Duration | None = None, if_version: int | None = None) -> Written:
+    async def update(
+        self, value: V | Data, *, ttl: Duration | None = None, if_version: int | None = None
+    ) -> Written[V]:
         """Replaces the value. Raises NOT_FOUND if it does not exist, and CONFLICT if it has another version."""
         request = rpc.Value.Update(
-            value=encode(value), ttl_ms=millis("ttl", ttl), expected_version=expected(if_version)
+            value=self._values.encode(value), ttl_ms=millis("ttl", ttl), expected_version=expected(if_version)
         )
-        return _written(await self._write(request))
+        return _written(self._values, await self._write(request))
 
-    async def remove(self, *, if_version: int | None = None) -> Versioned | None:
+    async def remove(self, *, if_version: int | None = None) -> Versioned[V] | None:
         """Removes the value, and returns it if it existed. Raises CONFLICT if its version is not `if_version`."""
         removed = await self._remove(rpc.Value.Delete(expected_version=expected(if_version)), if_version)
-        return None if removed is None else load(Versioned, removed.previous)
+        return None if removed is None else self._values.record(load(Versioned, removed.previous))
 
     @opening
-    async def watch(self, *, after: str | None = None) -> Watch[ValueEvent]:
+    async def watch(self, *, after: str | None = None) -> Watch[ValueEvent[V]]:
         """Starts a watch, now or after a cursor."""
         return await self._watch(event_of(ValueEvent, _versions), after)
 
@@ -139,7 +157,8 @@ class Distributed(Configurable[Options]):
 
     def _list(self, convert: Callable[[Any], T], prefix: str, start: str, end: str | None, limit: int) -> Listing[T]:
         request = self._to(rpc.Group.List(kind=self._kind, prefix=prefix, start=start, end=end, limit=limit))
-        return Listing(self._connection, streams.listing(self._link, request, convert))
+        source = streams.Source(self._link, streams.listing(self._link, request, lambda entry: entry))
+        return Listing(self._connection, source, request, convert)
 
 
 class Cacheable(Distributed[CacheOptions]):
@@ -152,61 +171,97 @@ class Cacheable(Distributed[CacheOptions]):
         return load(CacheStats, await self._read(rpc.Group.Stats(kind=self._kind)))
 
 
-class Map(Cacheable):
+class Map(Cacheable, Generic[V]):
     """Keys with values. Each entry has a version, and every write replaces its TTL."""
 
     _KIND = "map"
 
-    async def get(self, key: str) -> Entry | None:
+    async def get(self, key: str) -> Entry[V] | None:
         """Returns an entry, if it exists."""
         found = await self._unless_missing(self._read, rpc.Map.Get(key=key))
-        return None if found is None else Entry(key, found.value, found.version)
+        return None if found is None else self._entry(key, found)
 
     async def put(
-        self, key: str, value: Data, *, ttl: Duration | None = None, if_version: int | None = None
-    ) -> Written:
-        """Sets an entry. Raises CONFLICT if its version is not `if_version`, where 0 means no entry."""
-        data, ttl_ms = encode(value), millis("ttl", ttl)
-        if if_version == 0:
-            return _written(await self._conditional(rpc.Map.Insert(key=key, value=data, ttl_ms=ttl_ms)))
-        return _written(await self._write(rpc.Map.Put(key=key, value=data, ttl_ms=ttl_ms, expected_version=if_version)))
+        self,
+        key: str,
+        value: V | Data,
+        *,
+        ttl: Duration | None = None,
+        if_version: int | None = None,
+        skip_if_equal: bool = False,
+    ) -> Written[V]:
+        """Sets an entry. Raises CONFLICT if its version is not `if_version`, where 0 means no entry.
 
-    async def insert(self, key: str, value: Data, *, ttl: Duration | None = None) -> Written:
+        With `skip_if_equal`, an entry that has this value keeps its version and causes no event, unless there is a TTL.
+        """
+        data, ttl_ms = self._values.encode(value), millis("ttl", ttl)
+        if if_version == 0:
+            return _written(
+                self._values, await self._conditional(rpc.Map.Insert(key=key, value=data, ttl_ms=ttl_ms)), key
+            )
+        request = rpc.Map.Put(key=key, value=data, ttl_ms=ttl_ms, expected_version=if_version)
+        if skip_if_equal:
+            request.message.skip_if_equal = True
+        return _written(self._values, await self._write(request), key)
+
+    async def insert(self, key: str, value: V | Data, *, ttl: Duration | None = None) -> Written[V]:
         """Creates an entry. Raises ALREADY_EXISTS if the key exists."""
-        return _written(await self._write(rpc.Map.Insert(key=key, value=encode(value), ttl_ms=millis("ttl", ttl))))
+        return _written(
+            self._values,
+            await self._write(rpc.Map.Insert(key=key, value=self._values.encode(value), ttl_ms=millis("ttl", ttl))),
+            key,
+        )
 
     async def update(
-        self, key: str, value: Data, *, ttl: Duration | None = None, if_version: int | None = None
-    ) -> Written:
+        self, key: str, value: V | Data, *, ttl: Duration | None = None, if_version: int | None = None
+    ) -> Written[V]:
         """Replaces an entry. Raises NOT_FOUND if it does not exist, and CONFLICT if it has another version."""
-        data, version = encode(value), expected(if_version)
+        data, version = self._values.encode(value), expected(if_version)
         request = rpc.Map.Update(key=key, value=data, ttl_ms=millis("ttl", ttl), expected_version=version)
-        return _written(await self._write(request))
+        return _written(self._values, await self._write(request), key)
 
     async def increment(self, key: str, delta: int = 1) -> int:
         """Adds to the number in an entry, which is stored as decimal text. Returns the new number."""
         return (await self._write(rpc.Map.Increment(key=key, delta=delta))).value
 
-    async def remove(self, key: str, *, if_version: int | None = None) -> Versioned | None:
+    async def remove(self, key: str, *, if_version: int | None = None) -> Versioned[V] | None:
         """Removes an entry, and returns it if it existed. Raises CONFLICT if its version is not `if_version`."""
         response = await self._remove(rpc.Map.Remove(key=key, expected_version=expected(if_version)), if_version)
-        return None if response is None else load(Versioned, response.removed)
+        return None if response is None else self._values.record(load(Versioned, response.removed), key)
 
-    async def transact(self, *operations: MapOp) -> list[Written]:
+    async def transact(self, *operations: MapOp) -> list[Written[V]]:
         """Executes all operations or none, on the keys of any partitions. Returns a result for each."""
-        response = await self._write(rpc.Map.Transact(operations=wire(MapOp, operations)))
-        return [_written(result) for result in response.results]
+        parts = [(kind, dict(fields)) for part in wire(MapOp, operations) for kind, fields in part.items()]
+        for _, fields in parts:
+            if "value" in fields:
+                fields["value"] = self._values.encode(fields["value"])
+        response = await self._write(rpc.Map.Transact(operations=[{kind: fields} for kind, fields in parts]))
+        results = zip(response.results, parts, strict=True)
+        return [_written(self._values, result, fields["key"]) for result, (_, fields) in results]
 
-    def entries(self, *, prefix: str = "", start: str = "", end: str | None = None, limit: int = 0) -> Listing[Entry]:
+    def _entry(self, key: str, found: Any) -> Entry[V]:
+        return self._values.record(Entry(key, found.value, found.version))
+
+    def entries(
+        self, *, prefix: str = "", start: str = "", end: str | None = None, limit: int = 0
+    ) -> Listing[Entry[V]]:
         """Lists the entries with a prefix, from `start` to before `end`. A `limit` of 0 means all."""
-        return self._list(lambda entry: Entry(entry.key, entry.value, entry.version), prefix, start, end, limit)
+        return self._list(lambda entry: self._entry(entry.key, entry), prefix, start, end, limit)
 
     @opening
     async def watch(
-        self, key: str | None = None, *, prefix: str | None = None, after: str | None = None
-    ) -> Watch[MapEvent]:
-        """Starts a watch of a key, a prefix or all keys, now or after a cursor."""
-        return await self._watch(event_of(MapEvent, _versions), after, key, prefix)
+        self, key: str | None = None, *, prefix: str | None = None, after: str | None = None, initial: bool = False
+    ) -> Watch[MapEvent[V]]:
+        """Starts a watch of a key, a prefix or all keys, now or after a cursor.
+
+        With `initial`, it starts with an event for each existing entry. Until the program has taken them, the watch is
+        stale and has no cursor.
+        """
+
+        def existing(entry: Any) -> MapEvent[V]:
+            return load(MapEvent, entry, kind="inserted", cursor="", initial=True)
+
+        return await self._watch(event_of(MapEvent, _versions), after, key, prefix, existing if initial else None)
 
 
 class Set(Distributed[TtlOptions]):
@@ -232,10 +287,14 @@ class Set(Distributed[TtlOptions]):
 
     @opening
     async def watch(
-        self, element: str | None = None, *, prefix: str | None = None, after: str | None = None
+        self, element: str | None = None, *, prefix: str | None = None, after: str | None = None, initial: bool = False
     ) -> Watch[SetEvent]:
-        """Starts a watch of an element, a prefix or all elements, now or after a cursor."""
-        return await self._watch(event_of(SetEvent), after, element, prefix)
+        """Starts a watch of an element, a prefix or all elements, now or after a cursor. `initial`: as for a map."""
+
+        def existing(entry: Any) -> SetEvent:
+            return SetEvent(kind="added", element=entry.key, cursor="", initial=True)
+
+        return await self._watch(event_of(SetEvent), after, element, prefix, existing if initial else None)
 
 
 class MultiMap(Distributed[CollectionOptions]):
@@ -296,7 +355,7 @@ class MultiMap(Distributed[CollectionOptions]):
 
     def _combine(self, operation: str, keys: tuple[str, ...]) -> Feed[str]:
         request = self._to(rpc.Group.Combine(operation=operation, keys=keys))
-        return Feed(self._connection, streams.combine(self._link, request))
+        return Feed(self._connection, streams.Source(self._link, streams.combine(self._link, request)), request)
 
     @opening
     async def watch(
@@ -306,7 +365,7 @@ class MultiMap(Distributed[CollectionOptions]):
         return await self._watch(event_of(MultiMapEvent), after, key, prefix)
 
 
-class Hash(Cacheable):
+class Hash(Cacheable, Generic[V]):
     """A small map under each key. All fields of a key change atomically, and a key without fields does not exist."""
 
     _KIND = "hash"
@@ -314,7 +373,7 @@ class Hash(Cacheable):
     async def set(
         self,
         key: str,
-        fields: Mapping[str, Data],
+        fields: Mapping[str, V | Data],
         *,
         ttl: Duration | None = None,
         key_ttl: Duration | None = None,
@@ -333,7 +392,7 @@ class Hash(Cacheable):
         """
         request = rpc.Hash.Set(
             key=key,
-            fields=[{"name": name, "value": encode(value)} for name, value in fields.items()],
+            fields=[{"name": name, "value": self._values.encode(value)} for name, value in fields.items()],
             ttl_ms=millis("ttl", ttl),
             key_ttl_ms=millis("key_ttl", key_ttl),
             if_absent=if_absent or if_version == 0,
@@ -341,21 +400,21 @@ class Hash(Cacheable):
         )
         return (await (self._conditional if if_version == 0 else self._write)(request)).version
 
-    async def get(self, key: str, name: str) -> Field | None:
+    async def get(self, key: str, name: str) -> Field[V] | None:
         """Returns a field, if it exists."""
         return (await self.get_many(key, name)).get(name)
 
-    async def get_many(self, key: str, *names: str) -> dict[str, Field]:
+    async def get_many(self, key: str, *names: str) -> dict[str, Field[V]]:
         """Returns those of the fields that exist."""
         found = await self._read(rpc.Hash.Get(key=key, names=names))
-        return {field.name: load(Field, field) for field in found.fields}
+        return {field.name: self._values.record(load(Field, field), key) for field in found.fields}
 
-    async def fields(self, key: str, *, start: str = "", end: str | None = None) -> AsyncIterator[Field]:
+    async def fields(self, key: str, *, start: str = "", end: str | None = None) -> AsyncIterator[Field[V]]:
         """Lists the fields of a key, from `start` to before `end`."""
         advance = after_last("after", "fields", lambda field: field.name)
         async for page in self._pages(rpc.Hash.Fields(key=key, start=start, end=end), advance):
             for field in page.fields:
-                yield load(Field, field)
+                yield self._values.record(load(Field, field), key)
 
     async def count(self, key: str) -> int:
         """Returns the number of fields of a key."""
@@ -380,7 +439,7 @@ class Hash(Cacheable):
     @opening
     async def watch(
         self, key: str | None = None, *, prefix: str | None = None, after: str | None = None
-    ) -> Watch[HashEvent]:
+    ) -> Watch[HashEvent[V]]:
         """Starts a watch of a key, a prefix or all keys, now or after a cursor."""
 
         def fields(change: Any) -> dict[str, Any]:
@@ -389,35 +448,41 @@ class Hash(Cacheable):
         return await self._watch(event_of(HashEvent, fields), after, key, prefix)
 
 
-class List(Expiring[CollectionOptions]):
+class List(Expiring[CollectionOptions], Generic[V]):
     """Values in order. Positions start at 0. With `if_version`, a write raises CONFLICT if the list has changed."""
 
     _KIND, _OPTIONS, _SERVICE = "list", CollectionOptions, rpc.List
 
-    async def append(self, *values: Data, if_version: int | None = None) -> int:
+    async def append(self, *values: V | Data, if_version: int | None = None) -> int:
         """Adds values at the end, and returns the new length."""
-        return (await self._write(rpc.List.Insert(values=[*map(encode, values)], expected_version=if_version))).len
+        return (
+            await self._write(rpc.List.Insert(values=[*map(self._values.encode, values)], expected_version=if_version))
+        ).len
 
-    async def insert(self, position: int, *values: Data, if_version: int | None = None) -> int:
+    async def insert(self, position: int, *values: V | Data, if_version: int | None = None) -> int:
         """Inserts values before a position, and returns the new length."""
-        request = rpc.List.Insert(position=position, values=[*map(encode, values)], expected_version=if_version)
+        request = rpc.List.Insert(
+            position=position, values=[*map(self._values.encode, values)], expected_version=if_version
+        )
         return (await self._write(request)).len
 
-    async def set(self, position: int, value: Data, *, if_version: int | None = None) -> bytes:
+    async def set(self, position: int, value: V | Data, *, if_version: int | None = None) -> V:
         """Replaces a value, and returns the previous one."""
-        request = rpc.List.Set(position=position, value=encode(value), expected_version=if_version)
-        return (await self._write(request)).previous
+        request = rpc.List.Set(position=position, value=self._values.encode(value), expected_version=if_version)
+        previous: V = self._values.one((await self._write(request)).previous, removed=True)
+        return previous
 
-    async def remove(self, position: int, count: int = 1, *, if_version: int | None = None) -> list[bytes]:
+    async def remove(self, position: int, count: int = 1, *, if_version: int | None = None) -> list[V]:
         """Removes up to `count` values from a position on, and returns them."""
         request = rpc.List.Remove(position=position, count=positive("count", count), expected_version=if_version)
-        return list((await self._write(request)).values)
+        return self._values.decode((await self._write(request)).values, removed=True)
 
-    async def get(self, position: int) -> bytes | None:
+    async def get(self, position: int) -> V | None:
         """Returns the value at a position, if there is one."""
-        return next(iter((await self._read(rpc.List.Get(position=position, limit=1))).values), None)
+        found = await self._read(rpc.List.Get(position=position, limit=1))
+        return self._values.one(found.values[0]) if found.values else None
 
-    async def values(self, start: int = 0) -> AsyncIterator[bytes]:
+    async def values(self, start: int = 0) -> AsyncIterator[V]:
         """Lists the values from a position on. A change during a long listing can shift them."""
 
         def advance(request: Any, page: Any) -> bool:
@@ -426,7 +491,7 @@ class List(Expiring[CollectionOptions]):
 
         async for page in self._pages(rpc.List.Get(position=start), advance):
             for value in page.values:
-                yield value
+                yield self._values.one(value)
 
     async def len(self) -> int:
         """Returns the number of values."""
@@ -444,13 +509,13 @@ class List(Expiring[CollectionOptions]):
         """Removes all values, and returns their number."""
         return (await self._write(rpc.List.Clear(), if_version)).removed
 
-    async def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> bytes | None:
+    async def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> V | None:
         """Moves the first value to the end of another list. Returns it, if there was one."""
         moved = await self._write(rpc.List.Move(destination=destination, from_back=from_back, to_front=to_front))
-        return moved.value if moved.HasField("value") else None
+        return self._values.one(moved.value, removed=True) if moved.HasField("value") else None
 
     @opening
-    async def watch(self, *, after: str | None = None) -> Watch[ListEvent]:
+    async def watch(self, *, after: str | None = None) -> Watch[ListEvent[V]]:
         """Starts a watch, now or after a cursor."""
 
         def updated(change: Any) -> dict[str, Any]:
@@ -463,57 +528,58 @@ def _key_or_index(entry: str | int) -> dict[str, Any]:
     return {"index": entry} if isinstance(entry, int) else {"key": entry}
 
 
-class IndexedMap(Configurable[CollectionOptions]):
+class IndexedMap(Configurable[CollectionOptions], Generic[V]):
     """A map that keeps the order of its entries. Address an entry by its key, or by its index, which starts at 1."""
 
     _KIND, _OPTIONS = "indexed_map", CollectionOptions
 
-    async def append(self, key: str, value: Data, *, ttl: Duration | None = None) -> IndexedEntry:
+    async def append(self, key: str, value: V | Data, *, ttl: Duration | None = None) -> IndexedEntry[V]:
         """Adds an entry at the end. Raises ALREADY_EXISTS if the key exists."""
-        added = await self._write(rpc.IndexedMap.Append(key=key, value=encode(value), ttl_ms=millis("ttl", ttl)))
-        return IndexedEntry(added.index, key, encode(value), added.version)
+        data = self._values.encode(value)
+        added = await self._write(rpc.IndexedMap.Append(key=key, value=data, ttl_ms=millis("ttl", ttl)))
+        return self._values.record(load(IndexedEntry, added, key=key, value=data))
 
-    async def get(self, entry: str | int) -> IndexedEntry | None:
+    async def get(self, entry: str | int) -> IndexedEntry[V] | None:
         """Returns an entry, if it exists."""
         found = await self._unless_missing(self._read, rpc.IndexedMap.Get(**_key_or_index(entry)))
-        return None if found is None else load(IndexedEntry, found.entry)
+        return None if found is None else self._values.record(load(IndexedEntry, found.entry))
 
     async def update(
-        self, entry: str | int, value: Data, *, ttl: Duration | None = None, if_version: int | None = None
-    ) -> Written:
+        self, entry: str | int, value: V | Data, *, ttl: Duration | None = None, if_version: int | None = None
+    ) -> Written[V]:
         """Replaces a value. Raises NOT_FOUND if the entry does not exist, and CONFLICT if it has another version."""
         request = rpc.IndexedMap.Update(
-            value=encode(value),
+            value=self._values.encode(value),
             ttl_ms=millis("ttl", ttl),
             expected_version=expected(if_version),
             **_key_or_index(entry),
         )
-        return _written(await self._write(request))
+        return _written(self._values, await self._write(request), str(entry))
 
-    async def remove(self, entry: str | int, *, if_version: int | None = None) -> IndexedEntry | None:
+    async def remove(self, entry: str | int, *, if_version: int | None = None) -> IndexedEntry[V] | None:
         """Removes an entry, and returns it if it existed. Raises CONFLICT if its version is not `if_version`."""
         request = rpc.IndexedMap.Remove(expected_version=expected(if_version), **_key_or_index(entry))
         response = await self._remove(request, if_version)
-        return None if response is None else load(IndexedEntry, response.removed)
+        return None if response is None else self._values.record(load(IndexedEntry, response.removed))
 
     async def entries(
         self, *, after: int = 0, end: int | None = None, backward: bool = False
-    ) -> AsyncIterator[IndexedEntry]:
+    ) -> AsyncIterator[IndexedEntry[V]]:
         """Lists the entries that follow the index `after` in the chosen direction, and whose index is below `end`."""
         request = rpc.IndexedMap.List(after=after, end=end, backward=backward)
         async for page in self._pages(request, after_last("after", "entries", lambda entry: entry.index)):
             for entry in page.entries:
-                yield load(IndexedEntry, entry)
+                yield self._values.record(load(IndexedEntry, entry))
 
-    async def first(self, *, after: int = 0) -> IndexedEntry | None:
+    async def first(self, *, after: int = 0) -> IndexedEntry[V] | None:
         """Returns the first entry, or the first one after an index."""
         page = await self._read(rpc.IndexedMap.List(after=after, limit=1))
-        return load(IndexedEntry, page.entries[0]) if page.entries else None
+        return self._values.record(load(IndexedEntry, page.entries[0])) if page.entries else None
 
-    async def last(self, *, before: int = 0) -> IndexedEntry | None:
+    async def last(self, *, before: int = 0) -> IndexedEntry[V] | None:
         """Returns the last entry, or the last one before an index."""
         page = await self._read(rpc.IndexedMap.List(after=before, backward=True, limit=1))
-        return load(IndexedEntry, page.entries[0]) if page.entries else None
+        return self._values.record(load(IndexedEntry, page.entries[0])) if page.entries else None
 
     async def len(self) -> int:
         """Returns the number of entries."""
@@ -526,7 +592,7 @@ class IndexedMap(Configurable[CollectionOptions]):
     @opening
     async def watch(
         self, key: str | None = None, *, prefix: str | None = None, after: str | None = None
-    ) -> Watch[IndexedMapEvent]:
+    ) -> Watch[IndexedMapEvent[V]]:
         """Starts a watch of a key, a prefix or all keys, now or after a cursor."""
 
         def entries(change: Any) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 from synod._core import ownership, streams
+from synod._core.connection import Connection
 from synod._core.convert import Data, Duration, encode, load, millis
 from synod._core.ownership import Ownership
 from synod._errors import Code, SynodError
@@ -12,7 +13,7 @@ from synod._operations import Compare, KeyspaceOp, key_range, wire
 from synod._options import KeyspaceOptions
 from synod._records import KeyChange, KeyspaceEvent, KeyspaceResult, KeyValue, LeaseInfo
 from synod._wire import keyspace_pb2, rpc, rpc_pb2
-from synod.aio._base import Configurable, Connection, Watch, after_last, nested
+from synod.aio._base import Configurable, Watch, after_last, nested
 from synod.aio._bridge import opening, run
 from synod.aio._coordination import Owned
 
@@ -24,8 +25,8 @@ class Lease(Owned):
         id: The ID for the argument `lease` of a write.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, lease: int) -> None:
-        super().__init__(connection, owned, f"lease {lease}")
+    def __init__(self, connection: Connection, owned: Ownership, lease: int, timeout: float | None) -> None:
+        super().__init__(connection, owned, f"lease {lease}", timeout)
         self.id = lease
 
 
@@ -137,11 +138,10 @@ class Keyspace(Configurable[KeyspaceOptions]):
     @opening
     async def lease(self, ttl: Duration) -> Lease:
         """Creates a lease, and renews it until it is released."""
-        call = ownership.keep_lease(
-            self._link, self._guarded(rpc.Keyspace.GrantLease(ttl_ms=millis("ttl", ttl))), self._reference
-        )
-        owned, lease = await run(self._link, call, write=True, undo=lambda kept: kept[0].end())
-        return Lease(self._connection, owned, lease)
+        link, request = self._link, self._guarded(rpc.Keyspace.GrantLease(ttl_ms=millis("ttl", ttl)))
+        call = ownership.keep_lease(link, request, self._reference)
+        owned, lease = await run(link, call, request, write=True, undo=lambda kept: kept[0].end())
+        return Lease(self._connection, owned, lease, self._timeout)
 
     async def grant_lease(self, ttl: Duration) -> int:
         """Creates a lease that ends after its TTL unless the program renews it. Returns its ID."""
@@ -181,4 +181,5 @@ class Keyspace(Configurable[KeyspaceOptions]):
             raise SynodError(Code.INVALID, f"invalid cursor {after!r}: use a revision, or the cursor of an event")
         index, revision = (int(position[1] or 0), int(position[2])) if position else (0, None)
         request = rpc.Group.Follow(after_revision=revision, first_write_index=index, **key_range(key, end, prefix))
-        return await Watch(self._connection, streams.follow(self._link, self._to(request), _event))._start()
+        source = streams.follow(self._link, self._to(request), _event)
+        return await Watch[KeyspaceEvent](self._connection, source, request)._start()

@@ -1,16 +1,21 @@
 """Queues and streams."""
 
-import contextlib
+import functools
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any, Generic
 
-from synod._core import streams
-from synod._core.convert import Data, Duration, dump, encode, load, millis, positive, seconds
+from synod._core import claims, streams
+from synod._core.claims import Claim, Origin
+from synod._core.convert import Data, Duration, dump, load, millis, positive, seconds
+from synod._core.inbox import Inbox
+from synod._core.job import Mode
+from synod._core.schema import R, Request
 from synod._errors import Code, SynodError
 from synod._operations import NewMessage
 from synod._options import ConsumerOptions, QueueOptions, StreamOptions
 from synod._records import (
     ConsumerInfo,
+    FailedMessage,
     Published,
     QueuedMessage,
     QueueEvent,
@@ -18,86 +23,46 @@ from synod._records import (
     StreamEvent,
     StreamInfo,
     StreamMessage,
+    V,
 )
+from synod._stop import Stop
 from synod._wire import queue_pb2, rpc, stream_pb2
-from synod.aio._base import Configurable, Feed, Watch, after_last, event_of
-from synod.aio._bridge import opening, run
-
-Self = TypeVar("Self", bound="Receipt")
+from synod.aio._base import Configurable, Primitive, Subscription, Watch, after_last, event_of
+from synod.aio._bridge import Function, opening, run
+from synod.aio._receipts import Deliveries, Delivery, Message, stored
+from synod.aio._worker import Worker
 
 # The most messages that a server delivers at once, unless the group has another limit.
 _DELIVERY_MAX = 128
 
 
-class Receipt:
-    """A delivery, which is repeated unless it is acknowledged in time.
-
-    As a context manager, it is acknowledged at the end of the block, or rejected after an exception.
-    """
-
-    _settled = False
-
-    async def ack(self) -> bool:
-        """Acknowledges the message. Returns false if that is too late: it was delivered again, or removed."""
-        self._settled = True
-        return await self._ack()
-
-    async def reject(self, *, delay: Duration | None = None) -> bool:
-        """Lets the message be delivered again, at once or after a delay. Returns false if that is too late."""
-        self._settled = True
-        return await self._reject(millis("delay", delay))
-
-    async def _ack(self) -> bool:
-        raise NotImplementedError
-
-    async def _reject(self, delay_ms: int | None) -> bool:
-        raise NotImplementedError
-
-    async def __aenter__(self: Self) -> Self:
-        return self
-
-    async def __aexit__(self, failure: object, *_: object) -> None:
-        if not self._settled and failure is None:
-            await self.ack()
-        elif not self._settled:
-            with contextlib.suppress(SynodError):
-                await self.reject()
+def _origin(primitive: Primitive, request: Request[Any]) -> Origin:
+    return Origin(primitive._link, primitive._guarded(request))
 
 
-class Message(Receipt):
-    """A message that was received from a queue.
-
-    Attributes:
-        value: The content.
-        deliveries: How often it was delivered, including this time.
-        priority: 0 to 255.
-    """
-
-    def __init__(self, queue: "Queue", message: queue_pb2.Message) -> None:
-        self._queue, self._receipt = queue, message.receipt
-        self.value, self.deliveries, self.priority = message.value, message.deliveries, message.priority
-
-    async def _ack(self) -> bool:
-        return bool((await self._queue._write(rpc.Queue.Acknowledge(receipts=[self._receipt]))).acknowledged)
-
-    async def _reject(self, delay_ms: int | None) -> bool:
-        return bool((await self._queue._write(rpc.Queue.Reject(receipts=[self._receipt], delay_ms=delay_ms))).rejected)
-
-    async def extend(self, visibility: Duration = 30) -> None:
-        """Restarts the visibility timeout. Raises NOT_HELD if the message was delivered again, or removed."""
-        await self._queue._write(
-            rpc.Queue.Extend(receipt=self._receipt, visibility_ms=millis("visibility", visibility))
-        )
+async def _receive(origin: Origin, wait: Duration) -> list[Claim]:
+    call = claims.receive(origin, seconds("wait", wait))
+    return await run(origin.link, call, origin.request, write=True, undo=claims.give_back)
 
 
-class Queue(Configurable[QueueOptions]):
+async def _settle(primitive: Primitive, request: Request[R]) -> R:
+    link = primitive._link
+    return await run(link, link.writer.write(primitive._guarded(request)), request, write=True, mode=Mode.SETTLE)
+
+
+def _next_sequence(request: Any, page: Any) -> int:
+    request.sequence = page.next_sequence
+    return int(page.next_sequence)
+
+
+class Queue(Configurable[QueueOptions], Generic[V]):
     """Messages that each go to one receiver, at least once. Higher priorities are delivered first."""
 
     _KIND, _OPTIONS = "queue", QueueOptions
 
     async def push(
         self,
-        *values: Data,
+        *values: V | Data,
         priority: int = 0,
         delay: Duration | None = None,
         ttl: Duration | None = None,
@@ -106,7 +71,7 @@ class Queue(Configurable[QueueOptions]):
     ) -> int:
         """Adds messages, and returns the number of messages that are ready. `priority` is 0 to 255."""
         request = rpc.Queue.Push(
-            values=[*map(encode, values)],
+            values=[*map(self._values.encode, values)],
             front=front,
             priority=priority,
             delay_ms=millis("delay", delay),
@@ -114,9 +79,10 @@ class Queue(Configurable[QueueOptions]):
         )
         return (await self._write(request, if_version)).ready
 
-    async def pop(self, count: int = 1, *, back: bool = False, if_version: int | None = None) -> list[bytes]:
+    async def pop(self, count: int = 1, *, back: bool = False, if_version: int | None = None) -> list[V]:
         """Removes and returns up to `count` messages, without an acknowledgment and without waiting."""
-        return list((await self._write(rpc.Queue.Pop(count=positive("count", count), back=back), if_version)).values)
+        popped = await self._write(rpc.Queue.Pop(count=positive("count", count), back=back), if_version)
+        return self._values.decode(popped.values, removed=True)
 
     async def receive(
         self,
@@ -126,7 +92,7 @@ class Queue(Configurable[QueueOptions]):
         visibility: Duration = 30,
         max_deliveries: int = 0,
         back: bool = False,
-    ) -> list[Message]:
+    ) -> list[Message[V]]:
         """Receives messages.
 
         Args:
@@ -142,22 +108,72 @@ class Queue(Configurable[QueueOptions]):
             max_deliveries=max_deliveries,
             back=back,
         )
-        call = streams.receive(self._link, self._guarded(request), seconds("wait", wait), lambda found: found.messages)
-        return [Message(self, message) for message in await run(self._link, call, write=True)]
+        return [Message(self, claim) for claim in await _receive(_origin(self, request), wait)]
 
     @opening
-    async def consume(self, *, prefetch: int = 1, visibility: Duration = 30, max_deliveries: int = 0) -> Feed[Message]:
-        """Lets the server push messages, up to `prefetch` at a time. Their visibility timeout runs from then."""
+    async def consume(
+        self, *, prefetch: int = 1, visibility: Duration = 30, max_deliveries: int = 0
+    ) -> Subscription[Message[V]]:
+        """Lets the server push messages, up to `prefetch` at a time.
+
+        The client extends a message until the program takes it, and returns the remaining ones at the close.
+        """
         source = rpc.Queue.Receive(
             count=min(positive("prefetch", prefetch), _DELIVERY_MAX),
             visibility_ms=millis("visibility", visibility),
             max_deliveries=max_deliveries,
         )
-        request = rpc.Group.Consume(queue=self._guarded(source).message, credit=prefetch)
-        chunks = streams.consume(self._link, request, lambda message: Message(self, message))
-        return await Feed(self._connection, chunks)._start()
+        inbox = Inbox(_origin(self, source), prefetch, worker=False)
+        convert = functools.partial(Message[V], self)
+        return await Deliveries(self._connection, inbox, inbox.request, convert)._start()
 
-    async def messages(self, *, dead: bool = False) -> AsyncIterator[QueuedMessage]:
+    async def work(
+        self,
+        function: Function[Message[V], object],
+        *,
+        visibility: Duration = 30,
+        concurrency: int = 1,
+        prefetch: int = 0,
+        retry_delay: Duration = 1,
+        max_retry_delay: Duration = 300,
+        grace: Duration = 20,
+        stop: Stop | None = None,
+    ) -> None:
+        """Runs a function for each message, and extends the message meanwhile. Continues through outages.
+
+        The message is acknowledged when the function returns, and rejected when it raises an exception or was canceled.
+
+        Args:
+            function: Gets the message. It is canceled if the message is lost, or after the grace period. In the
+                blocking API, it runs on a thread of the worker, and also gets a `Stop` that is set to cancel it.
+            visibility: Time until a message is delivered again after this process has died: 100 ms to 24 hours.
+            concurrency: Maximum number of functions that run at once: 1 to 1,000.
+            prefetch: Number of messages to receive before a function is free: 0 to 1,000.
+            retry_delay: Time until a message is delivered again after a failure. It doubles with each delivery.
+            max_retry_delay: Maximum of that time.
+            grace: Time that the functions have to finish after a stop.
+            stop: Starts no more functions, and returns the waiting messages without counting their delivery. So does a
+                cancellation of this call, and a second one ends the grace period.
+        """
+        if not 0.1 <= seconds("visibility", visibility) <= 86_400:
+            raise SynodError(Code.INVALID, f"invalid visibility {visibility!r}: use 100 milliseconds to 24 hours")
+        origin = _origin(self, rpc.Queue.Receive(count=_DELIVERY_MAX, visibility_ms=millis("visibility", visibility)))
+        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop
+        await Worker(origin, functools.partial(Message[V], self), function, *options).run()
+
+    async def ack(self, *receipts: int) -> int:
+        """Acknowledges up to 128 messages by their receipts. Returns how many were not too late."""
+        return (await _settle(self, rpc.Queue.Acknowledge(receipts=receipts))).acknowledged
+
+    async def reject(self, *receipts: int, delay: Duration | None = None) -> int:
+        """Rejects up to 128 messages by their receipts. Returns how many were not too late."""
+        return (await _settle(self, rpc.Queue.Reject(receipts=receipts, delay_ms=millis("delay", delay)))).rejected
+
+    async def extend(self, receipt: int, visibility: Duration = 30) -> None:
+        """Extends a message by its receipt. Raises NOT_HELD if it was delivered again, or removed."""
+        await self._write(rpc.Queue.Extend(receipt=receipt, visibility_ms=millis("visibility", visibility)))
+
+    async def messages(self, *, dead: bool = False) -> AsyncIterator[QueuedMessage[V]]:
         """Lists the messages that are ready, or the dead letters, without delivering them."""
 
         def advance(request: Any, page: queue_pb2.ListResponse) -> bytes:
@@ -166,7 +182,7 @@ class Queue(Configurable[QueueOptions]):
 
         async for page in self._pages(rpc.Queue.List(dead=dead), advance):
             for message in page.messages:
-                yield load(QueuedMessage, message)
+                yield self._values.record(load(QueuedMessage, message))
 
     async def info(self) -> QueueInfo:
         """Returns the numbers of messages."""
@@ -186,14 +202,18 @@ class Queue(Configurable[QueueOptions]):
             moved += step.moved
         return moved
 
+    async def redrive_one(self, dead_letter_id: int, *, discard: bool = False) -> bool:
+        """Returns one dead letter to the end of the queue, or discards it. Returns whether it existed."""
+        return bool((await self._write(rpc.Queue.RedriveOne(dead_letter_id=dead_letter_id, discard=discard))).moved)
+
     async def clear(self, *, if_version: int | None = None) -> int:
         """Removes all messages, and returns their number."""
         return (await self._write(rpc.Queue.Clear(), if_version)).removed
 
-    async def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> bytes | None:
+    async def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> V | None:
         """Moves the first message to the end of another queue. Returns it, if there was one."""
         moved = await self._write(rpc.Queue.Move(destination=destination, from_back=from_back, to_front=to_front))
-        return moved.value if moved.HasField("value") else None
+        return self._values.one(moved.value, removed=True) if moved.HasField("value") else None
 
     @opening
     async def watch(self, *, after: str | None = None) -> Watch[QueueEvent]:
@@ -201,78 +221,97 @@ class Queue(Configurable[QueueOptions]):
         return await self._watch(event_of(QueueEvent), after)
 
 
-def _stored(message: stream_pb2.Message) -> StreamMessage:
-    return load(StreamMessage, message, headers=tuple((header.name, header.value) for header in message.headers))
-
-
-def _new(message: NewMessage) -> dict[str, Any]:
+def _new(stream: Primitive, message: NewMessage) -> dict[str, Any]:
     if not isinstance(message, NewMessage):
         raise SynodError(Code.INVALID, f"invalid message of type {type(message).__name__}: use NewMessage")
     headers = message.headers.items() if isinstance(message.headers, Mapping) else message.headers
     return {
         "subject": message.subject,
-        "payload": encode(message.payload),
+        "payload": stream._values.encode(message.payload),
         "headers": [{"name": name, "value": value} for name, value in headers],
         "message_id": message.message_id,
         "expected_subject_sequence": message.if_subject_sequence,
     }
 
 
-class Delivery(Receipt):
-    """A message that a consumer of a stream has delivered.
-
-    Attributes:
-        message: The message.
-        deliveries: How often it was delivered, including this time.
-    """
-
-    def __init__(self, consumer: "Consumer", delivery: stream_pb2.Delivery) -> None:
-        self._stream, self._consumer, self._receipt = consumer._stream, consumer.name, delivery.receipt
-        self.message, self.deliveries = _stored(delivery.message), delivery.deliveries
-
-    async def _ack(self, failed: bool = False) -> bool:
-        request = rpc.Stream.Acknowledge(consumer=self._consumer, receipts=[self._receipt], failed=failed)
-        # A consumer without acknowledgments has no receipts.
-        return not self._receipt or bool((await self._stream._write(request)).acknowledged)
-
-    async def _reject(self, delay_ms: int | None) -> bool:
-        request = rpc.Stream.Reject(consumer=self._consumer, receipts=[self._receipt], delay_ms=delay_ms)
-        return bool(self._receipt and (await self._stream._write(request)).rejected)
-
-    async def fail(self) -> bool:
-        """Gives up on the message: it is not delivered again, and an event names it."""
-        self._settled = True
-        return await self._ack(failed=True)
-
-    async def extend(self) -> None:
-        """Restarts the acknowledgment wait. Raises NOT_HELD if the message was delivered again, or removed."""
-        if self._receipt:
-            request = rpc.Stream.Extend(consumer=self._consumer, receipts=[self._receipt])
-            if not (receipt := (await self._stream._write(request)).receipts[0]):
-                raise SynodError(Code.NOT_HELD, f"message {self.message.sequence} was delivered again, or removed")
-            self._receipt = receipt
-
-
-class Consumer:
+class Consumer(Generic[V]):
     """A named position in a stream. Each of its messages goes to one client, at least once."""
 
-    def __init__(self, stream: "Stream", name: str) -> None:
+    def __init__(self, stream: "Stream[V]", name: str) -> None:
         self._stream, self.name = stream, name
 
-    async def fetch(self, count: int = 1, *, wait: Duration = 0) -> list[Delivery]:
+    def _origin(self, count: int) -> Origin:
+        return _origin(self._stream, rpc.Stream.Fetch(consumer=self.name, count=count))
+
+    def _delivery(self, claim: Claim) -> Delivery[V]:
+        return Delivery(self._stream, claim)
+
+    async def fetch(self, count: int = 1, *, wait: Duration = 0) -> list[Delivery[V]]:
         """Takes up to `count` messages. If none arrives within `wait`, the result is empty."""
-        link = self._stream._link
-        request = self._stream._guarded(rpc.Stream.Fetch(consumer=self.name, count=positive("count", count)))
-        call = streams.receive(link, request, seconds("wait", wait), lambda found: found.deliveries)
-        return [Delivery(self, delivery) for delivery in await run(link, call, write=True)]
+        return [self._delivery(claim) for claim in await _receive(self._origin(positive("count", count)), wait)]
 
     @opening
-    async def consume(self, *, prefetch: int = 16) -> Feed[Delivery]:
-        """Lets the server push messages, up to `prefetch` at a time. Their acknowledgment wait runs from then."""
-        source = rpc.Stream.Fetch(consumer=self.name, count=min(positive("prefetch", prefetch), _DELIVERY_MAX))
-        request = rpc.Group.Consume(stream=self._stream._guarded(source).message, credit=prefetch)
-        chunks = streams.consume(self._stream._link, request, lambda delivery: Delivery(self, delivery))
-        return await Feed(self._stream._connection, chunks)._start()
+    async def consume(self, *, prefetch: int = 16) -> Subscription[Delivery[V]]:
+        """Lets the server push messages, up to `prefetch` at a time.
+
+        The client extends a message until the program takes it, and returns the remaining ones at the close.
+        """
+        inbox = Inbox(self._origin(min(positive("prefetch", prefetch), _DELIVERY_MAX)), prefetch, worker=False)
+        return await Deliveries(self._stream._connection, inbox, inbox.request, self._delivery)._start()
+
+    async def work(
+        self,
+        function: Function[Delivery[V], object],
+        *,
+        concurrency: int = 1,
+        prefetch: int = 0,
+        retry_delay: Duration = 1,
+        max_retry_delay: Duration = 300,
+        grace: Duration = 20,
+        stop: Stop | None = None,
+    ) -> None:
+        """Runs a function for each message, as `Queue.work` does. The acknowledgments must be explicit."""
+        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop
+        await Worker(self._origin(_DELIVERY_MAX), self._delivery, function, *options).run()
+
+    async def ack(self, *receipts: bytes) -> int:
+        """Acknowledges up to 128 messages by their receipts. Returns how many were not too late."""
+        request = rpc.Stream.Acknowledge(consumer=self.name, receipts=receipts)
+        return (await _settle(self._stream, request)).acknowledged
+
+    async def fail(self, *receipts: bytes) -> int:
+        """Gives up on up to 128 messages by their receipts. Returns how many were not too late."""
+        request = rpc.Stream.Acknowledge(consumer=self.name, receipts=receipts, failed=True)
+        return (await _settle(self._stream, request)).acknowledged
+
+    async def reject(self, *receipts: bytes, delay: Duration | None = None) -> int:
+        """Rejects up to 128 messages by their receipts. Returns how many were not too late."""
+        request = rpc.Stream.Reject(consumer=self.name, receipts=receipts, delay_ms=millis("delay", delay))
+        return (await _settle(self._stream, request)).rejected
+
+    async def extend(self, receipt: bytes) -> bytes:
+        """Extends a message, and returns its new receipt. Raises NOT_HELD if it was delivered again, or removed."""
+        if not (
+            new := (await _settle(self._stream, rpc.Stream.Extend(consumer=self.name, receipts=[receipt]))).receipts[0]
+        ):
+            raise SynodError(Code.NOT_HELD, "the message was delivered again, or removed")
+        return new
+
+    async def backlog(self) -> int:
+        """Returns the number of messages that the consumer has not delivered yet."""
+        pages = self._stream._pages(rpc.Stream.Backlog(consumer=self.name), _next_sequence)
+        return sum([page.messages async for page in pages])
+
+    async def failed(self) -> AsyncIterator[FailedMessage[V]]:
+        """Lists the messages that the consumer has given up, if the stream still has them."""
+        async for page in self._stream._pages(rpc.Stream.ListFailed(consumer=self.name), _next_sequence):
+            for failure in page.messages:
+                yield FailedMessage(stored(self._stream, failure.message), failure.deliveries)
+
+    async def redrive(self, sequence: int, *, discard: bool = False) -> bool:
+        """Delivers a failed message again, or forgets its failure. Returns whether it was among the failed ones."""
+        request = rpc.Stream.Redrive(consumer=self.name, sequence=sequence, discard=discard)
+        return (await self._stream._write(request)).found
 
     async def info(self) -> ConsumerInfo:
         """Returns the options and the progress. Raises NOT_FOUND if the consumer does not exist."""
@@ -286,7 +325,7 @@ class Consumer:
         return (await self._stream._write(rpc.Stream.DeleteConsumer(name=self.name))).deleted
 
 
-class Stream(Configurable[StreamOptions]):
+class Stream(Configurable[StreamOptions], Generic[V]):
     """A log of messages with subjects. In a filter, `*` matches one token of a subject, and `>` all the rest."""
 
     _KIND, _OPTIONS = "stream", StreamOptions
@@ -294,7 +333,7 @@ class Stream(Configurable[StreamOptions]):
     async def publish(
         self,
         subject: str,
-        payload: Data,
+        payload: V | Data,
         *,
         headers: Mapping[str, str] | Sequence[tuple[str, str]] = (),
         message_id: str = "",
@@ -309,24 +348,30 @@ class Stream(Configurable[StreamOptions]):
 
     async def publish_all(self, *messages: NewMessage, if_sequence: int | None = None) -> list[Published]:
         """Adds all messages or none. Raises CONFLICT if the last sequence number is not `if_sequence`."""
-        response = await self._write(rpc.Stream.Publish(messages=[*map(_new, messages)], expected_sequence=if_sequence))
+        new = [_new(self, message) for message in messages]
+        response = await self._write(rpc.Stream.Publish(messages=new, expected_sequence=if_sequence))
         return [Published(message.sequence, message.duplicate) for message in response.messages]
 
-    async def get(self, sequence: int = 0, *, subject: str = "") -> StreamMessage | None:
+    async def get(self, sequence: int = 0, *, subject: str = "") -> StreamMessage[V] | None:
         """Returns a message by its number, the last one of a subject, or with both its first from that number on."""
         found = await self._unless_missing(self._read, rpc.Stream.Get(sequence=sequence, subject=subject))
-        return None if found is None else _stored(found.message)
+        return None if found is None else stored(self, found.message)
 
-    async def messages(self, filter: str = "", *, start: int = 0) -> AsyncIterator[StreamMessage]:
+    async def messages(self, filter: str = "", *, start: int = 0) -> AsyncIterator[StreamMessage[V]]:
         """Lists the stored messages that match a filter, from a sequence number on."""
-
-        def advance(request: Any, page: stream_pb2.ListResponse) -> int:
-            request.sequence = page.next_sequence
-            return page.next_sequence
-
-        async for page in self._pages(rpc.Stream.List(sequence=start, filter=filter), advance):
+        async for page in self._pages(rpc.Stream.List(sequence=start, filter=filter), _next_sequence):
             for message in page.messages:
-                yield _stored(message)
+                yield stored(self, message)
+
+    @opening
+    async def follow(self, filter: str = "", *, start: int | None = 0) -> Subscription[StreamMessage[V]]:
+        """As `messages`, but then waits for new ones. With `start=None`, it has only those. It needs no consumer.
+
+        Messages that the stream removes before they are read are missing. Raises COMPACTED if the stream is deleted.
+        """
+        request = self._to(rpc.Stream.List(sequence=start, filter=filter))
+        source = streams.tail(self._link, request, start is None)
+        return await Subscription(self._connection, source, request, functools.partial(stored, self))._start()
 
     async def info(self) -> StreamInfo:
         """Returns the size."""
@@ -349,7 +394,7 @@ class Stream(Configurable[StreamOptions]):
             removed += step.removed
         return removed
 
-    async def create_consumer(self, name: str, options: ConsumerOptions | None = None) -> Consumer:
+    async def create_consumer(self, name: str, options: ConsumerOptions | None = None) -> Consumer[V]:
         """Creates a consumer, or changes its options."""
         fields = dump(options or ConsumerOptions(), stream_pb2.ConsumerOptions.DESCRIPTOR)
         if sum(field.startswith("start_") for field in fields) > 1:
@@ -357,7 +402,7 @@ class Stream(Configurable[StreamOptions]):
         await self._write(rpc.Stream.CreateConsumer(name=name, options=fields))
         return Consumer(self, name)
 
-    def consumer(self, name: str) -> Consumer:
+    def consumer(self, name: str) -> Consumer[V]:
         """Returns the handle of an existing consumer."""
         return Consumer(self, name)
 

@@ -1,18 +1,18 @@
 """Large byte strings, which travel in chunks. A transfer continues on another node after a failure."""
 
+import functools
 import hashlib
 import uuid
 from collections.abc import AsyncIterator
 from typing import Any
 
 from synod._core.convert import Duration, encode, load, millis, positive
-from synod._core.runtime import mailbox
 from synod._errors import Code, SynodError
 from synod._options import CollectionOptions
 from synod._records import ObjectEvent, ObjectInfo
 from synod._wire import rpc
 from synod.aio._base import Configurable, Watch, after_last, event_of, nested
-from synod.aio._bridge import Content, opening, parts
+from synod.aio._bridge import Content, opening, parts, run
 
 
 async def _chunks(content: Content, size: int) -> AsyncIterator[bytes]:
@@ -41,6 +41,7 @@ class Objects(Configurable[CollectionOptions]):
         ttl: Duration | None = None,
         if_version: int | None = None,
         chunk_size: int = 256 << 10,
+        upload_id: str | None = None,
     ) -> ObjectInfo:
         """Stores an object. It replaces the previous one when it is complete.
 
@@ -51,27 +52,51 @@ class Objects(Configurable[CollectionOptions]):
             ttl: Time until the object is deleted.
             if_version: Raise CONFLICT if the object has another version, where 0 means no object.
             chunk_size: Bytes per request, at most 1 MiB and the group's limit for values.
+            upload_id: With an ID, a failed upload stays for 1 hour, and a call with the same ID and content continues
+                it, also in another process. Use each ID for one content.
         """
-        upload, digest, link = uuid.uuid4().hex, hashlib.sha256(), self._link
+        upload, digest, link = upload_id or uuid.uuid4().hex, hashlib.sha256(), self._link
         commit = rpc.Objects.Commit(
             name=name, upload_id=upload, metadata=metadata, expected_version=if_version, ttl_ms=millis("ttl", ttl)
         )
+        size, skip = positive("chunk_size", chunk_size), 0
+        if upload_id:
+            stored = await self._read(rpc.Objects.Uploaded(upload_id=upload))
+            commit.message.chunks, skip = stored.chunks, stored.size
+        removal = self._to(rpc.Objects.Abort(upload_id=upload))
+
+        def abort(_: object = None) -> None:
+            if not upload_id and not link.closed:
+                link.clean_up(f'remove an upload of "{self.name}"', link.insist(removal))
+
         try:
-            async for chunk in _chunks(content, positive("chunk_size", chunk_size)):
+            async for whole in _chunks(content, size):
+                digest.update(whole)
+                commit.message.size += len(whole)
+                chunk, skip = whole[skip:], max(skip - len(whole), 0)
+                if not chunk:
+                    continue
+                append = self._guarded(rpc.Objects.Append(upload_id=upload, number=commit.message.chunks, data=chunk))
                 try:
-                    await self._write(rpc.Objects.Append(upload_id=upload, number=commit.message.chunks, data=chunk))
+                    # A chunk that arrives after the abort would start the upload again.
+                    await run(link, link.undoable(functools.partial(link.writer.write, append), abort), append)
                 except SynodError as error:
                     # Without a commit, no object has changed.
                     raise SynodError(error.code, error.message) from None
-                digest.update(chunk)
                 commit.message.chunks += 1
-                commit.message.size += len(chunk)
             commit.message.sha256 = digest.digest()
             return load(ObjectInfo, (await self._write(commit)).object)
         except BaseException:
-            abort = self._to(rpc.Objects.Abort(upload_id=upload))
-            mailbox().post(lambda: link.closing or link.cleanup.spawn(link.call(abort)))
+            link.runtime.post(abort)
             raise
+
+    async def uploaded(self, upload_id: str) -> int:
+        """Returns how many bytes of an unfinished upload are stored."""
+        return (await self._read(rpc.Objects.Uploaded(upload_id=upload_id))).size
+
+    async def abort_upload(self, upload_id: str) -> bool:
+        """Removes an unfinished upload, and returns whether it existed."""
+        return (await self._write(rpc.Objects.Abort(upload_id=upload_id))).aborted
 
     async def read(self, name: str) -> AsyncIterator[bytes]:
         """Yields the content in chunks. Raises NOT_FOUND without an object, and at the end CORRUPT after damage."""

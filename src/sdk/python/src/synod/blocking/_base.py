@@ -6,15 +6,19 @@ import math
 from collections.abc import Callable, Iterator
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
+from synod._codecs import BYTES, Codec, Values
 from synod._core import streams
+from synod._core.connection import Connection
 from synod._core.convert import Duration, dump, load, millis, seconds
-from synod._core.job import NoPrimitiveError, finished, when_collected
+from synod._core.job import Mode, NoPrimitiveError, finished, when_collected
 from synod._core.link import Link
 from synod._core.runtime import now
 from synod._core.schema import R, Request, build
+from synod._core.settings import timeout_seconds
 from synod._errors import Code, SynodError
 from synod._options import CacheOptions
 from synod._records import Event
+from synod._stop import Stop
 from synod._wire import command_pb2, reference_pb2, rpc
 from synod.blocking._bridge import run
 
@@ -25,17 +29,16 @@ F = TypeVar("F", bound="Feed[Any]")
 H = TypeVar("H", bound="Primitive")
 
 
-class Connection:
-    """Shared by a client and all its handles. When the program has dropped them, the client closes."""
+def deadline_after(timeout: Duration | None) -> float:
+    """Returns the end of a wait."""
+    return math.inf if timeout is None else now() + seconds("timeout", timeout)
 
-    def __init__(self, link: Link) -> None:
-        self.link = link
-        when_collected(self, link.close_if_unused)
 
-    def reference(self, name: str) -> reference_pb2.PrimitiveReference:
-        """Returns the reference to a primitive."""
-        group, application = self.link.directory.group, self.link.settings.application
-        return build(reference_pb2.PrimitiveReference, group=group, application=application, name=name)
+def checked_stop(stop: Stop | None) -> Stop:
+    """Returns the flag of the program, or one that is never set."""
+    if stop is not None and not isinstance(stop, Stop):
+        raise SynodError(Code.INVALID, f"invalid stop {stop!r}: use a synod.Stop")
+    return stop or Stop()
 
 
 class Feed(Generic[T]):
@@ -45,36 +48,47 @@ class Feed(Generic[T]):
     tasks or threads iterate over it, each item goes to one of them.
     """
 
-    def __init__(self, connection: Connection, chunks: streams.Chunks[T]) -> None:
-        self._connection = connection
-        self._source = streams.Source(connection.link, chunks)
+    def __init__(
+        self,
+        connection: Connection,
+        source: Any,
+        request: Request[Any] | None,
+        convert: Callable[[Any], T] | None = None,
+    ) -> None:
+        """`convert` runs on the program's thread. `request` gets the span of the first wait."""
+        self._connection, self._link, self._source = connection, source.link, source
+        self._request, self._convert = request, convert
         self._closed = False
-        when_collected(self, self._source.close)
+        when_collected(self, source.link, source.close)
 
     def _start(self: F) -> F:
-        source = self._source
-        run(self._connection.link, source.start(), undo=lambda _: source.close())
+        source, request, self._request = self._source, self._request, None
+        run(self._link, source.start(), request, undo=lambda _: source.close())
         return self
 
     def _take(self) -> T:
-        return self._source.items.popleft()
+        item: T = self._source.items.popleft()
+        return item
 
     def next(self, timeout: Duration | None = None) -> T | None:
         """Returns the next item, or None at the end or after the timeout."""
-        deadline = math.inf if timeout is None else now() + seconds("timeout", timeout)
+        deadline = deadline_after(timeout)
         while not self._closed:
             try:
-                return self._take()
+                item = self._take()
             except IndexError:
-                pass
-            if not run(self._connection.link, self._source.fill(deadline)):
-                break
+                request, self._request = self._request, None
+                if not run(self._link, self._source.fill(deadline), request):
+                    break
+            else:
+                return item if self._convert is None else self._convert(item)
         return None
 
     def close(self) -> None:
         """Ends the stream. An iteration that waits on another task or thread ends, too."""
         self._closed = True
-        run(None, finished(self._source.close))
+        if not self._link.runtime.inherited:
+            run(self._link, finished(self._source.close), mode=Mode.RELEASE)
 
     def __iter__(self: F) -> F:
         return self
@@ -99,25 +113,31 @@ class Listing(Feed[T]):
         """For a map or set, after the iteration has begun: a watch with `after=cursor` misses no later change."""
         if self._source.cursor is None:
             raise SynodError(Code.INVALID, "the listing has no cursor: iterate over a listing of a map or set first")
-        return self._source.cursor
+        return str(self._source.cursor)
 
 
-class Watch(Feed[E]):
-    """The changes of a primitive. Those of one key are in order.
+class Subscription(Feed[T]):
+    """A feed without an end. It resumes after failures for as long as it is open."""
 
-    A watch resumes after failures for as long as it is open. If it would miss changes, it raises COMPACTED.
-    """
+    @property
+    def stale(self) -> bool:
+        """Whether it has no working stream now, so that new items do not arrive."""
+        return bool(self._link.runtime.inherited or self._source.position.is_stale())
 
-    _last: str | None = None
+
+class Watch(Subscription[E]):
+    """The changes of a primitive. Those of one key are in order. If it would miss changes, it raises COMPACTED."""
 
     @property
     def cursor(self) -> str:
-        """The position after the last event that the program has taken."""
-        return self._last or self._source.cursor or ""
+        """The position after the events that the program has taken. It also advances without events."""
+        source = self._source
+        latest = source.cursor
+        return (source.before if source.items else latest) or ""
 
     def _take(self) -> E:
         event = super()._take()
-        self._last = event.cursor
+        self._source.before = event.cursor
         return event
 
 
@@ -138,10 +158,17 @@ class Primitive:
 
     _KIND: ClassVar[str]
 
-    def __init__(self, connection: Connection, name: str) -> None:
-        self._connection, self._link = connection, connection.link
+    def __init__(
+        self, connection: Connection, name: str, timeout: float | None = None, codec: Codec[Any] = BYTES
+    ) -> None:
+        self._connection, self._timeout = connection, timeout
         self._reference = connection.reference(name)
+        self._values = Values(codec, name)
         self._fence: reference_pb2.Fence | None = None
+
+    @property
+    def _link(self) -> Link:
+        return self._connection.link
 
     @property
     def name(self) -> str:
@@ -164,6 +191,12 @@ class Primitive:
         handle._reference.existing = True
         return handle
 
+    def with_timeout(self: H, timeout: Duration) -> H:
+        """Returns a handle whose operations retry for this time. Waiting for a lock or a message does not count."""
+        handle = copy.copy(self)
+        handle._timeout = timeout_seconds(timeout)
+        return handle
+
     def create(self) -> bool:
         """Creates the primitive, unless it exists. Returns whether it is new."""
         return (self._write(rpc.Group.Configure(kind=self._kind))).created
@@ -178,6 +211,7 @@ class Primitive:
 
     def _to(self, request: Request[R]) -> Request[R]:
         request.message.primitive.MergeFrom(self._reference)
+        request.timeout = self._timeout
         return request
 
     def _guarded(self, request: Request[R], if_version: int | None = None) -> Request[R]:
@@ -189,10 +223,12 @@ class Primitive:
         return request
 
     def _read(self, request: Request[R]) -> R:
-        return run(self._link, self._link.call(self._to(request)))
+        link = self._connection.link
+        return run(link, link.call(self._to(request)), request)
 
     def _write(self, request: Request[R], if_version: int | None = None) -> R:
-        return run(self._link, self._link.writer.write(self._guarded(request, if_version)), write=True)
+        link = self._connection.link
+        return run(link, link.writer.write(self._guarded(request, if_version)), request, write=True)
 
     def _unless_missing(self, call: Callable[[Request[R]], Any], request: Request[R]) -> R | None:
         """Calls `_read` or `_write`, and returns None if the key does not exist."""
@@ -225,11 +261,24 @@ class Primitive:
                 return
 
     def _watch(
-        self, convert: Callable[[Any, str], E], after: str | None, key: str | None = None, prefix: str | None = None
+        self,
+        convert: Callable[[Any, str], E],
+        after: str | None,
+        key: str | None = None,
+        prefix: str | None = None,
+        existing: Callable[[Any], E] | None = None,
     ) -> Watch[E]:
+        """With `existing`, the watch starts with an event for each entry."""
         cursor = None if after is None else {"positions": streams.parse_cursor(after)}
         request = self._to(rpc.Group.Watch(kind=self._kind, after=cursor, key=key, prefix=prefix))
-        return Watch(self._connection, streams.watch(self._link, request, convert))._start()
+        if existing is None:
+            source = streams.watch(self._link, request, convert)
+        elif after is None:
+            entries = rpc.Group.List(kind=self._kind, prefix=prefix, start=key, end=None if key is None else key + "\0")
+            source = streams.watch_listed(self._link, self._to(entries), existing, request, convert)
+        else:
+            raise SynodError(Code.INVALID, "a watch cannot have both `initial` and `after`: use one of them")
+        return Watch[E](self._connection, source, request, self._values.record)._start()
 
 
 class Configurable(Primitive, Generic[Options]):

@@ -1,14 +1,23 @@
 """How the blocking API waits for the thread of the clients. `synod.aio._bridge` is its counterpart."""
 
+import contextvars
+import inspect
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import IO, Any, TypeVar
 
-from synod._core.convert import Data
-from synod._core.job import Job
+from synod._core.convert import Data, takes
+from synod._core.job import Job, Mode
 from synod._core.link import Link
+from synod._core.schema import Request
+from synod._errors import Code, SynodError
+from synod._stop import Stop
 
+A = TypeVar("A")
 T = TypeVar("T")
+
+Function = Callable[[A, Stop], T]
+"""A function of the program. Its second argument is set when it must end."""
 
 Content = Data | IO[bytes] | Iterable[bytes]
 """The content of an object: bytes, text, a binary file, or its parts."""
@@ -20,22 +29,55 @@ def on_caller(function: Callable[[], object]) -> Callable[[], None]:
 
 
 def run(
-    link: Link | None,
+    link: Link,
     coroutine: Coroutine[Any, Any, T],
+    request: Request[Any] | None = None,
     *,
     write: bool = False,
+    mode: Mode = Mode.CALL,
     undo: Callable[[T], object] | None = None,
 ) -> T:
     """Runs a coroutine on the thread of the clients. After an interrupt, `undo` gets a result that was lost."""
     pending = threading.Lock()
     pending.acquire()
-    job = Job(link, coroutine, write, pending.release)
+    job = Job(link, coroutine, request, write, mode, pending.release)
     try:
+        job.start()
         pending.acquire()
+        return job.result()
+    except SynodError:
+        raise
     except BaseException:
         job.abandon(undo)
         raise
-    return job.result()
+
+
+def spawn(function: Callable[[A], None], argument: A) -> None:
+    """Runs a function concurrently."""
+    context = contextvars.copy_context()
+    threading.Thread(target=context.run, args=(function, argument), name="synod-worker", daemon=True).start()
+
+
+def wait(stop: Stop, seconds: float | None) -> None:
+    """Waits until a flag is set, or the time is over."""
+    stop.wait(seconds)
+
+
+def checked(function: Function[A, T]) -> Function[A, T]:
+    """Raises INVALID unless `call` can call a function."""
+    if inspect.iscoroutinefunction(function) or not takes(function, 2):
+        message = f"invalid function {function!r}: use a `def` with a second argument for its cancellation"
+        raise SynodError(Code.INVALID, message)
+    return function
+
+
+def call(function: Function[A, T], argument: A, canceled: Stop) -> T:
+    """Runs a function of the program on this thread, so an interrupt reaches it."""
+    result = function(argument, canceled)
+    if inspect.iscoroutine(result):
+        result.close()
+        raise SynodError(Code.INVALID, "the function has returned a coroutine: use the client of synod.aio")
+    return result
 
 
 def parts(content: Any, size: int) -> Iterator[Any]:

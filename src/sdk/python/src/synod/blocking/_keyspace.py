@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from synod._core import ownership, streams
+from synod._core.connection import Connection
 from synod._core.convert import Data, Duration, encode, load, millis
 from synod._core.ownership import Ownership
 from synod._errors import Code, SynodError
@@ -13,7 +14,7 @@ from synod._operations import Compare, KeyspaceOp, key_range, wire
 from synod._options import KeyspaceOptions
 from synod._records import KeyChange, KeyspaceEvent, KeyspaceResult, KeyValue, LeaseInfo
 from synod._wire import keyspace_pb2, rpc, rpc_pb2
-from synod.blocking._base import Configurable, Connection, Watch, after_last, nested
+from synod.blocking._base import Configurable, Watch, after_last, nested
 from synod.blocking._bridge import run
 from synod.blocking._coordination import Owned
 
@@ -25,8 +26,8 @@ class Lease(Owned):
         id: The ID for the argument `lease` of a write.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, lease: int) -> None:
-        super().__init__(connection, owned, f"lease {lease}")
+    def __init__(self, connection: Connection, owned: Ownership, lease: int, timeout: float | None) -> None:
+        super().__init__(connection, owned, f"lease {lease}", timeout)
         self.id = lease
 
 
@@ -137,11 +138,10 @@ class Keyspace(Configurable[KeyspaceOptions]):
 
     def lease(self, ttl: Duration) -> Lease:
         """Creates a lease, and renews it until it is released."""
-        call = ownership.keep_lease(
-            self._link, self._guarded(rpc.Keyspace.GrantLease(ttl_ms=millis("ttl", ttl))), self._reference
-        )
-        owned, lease = run(self._link, call, write=True, undo=lambda kept: kept[0].end())
-        return Lease(self._connection, owned, lease)
+        link, request = self._link, self._guarded(rpc.Keyspace.GrantLease(ttl_ms=millis("ttl", ttl)))
+        call = ownership.keep_lease(link, request, self._reference)
+        owned, lease = run(link, call, request, write=True, undo=lambda kept: kept[0].end())
+        return Lease(self._connection, owned, lease, self._timeout)
 
     def grant_lease(self, ttl: Duration) -> int:
         """Creates a lease that ends after its TTL unless the program renews it. Returns its ID."""
@@ -180,4 +180,5 @@ class Keyspace(Configurable[KeyspaceOptions]):
             raise SynodError(Code.INVALID, f"invalid cursor {after!r}: use a revision, or the cursor of an event")
         index, revision = (int(position[1] or 0), int(position[2])) if position else (0, None)
         request = rpc.Group.Follow(after_revision=revision, first_write_index=index, **key_range(key, end, prefix))
-        return Watch(self._connection, streams.follow(self._link, self._to(request), _event))._start()
+        source = streams.follow(self._link, self._to(request), _event)
+        return Watch[KeyspaceEvent](self._connection, source, request)._start()

@@ -1,0 +1,174 @@
+"""Received messages, and the subscription that delivers them."""
+
+import contextlib
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar
+
+from synod._core.claims import Claim
+from synod._core.convert import Duration, load, millis
+from synod._core.job import Mode
+from synod._core.runtime import log
+from synod._core.schema import R, Request
+from synod._errors import SynodError
+from synod._records import StreamMessage, V
+from synod._wire import rpc, stream_pb2
+from synod.aio._base import Primitive, Subscription, deadline_after
+from synod.aio._bridge import run
+
+Self = TypeVar("Self", bound="Receipt")
+
+
+class Receipt:
+    """A delivery, which is repeated unless it is acknowledged in time.
+
+    As a context manager, it is acknowledged at the end of the block, or rejected after an exception. An acknowledgment
+    or rejection that has begun continues after a cancellation.
+
+    Attributes:
+        deliveries: How often the message was delivered, including this time.
+    """
+
+    _settled = False
+
+    def __init__(self, primitive: Primitive, claim: Claim) -> None:
+        self._primitive, self._claim, self._link = primitive, claim, claim.origin.link
+        self.deliveries: int = claim.message.deliveries
+
+    async def ack(self) -> bool:
+        """Acknowledges the message. Returns false if that is too late: it was delivered again, or removed."""
+        raise NotImplementedError
+
+    async def reject(self, *, delay: Duration | None = None) -> bool:
+        """Lets the message be delivered again, at once or after a delay. Returns false if that is too late."""
+        raise NotImplementedError
+
+    def _decode(self) -> object:
+        raise NotImplementedError
+
+    async def _settle(self, request: Request[R]) -> R:
+        self._settled = True
+        call = self._claim.settle(self._primitive._guarded(request))
+        return await run(self._link, call, request, write=True, mode=Mode.SETTLE)
+
+    async def _extend(self, request: Request[Any]) -> None:
+        await run(self._link, self._claim.extend(self._primitive._guarded(request)), request, write=True)
+
+    async def _finish(self, succeeded: bool, delay: float | None = None) -> None:
+        if self._settled:
+            return
+        if not succeeded:
+            with contextlib.suppress(SynodError):
+                await self.reject(delay=delay)
+        elif not await self.ack():
+            origin = self._claim.origin.name
+            log.warning("late acknowledgment: a message of %s was delivered again, or removed", origin)
+
+    async def __aenter__(self: Self) -> Self:
+        return self
+
+    async def __aexit__(self, failure: object, *_: object) -> None:
+        await self._finish(failure is None)
+
+
+class Message(Receipt, Generic[V]):
+    """A message that was received from a queue.
+
+    Attributes:
+        priority: 0 to 255.
+        receipt: Identifies this delivery for `Queue.ack`, also in another process.
+    """
+
+    def __init__(self, queue: Primitive, claim: Claim) -> None:
+        super().__init__(queue, claim)
+        self.priority: int = claim.message.priority
+        self.receipt: int = claim.receipt
+        self._decoded: list[V] = []
+
+    @property
+    def value(self) -> V:
+        """The content. Raises a `DecodeError` if the codec rejects it."""
+        if not self._decoded:
+            self.value = self._primitive._values.one(self._claim.message.value)
+        return self._decoded[0]
+
+    @value.setter
+    def value(self, value: V) -> None:
+        self._decoded = [value]
+
+    def _decode(self) -> object:
+        return self.value
+
+    async def ack(self) -> bool:
+        """Acknowledges the message. Returns false if that is too late: it was delivered again, or removed."""
+        return bool((await self._settle(rpc.Queue.Acknowledge())).acknowledged)
+
+    async def reject(self, *, delay: Duration | None = None) -> bool:
+        """Lets the message be delivered again, at once or after a delay. Returns false if that is too late."""
+        return bool((await self._settle(rpc.Queue.Reject(delay_ms=millis("delay", delay)))).rejected)
+
+    async def extend(self, visibility: Duration = 30) -> None:
+        """Restarts the visibility timeout. Raises NOT_HELD if the message was delivered again, or removed."""
+        await self._extend(rpc.Queue.Extend(visibility_ms=millis("visibility", visibility)))
+
+
+def stored(stream: Primitive, message: stream_pb2.Message) -> StreamMessage[Any]:
+    """Returns a message of a stream."""
+    headers = tuple((header.name, header.value) for header in message.headers)
+    return stream._values.record(load(StreamMessage, message, headers=headers), message.subject)
+
+
+class Delivery(Receipt, Generic[V]):
+    """A message that a consumer of a stream has delivered.
+
+    Attributes:
+        message: The message.
+    """
+
+    def __init__(self, stream: Primitive, claim: Claim) -> None:
+        super().__init__(stream, claim)
+        self._consumer = claim.origin.request.message.consumer
+        self.message: StreamMessage[V] = stored(stream, claim.message.message)
+
+    @property
+    def receipt(self) -> bytes:
+        """Identifies this delivery for `Consumer.ack`, also in another process. An extension replaces it."""
+        return bytes(self._claim.receipt)
+
+    def _decode(self) -> object:
+        return self.message.payload
+
+    async def _acknowledge(self, failed: bool) -> bool:
+        request = rpc.Stream.Acknowledge(consumer=self._consumer, failed=failed)
+        # A consumer without acknowledgments has no receipts.
+        return not self.receipt or bool((await self._settle(request)).acknowledged)
+
+    async def ack(self) -> bool:
+        """Acknowledges the message. Returns false if that is too late: it was delivered again, or removed."""
+        return await self._acknowledge(failed=False)
+
+    async def reject(self, *, delay: Duration | None = None) -> bool:
+        """Lets the message be delivered again, at once or after a delay. Returns false if that is too late."""
+        request = rpc.Stream.Reject(consumer=self._consumer, delay_ms=millis("delay", delay))
+        return bool(self.receipt and (await self._settle(request)).rejected)
+
+    async def fail(self) -> bool:
+        """Gives up on the message: it is not delivered again, and an event names it."""
+        return await self._acknowledge(failed=True)
+
+    async def extend(self) -> None:
+        """Restarts the acknowledgment wait. Raises NOT_HELD if the message was delivered again, or removed."""
+        if self.receipt:
+            await self._extend(rpc.Stream.Extend(consumer=self._consumer))
+
+
+class Deliveries(Subscription[Self]):
+    """The messages that a server pushes."""
+
+    _convert: Callable[[Claim], Self]
+
+    async def next(self, timeout: Duration | None = None) -> Self | None:
+        """Returns the next message, or None at the end or after the timeout."""
+        inbox, deadline = self._source, deadline_after(timeout)
+        if self._closed or (claim := await run(self._link, inbox.take(deadline), undo=inbox.put_back)) is None:
+            return None
+        return self._convert(claim)
