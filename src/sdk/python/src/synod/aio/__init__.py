@@ -6,9 +6,9 @@ from synod.aio._client import Client, connect
 from synod.aio._coordination import Candidacy, Election, Held, HeldLocks, Lock, Owned, Semaphore
 from synod.aio._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
 from synod.aio._keyspace import Keyspace, Lease
-from synod.aio._messages import Consumer, Queue, Stream
+from synod.aio._messages import Delivery, Message
 from synod.aio._objects import Objects
-from synod.aio._receipts import Delivery, Message
+from synod.aio._queues import Consumer, Queue, Stream
 from synod.aio._sketches import Bloom, CountMin, HyperLogLog, TDigest, TopK
 
 __all__ = [

@@ -34,7 +34,7 @@ class Owned:
     A forked child does not hold it, and cannot release it.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, what: str, timeout: float | None) -> None:
+    def __init__(self, connection: Connection, owned: Ownership, what: str, timeout: float | None = None) -> None:
         self._connection, self._owned, self._what = connection, owned, what
         self._link, self._timeout = owned.link, timeout or owned.link.settings.timeout
 
@@ -122,7 +122,7 @@ class Held(Owned):
     """
 
     def __init__(
-        self, connection: Connection, owned: Ownership, kind: str, name: str, fence: int, timeout: float | None
+        self, connection: Connection, owned: Ownership, kind: str, name: str, fence: int, timeout: float | None = None
     ) -> None:
         super().__init__(connection, owned, f'{kind} "{name}" with fencing token {fence}', timeout)
         self.name, self.fence = name, fence
@@ -135,7 +135,9 @@ class HeldLocks(Owned):
         fences: The fencing token for each name.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, fences: dict[str, int], timeout: float | None) -> None:
+    def __init__(
+        self, connection: Connection, owned: Ownership, fences: dict[str, int], timeout: float | None = None
+    ) -> None:
         super().__init__(connection, owned, f"the set of locks {', '.join(fences)}", timeout)
         self.fences = fences
 

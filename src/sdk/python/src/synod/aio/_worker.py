@@ -14,7 +14,7 @@ from synod._errors import Code, DecodeError, SynodError
 from synod._stop import Stop
 from synod.aio._base import checked_stop
 from synod.aio._bridge import Function, call, checked, run, spawn, wait
-from synod.aio._receipts import Receipt
+from synod.aio._messages import Receipt
 
 M = TypeVar("M", bound=Receipt)
 

@@ -7,9 +7,9 @@ from synod.blocking._client import Client, connect
 from synod.blocking._coordination import Candidacy, Election, Held, HeldLocks, Lock, Owned, Semaphore
 from synod.blocking._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
 from synod.blocking._keyspace import Keyspace, Lease
-from synod.blocking._messages import Consumer, Queue, Stream
+from synod.blocking._messages import Delivery, Message
 from synod.blocking._objects import Objects
-from synod.blocking._receipts import Delivery, Message
+from synod.blocking._queues import Consumer, Queue, Stream
 from synod.blocking._sketches import Bloom, CountMin, HyperLogLog, TDigest, TopK
 
 __all__ = [

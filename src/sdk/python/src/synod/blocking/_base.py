@@ -10,6 +10,7 @@ from synod._codecs import BYTES, Codec, Values
 from synod._core import streams
 from synod._core.connection import Connection
 from synod._core.convert import Duration, dump, load, millis, seconds
+from synod._core.inbox import Inbox
 from synod._core.job import Mode, NoPrimitiveError, finished, when_collected
 from synod._core.link import Link
 from synod._core.runtime import now
@@ -51,11 +52,12 @@ class Feed(Generic[T]):
     def __init__(
         self,
         connection: Connection,
-        source: Any,
-        request: Request[Any] | None,
+        chunks: streams.Chunks[Any] | streams.Source[Any] | Inbox,
+        request: Request[Any] | None = None,
         convert: Callable[[Any], T] | None = None,
     ) -> None:
         """`convert` runs on the program's thread. `request` gets the span of the first wait."""
+        source: Any = chunks if isinstance(chunks, streams.Source | Inbox) else streams.Source(connection.link, chunks)
         self._connection, self._link, self._source = connection, source.link, source
         self._request, self._convert = request, convert
         self._closed = False
@@ -125,7 +127,7 @@ class Subscription(Feed[T]):
         return bool(self._link.runtime.inherited or self._source.position.is_stale())
 
 
-class Watch(Subscription[E]):
+class Watch(Subscription[E], Feed[E]):
     """The changes of a primitive. Those of one key are in order. If it would miss changes, it raises COMPACTED."""
 
     @property

@@ -21,8 +21,8 @@ from synod.blocking._bridge import run
 from synod.blocking._coordination import Election, HeldLocks, Lock, Semaphore, take
 from synod.blocking._data import Counter, Hash, IndexedMap, List, Map, MultiMap, Set, Value
 from synod.blocking._keyspace import Keyspace
-from synod.blocking._messages import Queue, Stream
 from synod.blocking._objects import Objects
+from synod.blocking._queues import Queue, Stream
 from synod.blocking._sketches import Bloom, CountMin, HyperLogLog, TDigest, TopK
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class Client:
     def watch_connection(self) -> Feed[bool]:
         """Starts a feed that has the value of `connected`, and then each change."""
         link = self._link
-        feed = Feed[bool](self._connection, streams.Source(link, link.health.states()), None)._start()
+        feed = Feed[bool](self._connection, link.health.states())._start()
         link.runtime.post(link.probe)
         return feed
 
@@ -93,8 +93,7 @@ class Client:
         """Lists the primitives of the application, in no order."""
         request = rpc.Group.ListPrimitives(group=self.group, application=self.application)
         request.timeout = self._timeout
-        source = streams.Source(self._link, streams.primitives(self._link, request, _described))
-        return Feed(self._connection, source, request)
+        return Feed(self._connection, streams.primitives(self._link, request, _described), request)
 
     def lock_all(
         self,

@@ -153,8 +153,7 @@ class Distributed(Configurable[Options]):
 
     def _list(self, convert: Callable[[Any], T], prefix: str, start: str, end: str | None, limit: int) -> Listing[T]:
         request = self._to(rpc.Group.List(kind=self._kind, prefix=prefix, start=start, end=end, limit=limit))
-        source = streams.Source(self._link, streams.listing(self._link, request, lambda entry: entry))
-        return Listing(self._connection, source, request, convert)
+        return Listing(self._connection, streams.listing(self._link, request, lambda entry: entry), request, convert)
 
 
 class Cacheable(Distributed[CacheOptions]):
@@ -347,7 +346,7 @@ class MultiMap(Distributed[CollectionOptions]):
 
     def _combine(self, operation: str, keys: tuple[str, ...]) -> Feed[str]:
         request = self._to(rpc.Group.Combine(operation=operation, keys=keys))
-        return Feed(self._connection, streams.Source(self._link, streams.combine(self._link, request)), request)
+        return Feed(self._connection, streams.combine(self._link, request), request)
 
     def watch(
         self, key: str | None = None, *, prefix: str | None = None, after: str | None = None

@@ -26,7 +26,7 @@ class Lease(Owned):
         id: The ID for the argument `lease` of a write.
     """
 
-    def __init__(self, connection: Connection, owned: Ownership, lease: int, timeout: float | None) -> None:
+    def __init__(self, connection: Connection, owned: Ownership, lease: int, timeout: float | None = None) -> None:
         super().__init__(connection, owned, f"lease {lease}", timeout)
         self.id = lease
 

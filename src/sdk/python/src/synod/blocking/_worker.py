@@ -15,7 +15,7 @@ from synod._errors import Code, DecodeError, SynodError
 from synod._stop import Stop
 from synod.blocking._base import checked_stop
 from synod.blocking._bridge import Function, call, checked, run, spawn, wait
-from synod.blocking._receipts import Receipt
+from synod.blocking._messages import Receipt
 
 M = TypeVar("M", bound=Receipt)
 

@@ -1,0 +1,419 @@
+"""Queues and streams."""
+
+import functools
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any, Generic
+
+from synod._core import claims, streams
+from synod._core.claims import Claim, Origin
+from synod._core.convert import Data, Duration, dump, load, millis, positive, seconds
+from synod._core.inbox import Inbox
+from synod._core.job import Mode
+from synod._core.schema import R, Request
+from synod._errors import Code, SynodError
+from synod._operations import NewMessage
+from synod._options import ConsumerOptions, QueueOptions, StreamOptions
+from synod._records import (
+    ConsumerInfo,
+    FailedMessage,
+    Published,
+    QueuedMessage,
+    QueueEvent,
+    QueueInfo,
+    StreamEvent,
+    StreamInfo,
+    StreamMessage,
+    V,
+)
+from synod._stop import Stop
+from synod._wire import queue_pb2, rpc, stream_pb2
+from synod.aio._base import Configurable, Primitive, Subscription, Watch, after_last, event_of
+from synod.aio._bridge import Function, opening, run
+from synod.aio._messages import Deliveries, Delivery, Message, stored
+from synod.aio._worker import Worker
+
+# The most messages that a server delivers at once, unless the group has another limit.
+_DELIVERY_MAX = 128
+
+
+def _origin(primitive: Primitive, request: Request[Any]) -> Origin:
+    return Origin(primitive._link, primitive._guarded(request))
+
+
+async def _receive(origin: Origin, wait: Duration) -> list[Claim]:
+    call = claims.receive(origin, seconds("wait", wait))
+    return await run(origin.link, call, origin.request, write=True, undo=claims.give_back)
+
+
+async def _settle(primitive: Primitive, request: Request[R]) -> R:
+    link = primitive._link
+    return await run(link, link.writer.write(primitive._guarded(request)), request, write=True, mode=Mode.SETTLE)
+
+
+def _next_sequence(request: Any, page: Any) -> int:
+    request.sequence = page.next_sequence
+    return int(page.next_sequence)
+
+
+class Queue(Configurable[QueueOptions], Generic[V]):
+    """Messages that each go to one receiver, at least once. Higher priorities are delivered first."""
+
+    _KIND, _OPTIONS = "queue", QueueOptions
+
+    async def push(
+        self,
+        *values: V | Data,
+        priority: int = 0,
+        delay: Duration | None = None,
+        ttl: Duration | None = None,
+        front: bool = False,
+        if_version: int | None = None,
+    ) -> int:
+        """Adds messages, and returns the number of messages that are ready. `priority` is 0 to 255."""
+        request = rpc.Queue.Push(
+            values=[*map(self._values.encode, values)],
+            front=front,
+            priority=priority,
+            delay_ms=millis("delay", delay),
+            ttl_ms=millis("ttl", ttl),
+        )
+        return (await self._write(request, if_version)).ready
+
+    async def pop(self, count: int = 1, *, back: bool = False, if_version: int | None = None) -> list[V]:
+        """Removes and returns up to `count` messages, without an acknowledgment and without waiting."""
+        popped = await self._write(rpc.Queue.Pop(count=positive("count", count), back=back), if_version)
+        return self._values.decode(popped.values, removed=True)
+
+    async def receive(
+        self,
+        count: int = 1,
+        *,
+        wait: Duration = 0,
+        visibility: Duration = 30,
+        max_deliveries: int = 0,
+        back: bool = False,
+    ) -> list[Message[V]]:
+        """Receives messages.
+
+        Args:
+            count: Maximum number of messages.
+            wait: Time to wait for the first message. After it, the result is empty.
+            visibility: Time until a message is delivered again unless it is acknowledged.
+            max_deliveries: A message becomes a dead letter when this many deliveries have failed. 0: as in the options.
+            back: Take messages from the end.
+        """
+        request = rpc.Queue.Receive(
+            count=positive("count", count),
+            visibility_ms=millis("visibility", visibility),
+            max_deliveries=max_deliveries,
+            back=back,
+        )
+        return [Message(self, claim) for claim in await _receive(_origin(self, request), wait)]
+
+    @opening
+    async def consume(
+        self, *, prefetch: int = 1, visibility: Duration = 30, max_deliveries: int = 0
+    ) -> Subscription[Message[V]]:
+        """Lets the server push messages, up to `prefetch` at a time.
+
+        The client extends a message until the program takes it, and returns the remaining ones at the close.
+        """
+        source = rpc.Queue.Receive(
+            count=min(positive("prefetch", prefetch), _DELIVERY_MAX),
+            visibility_ms=millis("visibility", visibility),
+            max_deliveries=max_deliveries,
+        )
+        inbox = Inbox(_origin(self, source), prefetch, worker=False)
+        convert = functools.partial(Message[V], self)
+        return await Deliveries(self._connection, inbox, inbox.request, convert)._start()
+
+    async def work(
+        self,
+        function: Function[Message[V], object],
+        *,
+        visibility: Duration = 30,
+        concurrency: int = 1,
+        prefetch: int = 0,
+        retry_delay: Duration = 1,
+        max_retry_delay: Duration = 300,
+        grace: Duration = 20,
+        stop: Stop | None = None,
+    ) -> None:
+        """Runs a function for each message, and extends the message meanwhile. Continues through outages.
+
+        The message is acknowledged when the function returns, and rejected when it raises an exception or was canceled.
+
+        Args:
+            function: Gets the message. It is canceled if the message is lost, or after the grace period. In the
+                blocking API, it runs on a thread of the worker, and also gets a `Stop` that is set to cancel it.
+            visibility: Time until a message is delivered again after this process has died: 100 ms to 24 hours.
+            concurrency: Maximum number of functions that run at once: 1 to 1,000.
+            prefetch: Number of messages to receive before a function is free: 0 to 1,000.
+            retry_delay: Time until a message is delivered again after a failure. It doubles with each delivery.
+            max_retry_delay: Maximum of that time.
+            grace: Time that the functions have to finish after a stop.
+            stop: Starts no more functions, and returns the waiting messages without counting their delivery. So does a
+                cancellation of this call, and a second one ends the grace period.
+        """
+        if not 0.1 <= seconds("visibility", visibility) <= 86_400:
+            raise SynodError(Code.INVALID, f"invalid visibility {visibility!r}: use 100 milliseconds to 24 hours")
+        origin = _origin(self, rpc.Queue.Receive(count=_DELIVERY_MAX, visibility_ms=millis("visibility", visibility)))
+        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop
+        await Worker(origin, functools.partial(Message[V], self), function, *options).run()
+
+    async def ack(self, *receipts: int) -> int:
+        """Acknowledges up to 128 messages by their receipts. Returns how many were not too late."""
+        return (await _settle(self, rpc.Queue.Acknowledge(receipts=receipts))).acknowledged
+
+    async def reject(self, *receipts: int, delay: Duration | None = None) -> int:
+        """Rejects up to 128 messages by their receipts. Returns how many were not too late."""
+        return (await _settle(self, rpc.Queue.Reject(receipts=receipts, delay_ms=millis("delay", delay)))).rejected
+
+    async def extend(self, receipt: int, visibility: Duration = 30) -> None:
+        """Extends a message by its receipt. Raises NOT_HELD if it was delivered again, or removed."""
+        await self._write(rpc.Queue.Extend(receipt=receipt, visibility_ms=millis("visibility", visibility)))
+
+    async def messages(self, *, dead: bool = False) -> AsyncIterator[QueuedMessage[V]]:
+        """Lists the messages that are ready, or the dead letters, without delivering them."""
+
+        def advance(request: Any, page: queue_pb2.ListResponse) -> bytes:
+            request.after = page.next
+            return page.next
+
+        async for page in self._pages(rpc.Queue.List(dead=dead), advance):
+            for message in page.messages:
+                yield self._values.record(load(QueuedMessage, message))
+
+    async def info(self) -> QueueInfo:
+        """Returns the numbers of messages."""
+        return load(QueueInfo, await self._read(rpc.Queue.Len()))
+
+    async def version(self) -> int:
+        """Returns the version for `if_version`, which changes when messages are added or removed."""
+        return (await self._read(rpc.Queue.Version())).version
+
+    async def redrive(self, *, discard: bool = False) -> int:
+        """Returns the dead letters to the end of the queue, or discards them. Returns their number."""
+        step = await self._write(rpc.Queue.Redrive(discard=discard))
+        # Messages that fail again in the meantime do not prolong the call.
+        moved, total = step.moved, step.moved + step.left
+        while step.moved and step.left and moved < total:
+            step = await self._write(rpc.Queue.Redrive(discard=discard, count=min(step.moved, total - moved)))
+            moved += step.moved
+        return moved
+
+    async def redrive_one(self, dead_letter_id: int, *, discard: bool = False) -> bool:
+        """Returns one dead letter to the end of the queue, or discards it. Returns whether it existed."""
+        return bool((await self._write(rpc.Queue.RedriveOne(dead_letter_id=dead_letter_id, discard=discard))).moved)
+
+    async def clear(self, *, if_version: int | None = None) -> int:
+        """Removes all messages, and returns their number."""
+        return (await self._write(rpc.Queue.Clear(), if_version)).removed
+
+    async def move_to(self, destination: str, *, from_back: bool = False, to_front: bool = False) -> V | None:
+        """Moves the first message to the end of another queue. Returns it, if there was one."""
+        moved = await self._write(rpc.Queue.Move(destination=destination, from_back=from_back, to_front=to_front))
+        return self._values.one(moved.value, removed=True) if moved.HasField("value") else None
+
+    @opening
+    async def watch(self, *, after: str | None = None) -> Watch[QueueEvent]:
+        """Starts a watch, now or after a cursor."""
+        return await self._watch(event_of(QueueEvent), after)
+
+
+def _new(stream: Primitive, message: NewMessage) -> dict[str, Any]:
+    if not isinstance(message, NewMessage):
+        raise SynodError(Code.INVALID, f"invalid message of type {type(message).__name__}: use NewMessage")
+    headers = message.headers.items() if isinstance(message.headers, Mapping) else message.headers
+    return {
+        "subject": message.subject,
+        "payload": stream._values.encode(message.payload),
+        "headers": [{"name": name, "value": value} for name, value in headers],
+        "message_id": message.message_id,
+        "expected_subject_sequence": message.if_subject_sequence,
+    }
+
+
+class Consumer(Generic[V]):
+    """A named position in a stream. Each of its messages goes to one client, at least once."""
+
+    def __init__(self, stream: "Stream[V]", name: str) -> None:
+        self._stream, self.name = stream, name
+
+    def _origin(self, count: int) -> Origin:
+        return _origin(self._stream, rpc.Stream.Fetch(consumer=self.name, count=count))
+
+    def _delivery(self, claim: Claim) -> Delivery[V]:
+        return Delivery(self, claim)
+
+    async def fetch(self, count: int = 1, *, wait: Duration = 0) -> list[Delivery[V]]:
+        """Takes up to `count` messages. If none arrives within `wait`, the result is empty."""
+        return [self._delivery(claim) for claim in await _receive(self._origin(positive("count", count)), wait)]
+
+    @opening
+    async def consume(self, *, prefetch: int = 16) -> Subscription[Delivery[V]]:
+        """Lets the server push messages, up to `prefetch` at a time.
+
+        The client extends a message until the program takes it, and returns the remaining ones at the close.
+        """
+        inbox = Inbox(self._origin(min(positive("prefetch", prefetch), _DELIVERY_MAX)), prefetch, worker=False)
+        return await Deliveries(self._stream._connection, inbox, inbox.request, self._delivery)._start()
+
+    async def work(
+        self,
+        function: Function[Delivery[V], object],
+        *,
+        concurrency: int = 1,
+        prefetch: int = 0,
+        retry_delay: Duration = 1,
+        max_retry_delay: Duration = 300,
+        grace: Duration = 20,
+        stop: Stop | None = None,
+    ) -> None:
+        """Runs a function for each message, as `Queue.work` does. The acknowledgments must be explicit."""
+        options = concurrency, prefetch, retry_delay, max_retry_delay, grace, stop
+        await Worker(self._origin(_DELIVERY_MAX), self._delivery, function, *options).run()
+
+    async def ack(self, *receipts: bytes) -> int:
+        """Acknowledges up to 128 messages by their receipts. Returns how many were not too late."""
+        request = rpc.Stream.Acknowledge(consumer=self.name, receipts=receipts)
+        return (await _settle(self._stream, request)).acknowledged
+
+    async def fail(self, *receipts: bytes) -> int:
+        """Gives up on up to 128 messages by their receipts. Returns how many were not too late."""
+        request = rpc.Stream.Acknowledge(consumer=self.name, receipts=receipts, failed=True)
+        return (await _settle(self._stream, request)).acknowledged
+
+    async def reject(self, *receipts: bytes, delay: Duration | None = None) -> int:
+        """Rejects up to 128 messages by their receipts. Returns how many were not too late."""
+        request = rpc.Stream.Reject(consumer=self.name, receipts=receipts, delay_ms=millis("delay", delay))
+        return (await _settle(self._stream, request)).rejected
+
+    async def extend(self, receipt: bytes) -> bytes:
+        """Extends a message, and returns its new receipt. Raises NOT_HELD if it was delivered again, or removed."""
+        if not (
+            new := (await _settle(self._stream, rpc.Stream.Extend(consumer=self.name, receipts=[receipt]))).receipts[0]
+        ):
+            raise SynodError(Code.NOT_HELD, "the message was delivered again, or removed")
+        return new
+
+    async def backlog(self) -> int:
+        """Returns the number of messages that the consumer has not delivered yet."""
+        pages = self._stream._pages(rpc.Stream.Backlog(consumer=self.name), _next_sequence)
+        return sum([page.messages async for page in pages])
+
+    async def failed(self) -> AsyncIterator[FailedMessage[V]]:
+        """Lists the messages that the consumer has given up, if the stream still has them."""
+        async for page in self._stream._pages(rpc.Stream.ListFailed(consumer=self.name), _next_sequence):
+            for failure in page.messages:
+                yield FailedMessage(stored(self._stream, failure.message), failure.deliveries)
+
+    async def redrive(self, sequence: int, *, discard: bool = False) -> bool:
+        """Delivers a failed message again, or forgets its failure. Returns whether it was among the failed ones."""
+        request = rpc.Stream.Redrive(consumer=self.name, sequence=sequence, discard=discard)
+        return (await self._stream._write(request)).found
+
+    async def info(self) -> ConsumerInfo:
+        """Returns the options and the progress. Raises NOT_FOUND if the consumer does not exist."""
+        async for consumer in self._stream.consumers():
+            if consumer.name == self.name:
+                return consumer
+        raise SynodError(Code.NOT_FOUND, f'consumer "{self.name}" not found in stream "{self._stream.name}"')
+
+    async def delete(self) -> bool:
+        """Deletes the consumer, and returns whether it existed."""
+        return (await self._stream._write(rpc.Stream.DeleteConsumer(name=self.name))).deleted
+
+
+class Stream(Configurable[StreamOptions], Generic[V]):
+    """A log of messages with subjects. In a filter, `*` matches one token of a subject, and `>` all the rest."""
+
+    _KIND, _OPTIONS = "stream", StreamOptions
+
+    async def publish(
+        self,
+        subject: str,
+        payload: V | Data,
+        *,
+        headers: Mapping[str, str] | Sequence[tuple[str, str]] = (),
+        message_id: str = "",
+        if_sequence: int | None = None,
+        if_subject_sequence: int | None = None,
+    ) -> Published:
+        """Adds a message. `NewMessage` and `publish_all` describe the arguments."""
+        new = NewMessage(
+            subject, payload, headers=headers, message_id=message_id, if_subject_sequence=if_subject_sequence
+        )
+        return (await self.publish_all(new, if_sequence=if_sequence))[0]
+
+    async def publish_all(self, *messages: NewMessage, if_sequence: int | None = None) -> list[Published]:
+        """Adds all messages or none. Raises CONFLICT if the last sequence number is not `if_sequence`."""
+        new = [_new(self, message) for message in messages]
+        response = await self._write(rpc.Stream.Publish(messages=new, expected_sequence=if_sequence))
+        return [Published(message.sequence, message.duplicate) for message in response.messages]
+
+    async def get(self, sequence: int = 0, *, subject: str = "") -> StreamMessage[V] | None:
+        """Returns a message by its number, the last one of a subject, or with both its first from that number on."""
+        found = await self._unless_missing(self._read, rpc.Stream.Get(sequence=sequence, subject=subject))
+        return None if found is None else stored(self, found.message)
+
+    async def messages(self, filter: str = "", *, start: int = 0) -> AsyncIterator[StreamMessage[V]]:
+        """Lists the stored messages that match a filter, from a sequence number on."""
+        async for page in self._pages(rpc.Stream.List(sequence=start, filter=filter), _next_sequence):
+            for message in page.messages:
+                yield stored(self, message)
+
+    @opening
+    async def follow(self, filter: str = "", *, start: int | None = 0) -> Subscription[StreamMessage[V]]:
+        """As `messages`, but then waits for new ones. With `start=None`, it has only those. It needs no consumer.
+
+        Messages that the stream removes before they are read are missing. Raises COMPACTED if the stream is deleted.
+        """
+        request = self._to(rpc.Stream.List(sequence=start, filter=filter))
+        source = streams.tail(self._link, request, start is None)
+        return await Subscription(self._connection, source, request, functools.partial(stored, self))._start()
+
+    async def info(self) -> StreamInfo:
+        """Returns the size."""
+        return load(StreamInfo, await self._read(rpc.Stream.Info()))
+
+    async def remove(self, sequence: int) -> bool:
+        """Removes a message, and returns whether it existed."""
+        return (await self._write(rpc.Stream.Remove(sequence=sequence))).removed
+
+    async def purge(self, filter: str = "", *, before: int | None = None, keep: int = 0) -> int:
+        """Removes the messages that match and are before a number, except the last `keep`. Returns their number."""
+        end = None if before is None else positive("before", before)
+        step = await self._write(rpc.Stream.Purge(filter=filter, before_sequence=end, keep=keep))
+        removed = step.removed
+        while step.from_sequence:
+            rest = rpc.Stream.Purge(
+                filter=filter, from_sequence=step.from_sequence, before_sequence=step.before_sequence
+            )
+            step = await self._write(rest)
+            removed += step.removed
+        return removed
+
+    async def create_consumer(self, name: str, options: ConsumerOptions | None = None) -> Consumer[V]:
+        """Creates a consumer, or changes its options."""
+        fields = dump(options or ConsumerOptions(), stream_pb2.ConsumerOptions.DESCRIPTOR)
+        if sum(field.startswith("start_") for field in fields) > 1:
+            raise SynodError(Code.INVALID, "several starts: set one of start_at, start_sequence and start_time")
+        await self._write(rpc.Stream.CreateConsumer(name=name, options=fields))
+        return Consumer(self, name)
+
+    def consumer(self, name: str) -> Consumer[V]:
+        """Returns the handle of an existing consumer."""
+        return Consumer(self, name)
+
+    async def consumers(self) -> AsyncIterator[ConsumerInfo]:
+        """Lists the consumers in the order of their names."""
+        advance = after_last("after", "consumers", lambda consumer: consumer.name)
+        async for page in self._pages(rpc.Stream.ListConsumers(), advance):
+            for consumer in page.consumers:
+                yield load(ConsumerInfo, consumer, options=load(ConsumerOptions, consumer.options))
+
+    @opening
+    async def watch(self, *, after: str | None = None) -> Watch[StreamEvent]:
+        """Starts a watch, now or after a cursor."""
+        return await self._watch(event_of(StreamEvent), after)
