@@ -158,7 +158,8 @@ async fn call_group(channel: &Channel, method: &str, signed: Option<&[u8]>) -> R
         "Consume" => {
             // Without a visibility timeout, a request that is allowed fails as invalid instead of waiting.
             let source = Some(Source::Queue(queue::v1::ReceiveRequest { primitive, ..Default::default() }));
-            let request = with_grant(stream::iter([group::ConsumeRequest { source, credit: 1 }]), signed);
+            let request =
+                with_grant(stream::iter([group::ConsumeRequest { source, credit: 1, stop: false }]), signed);
             client.consume(request).await?.into_inner().try_collect::<Vec<_>>().await.map(drop)
         }
         _ => panic!("no request for {method}"),

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::routing::post;
+use axum::routing::{Route, post};
 use futures::stream::BoxStream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
@@ -27,7 +27,9 @@ use tonic::service::{InterceptorLayer, Routes, RoutesBuilder};
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_reflection::server as reflection;
+use tower::layer::layer_fn;
 use tower::util::{MapRequestLayer, MapResponseLayer};
+use tower::{ServiceExt as _, service_fn};
 
 use crate::config::{Config, FRAME_BYTES_MAX, ListenError};
 use crate::host::Host;
@@ -40,6 +42,7 @@ use crate::net::gateway_server;
 use crate::net::peers::{MESSAGE_BYTES_MAX, Peers};
 use crate::net::tls::{self, Port, ServerConnection, Tls, TlsError};
 use crate::service::access::{Authenticator, mark_session_stream};
+use crate::service::waiting_calls::{STREAMS_MAX, WaitingCalls};
 use crate::service::{
     AdminService, GatewayRoutes, PeerService, Primitives, SERVICE_NAMES, SessionService, UnaryService,
     add_services, health, reject_on_client_port, run_command, serve_batch,
@@ -433,7 +436,7 @@ fn server() -> Server {
     crate::grpc_server()
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(16 << 20)
-        .max_concurrent_streams(4_096)
+        .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
 }
@@ -457,6 +460,11 @@ fn client_routes(
         .route("/synod.session.v1.Session/Stream", post(session))
         .route("/synod.group.v1.Group/Batch", post(batch))
         .route("/synod.admin.v1.Admin/{method}", post(reject_on_client_port));
+    let waiting = WaitingCalls::default();
+    let router = router.layer(layer_fn(move |route: Route| {
+        let waiting = waiting.clone();
+        service_fn(move |request| waiting.serve(request, |request| route.clone().oneshot(request)))
+    }));
     let limited = router.layer(MapRequestLayer::new(requests::limit(host.buffers.clone())));
     let authenticated = limited.layer(InterceptorLayer::new(authenticator));
     let authenticated = authenticated.layer(MapRequestLayer::new(mark_session_stream::<axum::body::Body>));

@@ -96,6 +96,10 @@ features! {
         SharedBases,
         /// The numbers of a restored group follow the clock, however many restores came before.
         NumbersByClock,
+        /// A message that no program has seen can be returned without counting as a delivery.
+        UnstartedMessages,
+        /// A partition remembers the last write of an ended session, so it knows that a later one has not happened.
+        LastWriteOfEndedSession,
     }
 }
 

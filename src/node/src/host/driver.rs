@@ -35,6 +35,7 @@ use crate::telemetry::audit::{Audit, AuditLevel, Source};
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics::ReplicaMetrics;
 use crate::telemetry::slow_requests::SlowRequests;
+use crate::telemetry::trace_id::TraceId;
 
 /// Interval for updating counts that are expensive to compute.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,6 +55,8 @@ pub(crate) enum Mail {
     AdmitLegacy(ClientId),
     /// Requests of a client, their size in bytes, and the time of their arrival.
     Requests(ClientId, Vec<Request>, usize, Monotonic),
+    /// The trace IDs of the last requests of a client.
+    TraceIds(ClientId, Vec<(synod_replica::Tag, TraceId)>),
     /// A client has disconnected.
     Disconnect(ClientId),
     /// The node at this address seems to be down.
@@ -315,6 +318,7 @@ impl Worker {
                     self.replica.handle(now, Input::Request(client, request));
                 }
             }
+            Mail::TraceIds(client, ids) => self.slow.identify(client, &ids),
             Mail::Disconnect(client) => {
                 self.clients.remove(&client);
                 self.slow.disconnected(client);

@@ -21,6 +21,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::net::dialer::{Dialer, Reader, reason};
+use crate::telemetry::trace_id::TraceId;
 
 /// The name of the client in the hello of a node.
 pub(super) const FORWARDER: &str = "another node";
@@ -68,6 +69,7 @@ pub(crate) struct Opened {
 /// A request, and the channel for its response.
 struct PendingRequest {
     body: request::Body,
+    trace_id: Option<TraceId>,
     answer: oneshot::Sender<Result<Reply, Error>>,
 }
 
@@ -116,6 +118,7 @@ impl Forwarder {
         &self,
         destination: Destination,
         body: request::Body,
+        trace_id: Option<TraceId>,
     ) -> Result<Reply, Error> {
         let stream = match self.existing_stream(&destination) {
             Some(stream) => stream,
@@ -124,7 +127,7 @@ impl Forwarder {
         };
         let (answer, answered) = oneshot::channel();
         stream
-            .send(PendingRequest { body, answer })
+            .send(PendingRequest { body, trace_id, answer })
             .map_err(|_| unreachable(&destination.address, "the stream was closed"))?;
         answered.await.unwrap_or_else(|_| Err(broken("the stream was closed")))
     }
@@ -256,16 +259,17 @@ impl Stream {
 
     /// Sends a request in one frame with those that wait behind it.
     fn send(&mut self, first: PendingRequest) {
-        let (mut requests, mut bytes, mut next) = (Vec::new(), 0, Some(first));
-        while let Some(PendingRequest { body, answer }) = next {
+        let (mut frame, mut bytes, mut next) = (ClientFrame::default(), 0, Some(first));
+        while let Some(PendingRequest { body, trace_id, answer }) = next {
             self.last_tag += 1;
             self.waiting.insert(self.last_tag, answer);
             bytes += body.encoded_len();
-            requests.push(Request { tag: self.last_tag, body: Some(body) });
+            frame.requests.push(Request { tag: self.last_tag, body: Some(body) });
+            frame.trace_ids.extend(trace_id.map(|id| (self.last_tag, id.to_bytes())));
             next = if bytes < FRAME_BYTES { self.requests.try_recv().ok() } else { None };
         }
         // If the stream is closed, the receiving half reports it.
-        let _ = self.frames.send(ClientFrame { requests, ..ClientFrame::default() });
+        let _ = self.frames.send(frame);
     }
 
     fn answered(&mut self, frame: ServerFrame) {

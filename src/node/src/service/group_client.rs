@@ -27,6 +27,7 @@ use crate::service::access::{Caller, ClientAccess};
 use crate::service::cut_off::request_patience;
 use crate::service::forward::{Destination, Opened};
 use crate::telemetry::audit::Source;
+use crate::telemetry::trace_id::TraceId;
 
 /// Timeout of calls without a `grpc-timeout` header.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,6 +67,7 @@ pub(crate) struct GroupClient {
     group: Arc<str>,
     caller: Caller,
     source: Option<Source>,
+    trace_id: Option<TraceId>,
     deadline: Instant,
     /// Whether the caller has set the deadline.
     has_own_deadline: bool,
@@ -109,6 +111,7 @@ impl GroupClient {
             group,
             caller,
             source,
+            trace_id: TraceId::of_call(metadata, extensions),
             deadline,
             has_own_deadline: timeout.is_some(),
             leaves_node,
@@ -320,9 +323,10 @@ impl GroupClient {
                 Route::Local(running) => self.begin(running, body)?.answer().await,
                 Route::Remote(address) => {
                     let is_read = matches!(body, request::Body::Query(_));
+                    let destination = self.destination(address, partition);
                     tokio::select! {
                         biased;
-                        answer = self.host.forwarder.forward(self.destination(address, partition), body) => answer,
+                        answer = self.host.forwarder.forward(destination, body, self.trace_id) => answer,
                         () = replaced => {
                             let message = "no response from the previous leader";
                             Err(Error::new(ErrorCode::Unavailable, message).with_ambiguity(!is_read))
@@ -380,6 +384,9 @@ impl GroupClient {
         self.caller.introduce(client, &running);
         let local = Local { running, client, receiver };
         local.running.send_requests(client, vec![Request { tag: 1, body: Some(body) }])?;
+        if let Some(trace_id) = self.trace_id {
+            local.running.send(Mail::TraceIds(client, vec![(1, trace_id)]));
+        }
         Ok(Call { replica: Replica::Local(local), expired: Box::pin(self.caller.expired()) })
     }
 }

@@ -13,6 +13,7 @@ mod peer;
 pub(crate) mod scans;
 mod session;
 mod unary;
+pub(crate) mod waiting_calls;
 mod waits;
 
 use synod_proto::types::v1 as wire;

@@ -32,6 +32,7 @@ use crate::service::group_client::{GroupClient, Retry};
 use crate::service::status;
 use crate::service::waits::Waits;
 use crate::telemetry::audit::Source;
+use crate::telemetry::trace_id::TraceId;
 
 /// Maximum number of requests in flight per stream. Above it, the node stops reading from the stream, and flow control
 /// slows the client down.
@@ -59,8 +60,8 @@ impl SessionService {
         // A client of release `cd5f0c6` cannot authenticate.
         let can_be_legacy = caller.is_unchecked() && !request.metadata().contains_key(CURRENT_IDS_METADATA);
         let mut frames = request.into_inner();
-        let first = frames.next().await.transpose()?.unwrap_or_default();
-        let Some(Hello { group, partition, client }) = first.hello else {
+        let mut first = frames.next().await.transpose()?.unwrap_or_default();
+        let Some(Hello { group, partition, client }) = first.hello.take() else {
             let message = "the first frame of a session stream must contain a hello";
             return Err(status(Error::new(ErrorCode::Invalid, message)));
         };
@@ -82,8 +83,7 @@ impl SessionService {
         }
         let authenticator = self.authenticator.clone();
         tokio::spawn(async move {
-            if let Err(reason) =
-                connection.serve(first.requests, frames, caller, only_outcomes, &authenticator).await
+            if let Err(reason) = connection.serve(first, frames, caller, only_outcomes, &authenticator).await
             {
                 // The reason can be set only here.
                 let _ = connection.flow.end.set(reason);
@@ -191,7 +191,7 @@ impl Connection {
     /// - it has started a watch, and the replica is cut off
     async fn serve(
         &self,
-        first: Vec<wire::Request>,
+        first: ClientFrame,
         mut frames: Requests<ClientFrame>,
         mut caller: Caller,
         only_outcomes: bool,
@@ -200,15 +200,22 @@ impl Connection {
         let mut expired = Box::pin(caller.expired());
         let mut cut_off =
             Box::pin(until_leaderless(self.replica.summary(), watch_patience(self.host.config())));
-        let (mut requests, mut has_watch) = (first, false);
+        let (ClientFrame { mut requests, mut trace_ids, .. }, mut has_watch) = (first, false);
         loop {
             has_watch |= requests.iter().any(|it| matches!(it.body, Some(request::Body::Watch(_))));
             if only_outcomes {
                 requests.iter().try_for_each(check_reads_outcome).map_err(status)?;
             }
             let next = async {
+                let count = requests.len();
                 if !self.requests(requests).await {
                     return None;
+                }
+                let ids = trace_ids.iter().filter_map(|(tag, id)| Some((*tag, TraceId::of_bytes(id)?)));
+                // No more than requests, which are bounded.
+                let ids = Vec::from_iter(ids.take(count));
+                if !ids.is_empty() {
+                    self.replica.send(Mail::TraceIds(self.client, ids));
                 }
                 frames.next().await
             };
@@ -228,7 +235,7 @@ impl Connection {
                 caller.introduce(self.client, &self.replica);
                 expired.set(caller.expired());
             }
-            requests = frame.requests;
+            (requests, trace_ids) = (frame.requests, frame.trace_ids);
         }
     }
 

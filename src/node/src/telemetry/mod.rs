@@ -9,3 +9,4 @@ pub(crate) mod http;
 pub(crate) mod measurements;
 pub(crate) mod metrics;
 pub(crate) mod slow_requests;
+pub(crate) mod trace_id;

@@ -16,6 +16,7 @@ use synod_replica::{ClientId, Tag};
 use synod_types::{ErrorCode, Monotonic};
 
 use super::audit::variant;
+use super::trace_id::TraceId;
 
 /// The target of the log messages, for filters.
 const TARGET: &str = "synod::slow";
@@ -56,6 +57,7 @@ struct Trace {
     encoded: Bytes,
     /// The first write to the log after its arrival.
     token: Option<Token>,
+    trace_id: Option<TraceId>,
     times: Times,
     /// Set when it has ended.
     result: Option<&'static str>,
@@ -79,13 +81,14 @@ pub(crate) struct SlowRequest {
     bytes: usize,
     result: &'static str,
     times: Times,
+    trace_id: Option<TraceId>,
     /// Slow requests that were traced since the last message, and not logged.
     suppressed: u64,
 }
 
 impl SlowRequest {
     pub(crate) fn log(&self, replica: &str) {
-        let Self { operation, bytes, result, times, suppressed } = self;
+        let Self { operation, bytes, result, times, trace_id, suppressed } = self;
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         tracing::warn!(
             target: TARGET,
@@ -98,6 +101,7 @@ impl SlowRequest {
             execution_ms = ms(times.execution),
             disk_ms = ms(times.disk),
             replication_ms = ms(times.replication),
+            trace_id = trace_id.map(tracing::field::display),
             suppressed,
             "slow request"
         );
@@ -154,9 +158,18 @@ impl SlowRequests {
             is_write,
             encoded: encoded.clone(),
             token: None,
+            trace_id: None,
             times: Times { queue: self.now.since(arrived), ..Times::default() },
             result: None,
         });
+    }
+
+    /// Notes the trace IDs of requests that were received.
+    pub(crate) fn identify(&mut self, client: ClientId, ids: &[(Tag, TraceId)]) {
+        for trace in self.traces().filter(|trace| trace.request.0 == client) {
+            let id = ids.iter().find(|(tag, _)| *tag == trace.request.1);
+            trace.trace_id = id.map(|(_, id)| *id).or(trace.trace_id);
+        }
     }
 
     pub(crate) fn write_started(&mut self, token: Token) {
@@ -203,6 +216,7 @@ impl SlowRequests {
                 bytes: trace.encoded.len(),
                 result: trace.result.unwrap_or("unanswered"),
                 times: trace.times,
+                trace_id: trace.trace_id,
                 suppressed: std::mem::take(&mut self.suppressed),
             });
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use prost::Message as _;
+use synod_proto::election::v1::election_client::ElectionClient;
 use synod_proto::group::v1::group_client::GroupClient;
 use synod_proto::group::v1::{
     self as group, WholeRequest, acquire_all_request, combine_request, consume_request,
@@ -17,7 +18,7 @@ use synod_proto::queue::v1::queue_client::QueueClient;
 use synod_proto::session::v1::OpenRequest;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::types::v1::Kind;
-use synod_proto::{lock, map, multimap, objects, queue};
+use synod_proto::{election, lock, map, multimap, objects, queue};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
@@ -319,7 +320,11 @@ async fn consumer_gets_no_more_messages_than_its_credit() {
     };
     let (credit, requests) = mpsc::unbounded_channel();
     credit
-        .send(group::ConsumeRequest { source: Some(consume_request::Source::Queue(receive)), credit: 2 })
+        .send(group::ConsumeRequest {
+            source: Some(consume_request::Source::Queue(receive)),
+            credit: 2,
+            stop: false,
+        })
         .unwrap();
     let mut pushed = GroupClient::new(nodes[0].clone())
         .consume(UnboundedReceiverStream::new(requests))
@@ -332,7 +337,7 @@ async fn consumer_gets_no_more_messages_than_its_credit() {
     assert!(next().await.unwrap().is_empty());
     push(&nodes[0], "foo", &["1", "2", "3", "4"]).await;
     assert_eq!(next().await.unwrap(), ["1", "2"]);
-    credit.send(group::ConsumeRequest { source: None, credit: 1 }).unwrap();
+    credit.send(group::ConsumeRequest { credit: 1, ..Default::default() }).unwrap();
     drop(credit);
     assert_eq!(next().await.unwrap(), ["3"]);
     assert_eq!(next().await, None);
@@ -388,4 +393,69 @@ async fn batch_answers_each_call_and_withdraws_a_canceled_one() {
     let len = queue::v1::LenRequest { primitive: named("foo") };
     eventually("no request waits", async || queues.len(len.clone()).await.unwrap().get_ref().waiting == 0)
         .await;
+}
+
+#[tokio::test]
+async fn enter_has_no_effect_after_the_close_of_its_session() {
+    let (_cluster, nodes) = start().await;
+    let session = 0x019b5d3a_7c00_7d21_8f3e_5a1c9b0e4d27_u128.to_be_bytes().to_vec().into();
+    let close = group::CloseSessionRequest { primitive: named("foo"), session };
+    let mut election = ElectionClient::new(nodes[0].clone());
+    for _ in 0..2 {
+        GroupClient::new(nodes[0].clone()).close_session(close.clone()).await.unwrap();
+        let enter = election::v1::EnterRequest { primitive: named("foo"), candidate: "late".into() };
+        assert_eq!(
+            code(&election.enter(in_session(1, enter)).await.unwrap_err()),
+            ErrorCode::SessionNotFound
+        );
+    }
+}
+
+#[tokio::test]
+async fn stopped_consumer_withdraws_its_request_and_ends() {
+    let (_cluster, nodes) = start().await;
+    let receive =
+        queue::v1::ReceiveRequest { primitive: named("foo"), visibility_ms: 600_000, ..Default::default() };
+    let (requests, sent) = mpsc::unbounded_channel();
+    let source = Some(consume_request::Source::Queue(receive));
+    requests.send(group::ConsumeRequest { source, credit: 5, stop: false }).unwrap();
+    let pushed =
+        GroupClient::new(nodes[0].clone()).consume(UnboundedReceiverStream::new(sent)).await.unwrap();
+    let waiting = async || {
+        let len = queue::v1::LenRequest { primitive: named("foo") };
+        QueueClient::new(nodes[0].clone()).len(len).await.unwrap().into_inner().waiting
+    };
+    eventually("the request waits", async || waiting().await == 1).await;
+    requests.send(group::ConsumeRequest { stop: true, ..Default::default() }).unwrap();
+    let responses: Vec<_> = pushed.into_inner().try_collect().await.unwrap();
+    assert_eq!((responses, waiting().await), (vec![group::ConsumeResponse::default()], 0));
+}
+
+#[tokio::test]
+async fn call_beyond_the_waiting_ones_of_a_connection_gets_the_limit_and_others_continue() {
+    let (cluster, nodes) = start().await;
+    // A consumer without credit is the cheapest call that waits.
+    let consume = async |channel: Channel| {
+        let receive = queue::v1::ReceiveRequest { primitive: named("bar"), ..Default::default() };
+        let first = group::ConsumeRequest {
+            source: Some(consume_request::Source::Queue(receive)),
+            ..Default::default()
+        };
+        GroupClient::new(channel)
+            .consume(futures::StreamExt::chain(stream::iter([first]), stream::pending()))
+            .await
+    };
+    let mut calls = Vec::new();
+    for _ in 0..100 {
+        calls.extend(
+            futures::future::try_join_all((0..100).map(|_| consume(nodes[0].clone()))).await.unwrap(),
+        );
+    }
+    let rejected = consume(nodes[0].clone()).await.unwrap_err();
+    assert_eq!(code(&rejected), ErrorCode::ResourceExhausted);
+    assert!(rejected.message().contains("at most 10000"), "{rejected}");
+    push(&nodes[0], "bar", &["1"]).await;
+    consume(cluster.channel(0).await).await.unwrap();
+    calls.pop();
+    eventually("a place is free", async || consume(nodes[0].clone()).await).await;
 }

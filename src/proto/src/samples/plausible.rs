@@ -49,7 +49,7 @@ pub fn follow_up(command: &Command, response: &Bytes) -> Option<Command> {
             let message = queue::v1::ReceiveResponse::decode(response.clone()).ok()?.messages.pop()?;
             let (primitive, receipts) = (None, vec![message.receipt]);
             if message.priority == 0 {
-                Operation::QueueReject(queue::v1::RejectRequest { primitive, receipts, delay_ms: None })
+                Operation::QueueReject(queue::v1::RejectRequest { primitive, receipts, ..Default::default() })
             } else {
                 Operation::QueueAcknowledge(queue::v1::AcknowledgeRequest { primitive, receipts })
             }

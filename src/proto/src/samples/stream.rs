@@ -82,10 +82,10 @@ pub(super) fn follow_up(operation: &Operation, response: &Bytes) -> Option<Opera
                 3 => {
                     let delay_ms = (delivery.deliveries > 1).then_some(300);
                     Operation::StreamReject(wire::RejectRequest {
-                        primitive: None,
                         consumer,
                         receipts,
                         delay_ms,
+                        ..Default::default()
                     })
                 }
                 choice => acknowledge(&consumer, receipts, choice == 5),

@@ -17,6 +17,7 @@ use synod_types::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::chosen_sessions::{self, Name};
+use super::results::Results;
 use super::sessions::{self, Admission};
 use super::{Effects, Machine, Outcome, Wait};
 use crate::access;
@@ -146,7 +147,14 @@ impl Machine {
                             command.map(|it| (it, bytes, restriction.as_ref())),
                         );
                     }
-                    Err(error) => Err(error),
+                    Err(error) => {
+                        let is_final = self.has_ended_before(chosen_session.as_ref(), user, sequence)?;
+                        return Ok(Outcome {
+                            index: self.context.applied.index,
+                            result: Err(error),
+                            is_final,
+                        });
+                    }
                 }
             }
             (Some(Body::OpenSession(open)), _) => {
@@ -233,6 +241,20 @@ impl Machine {
         Ok(opened)
     }
 
+    /// Whether a chosen session is known to have ended before its write with this number.
+    fn has_ended_before(
+        &self,
+        chosen: Option<&wire::ChosenSession>,
+        user: u64,
+        sequence: Sequence,
+    ) -> Result<bool, Fault> {
+        let name = chosen.and_then(|chosen| Name::new(&chosen.uuid, user).ok());
+        match name.filter(|_| self.query_environment().has(Feature::LastWriteOfEndedSession)) {
+            Some(name) => chosen_sessions::ended_before(&*self.store, name, sequence),
+            None => Ok(false),
+        }
+    }
+
     /// Closes a session and releases everything bound to it.
     pub(super) fn close_session(
         &mut self,
@@ -240,12 +262,15 @@ impl Machine {
         user: u64,
         effects: &mut Effects,
     ) -> Result<Result<(), Error>, Fault> {
+        let remembers = self.query_environment().has(Feature::LastWriteOfEndedSession);
+        let last = remembers.then(|| Results::last(&*self.store, session).unwrap_or_default());
         let Some(record) = sessions::close(&mut *self.store, &mut self.results, session, user)? else {
             return Ok(Err(sessions::not_found()));
         };
         self.open_sessions.closed(record.user);
         if let Ok(name) = Name::new(&record.uuid, record.user) {
-            self.ended_sessions.add(&mut *self.store, name, &self.context.configuration.limits)?;
+            let last = last.map(|last| last.max(Sequence(record.floor)));
+            self.ended_sessions.add(&mut *self.store, name, last, &self.context.configuration.limits)?;
         }
         effects.closed.push(session);
         let environment = self.context.environment(self.context.applied.index, session);

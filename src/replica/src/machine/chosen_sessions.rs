@@ -8,7 +8,7 @@
 use synod_proto::log::v1::OpenSession;
 use synod_proto::types::v1::ChosenSession;
 use synod_storage::state::{Fault, KeyRange, StateRead, StateStore, Table};
-use synod_types::{Error, ErrorCode, Limits, SessionId};
+use synod_types::{Error, ErrorCode, Limits, Sequence, SessionId};
 
 use super::sessions::check_open;
 
@@ -89,6 +89,13 @@ pub(crate) fn might_have_ended(store: &dyn StateRead, name: Name) -> Result<bool
     Ok(Some(name.uuid) <= floor(store, name.user)? || store.get(Table::Meta, &name.key(ENDED))?.is_some())
 }
 
+/// Whether a session has ended before a write with this number reached the partition. Then no attempt of it was executed, nor will be.
+pub(super) fn ended_before(store: &dyn StateRead, name: Name, sequence: Sequence) -> Result<bool, Fault> {
+    let stored = store.get(Table::Meta, &name.key(ENDED))?;
+    let last = stored.and_then(|stored| stored.strip_prefix(&[FORMAT])?.try_into().ok());
+    Ok(last.is_some_and(|last| u64::from_be_bytes(last) < sequence.get()))
+}
+
 pub(super) fn opened(store: &mut dyn StateStore, name: Name, session: SessionId) -> Result<(), Fault> {
     store.put(Table::Meta, &name.key(OPEN), &[&[FORMAT][..], &session.get().to_be_bytes()].concat()).map(drop)
 }
@@ -102,15 +109,18 @@ impl Ended {
         Self(store.keys(Table::Meta, KeyRange::prefix(ENDED)).count() as u64)
     }
 
-    /// Remembers the end of a session, and forgets the one with the smallest UUID if there are too many.
+    /// Remembers the end of a session and the number of its last write, and forgets the session with the smallest UUID if there are too
+    /// many.
     pub(super) fn add(
         &mut self,
         store: &mut dyn StateStore,
         name: Name,
+        last: Option<Sequence>,
         limits: &Limits,
     ) -> Result<(), Fault> {
         store.delete(Table::Meta, &name.key(OPEN))?;
-        store.put(Table::Meta, &name.key(ENDED), &[FORMAT])?;
+        let last = last.into_iter().flat_map(|last| last.get().to_be_bytes());
+        store.put(Table::Meta, &name.key(ENDED), &Vec::from_iter([FORMAT].into_iter().chain(last)))?;
         if self.0 < ENDED_MAX.min(limits.state_bytes / STATE_BYTES_PER_ENDED) {
             self.0 += 1;
             return Ok(());

@@ -49,6 +49,8 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::MessageLimit, "a limit of the messages", &[8, 12]),
     Addition::field(Feature::VolumeGuard, "a rejected command", &[12]),
     Addition::field(Feature::DiscardLost, "discarding lost data", &[13]),
+    Addition::field(Feature::UnstartedMessages, "unstarted in a rejection", &[4, 1105, 4]),
+    Addition::field(Feature::UnstartedMessages, "unstarted in a rejection", &[4, 1409, 5]),
 ];
 
 /// Something that a feature level added to the log.

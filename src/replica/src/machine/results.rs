@@ -139,6 +139,12 @@ impl Results {
         stored.map(|stored| decode(&stored, "result")).transpose()
     }
 
+    /// The greatest number for which a session has a result.
+    pub(super) fn last(store: &dyn StateRead, session: SessionId) -> Option<Sequence> {
+        let key = store.last_key(Table::Results, KeyRange::prefix(session.get().to_be_bytes()))?;
+        Some(request_of(&key)?.1)
+    }
+
     /// Deletes the results of a session for the requests after `after` and up to `until`.
     pub(super) fn delete(
         &mut self,

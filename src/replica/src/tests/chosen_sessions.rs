@@ -69,3 +69,25 @@ fn write_for_a_missing_primitive_can_be_repeated_with_its_number() {
     partition.call(in_session(1, write(1, hits))).unwrap();
     assert_eq!(partition.count(hits), Ok(1));
 }
+
+#[test]
+fn only_a_write_after_the_last_one_of_an_ended_session_has_certainly_not_happened() {
+    let mut partition = Partition::new();
+    let hits = partition.create(PrimitiveKind::Counter, "hits");
+    for (time_ms, acknowledged) in [(1, 0), (2, 3)] {
+        partition.call(in_session(time_ms, write(3, hits))).unwrap();
+        // It deletes the results, and stores none.
+        let missing = command(PrimitiveId(7), increment());
+        let last = Propose { sequence: 4, acknowledged, command: missing, ..Propose::default() };
+        partition.call(in_session(time_ms, InSession::Propose(last))).unwrap_err();
+        partition.run(ms(2_100));
+        for (sequence, is_final) in [(2, false), (3, false), (4, true), (5, true)] {
+            let tag = partition.send(in_session(time_ms, write(sequence, hits)));
+            let reply::Body::Error(error) = partition.replies[&(CLIENT, tag)][0].1.clone() else {
+                panic!("executed")
+            };
+            assert_eq!(ErrorCode::from_number(error.code), ErrorCode::SessionNotFound);
+            assert_eq!(error.is_final, is_final, "{sequence}");
+        }
+    }
+}

@@ -76,6 +76,12 @@ impl Waits for ReceiveRequest {
         Operation::QueueWithdraw(WithdrawRequest { request_id, ..Default::default() })
     }
 
+    fn reject(&self, answer: &ReceiveResponse, unstarted: bool) -> Option<Operation> {
+        let receipts = Vec::from_iter(answer.messages.iter().map(|message| message.receipt));
+        (!receipts.is_empty())
+            .then(|| Operation::QueueReject(RejectRequest { receipts, unstarted, ..Default::default() }))
+    }
+
     fn position(answer: &ReceiveResponse) -> Option<u64> {
         answer.waiting.then_some(answer.position)
     }

@@ -75,6 +75,14 @@ impl RequestId {
         Self::chosen(&call.session, call.session_timeout_ms, call.sequence, call.acknowledged)
     }
 
+    /// The last request ID of a chosen session. It acknowledges all others, so they are not executed after it.
+    ///
+    /// # Errors
+    /// As [`RequestId::of`].
+    pub(crate) fn last_of(uuid: &[u8]) -> Result<Self, Error> {
+        Self::chosen(uuid, 0, u64::MAX / STEPS, u64::MAX / STEPS - 1)
+    }
+
     fn chosen(uuid: &[u8], timeout_ms: u64, sequence: u64, acknowledged: u64) -> Result<Self, Error> {
         let uuid =
             uuid.try_into().map_err(|_| invalid("invalid session: use a UUID of version 7, in 16 bytes"))?;

@@ -81,6 +81,15 @@ impl Waits for FetchRequest {
         Operation::StreamWithdraw(WithdrawRequest { request_id, ..Default::default() })
     }
 
+    fn reject(&self, answer: &FetchResponse, unstarted: bool) -> Option<Operation> {
+        let receipts = answer.deliveries.iter().map(|delivery| delivery.receipt.clone());
+        let receipts = Vec::from_iter(receipts.filter(|receipt| !receipt.is_empty()));
+        (!receipts.is_empty()).then(|| {
+            let consumer = self.consumer.clone();
+            Operation::StreamReject(RejectRequest { consumer, receipts, unstarted, ..Default::default() })
+        })
+    }
+
     fn position(answer: &FetchResponse) -> Option<u64> {
         answer.waiting.then_some(answer.position)
     }

@@ -1,14 +1,17 @@
 //! Calls that wait for messages of a queue or stream.
 //!
-//! The request of a caller without a session is withdrawn if the caller disconnects, or if the outcome of the call is unknown.
-//! A message that the request has already got is delivered again.
+//! The request of a caller without a session runs in a task of its own. If the caller disconnects, the task withdraws the request, and
+//! returns the messages that it has already got. A caller with a session gets them with its retry instead.
 
 use std::convert::identity;
+use std::future::pending;
+use std::pin::pin;
 
 use prost::Message;
 use synod_proto::primitive::v1::command::Operation;
 use synod_proto::primitive::v1::event::Event;
-use synod_types::{PrimitiveKind, Random as _};
+use synod_types::{Error, ErrorCode, PrimitiveKind, Random as _};
+use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
 use super::answers::outcome;
@@ -18,9 +21,9 @@ use crate::clock::SystemRandom;
 use crate::service::status;
 
 /// A request that can wait.
-pub(super) trait Waits: PrimitiveRequest {
+pub(super) trait Waits: PrimitiveRequest + Clone + Sync + 'static {
     /// The response.
-    type Answer: Message + Default;
+    type Answer: Message + Default + 'static;
 
     /// The primitive type.
     const KIND: PrimitiveKind;
@@ -33,6 +36,9 @@ pub(super) trait Waits: PrimitiveRequest {
 
     /// The command that ends the wait.
     fn withdraw(request_id: String) -> Operation;
+
+    /// The command that returns the messages of a response, if it has any.
+    fn reject(&self, answer: &Self::Answer, unstarted: bool) -> Option<Operation>;
 
     /// If the request waits: the position after which the event with its outcome follows.
     fn position(answer: &Self::Answer) -> Option<u64>;
@@ -50,33 +56,75 @@ impl UnaryService {
         let id = RequestId::of(&request).map_err(status)?;
         let (target, request) =
             Target::of_kind(&self.host, R::KIND, addressed(request, identity)).map_err(status)?;
-        self.receive_from(&target, id, request).await.map(Response::new)
+        if id.has_session() {
+            return self.receive_until(&target, id, request, pending()).await.map(Response::new);
+        }
+        let (_stop, answer) = self.start_receive(target, request);
+        answer.await.map(Response::new)
     }
 
-    /// As [`UnaryService::receive_or_wait`], for a request without its reference.
-    pub(super) async fn receive_from<R: Waits>(
+    /// Starts a request without a session. Dropping the sender ends its wait. Dropping the future returns its messages.
+    pub(super) fn start_receive<R: Waits>(
+        &self,
+        target: Target,
+        request: R,
+    ) -> (oneshot::Sender<()>, impl Future<Output = Result<R::Answer, Status>> + use<R>) {
+        let (service, (stop, stopped)) = (self.clone(), oneshot::channel());
+        let task = tokio::spawn(async move {
+            let stopped = async { drop(stopped.await) };
+            let answer =
+                service.receive_until(&target, RequestId::default(), request.clone(), stopped).await?;
+            Ok::<_, Status>(Unsent { target, request, answer })
+        });
+        let stopped = |_| status(Error::ambiguous(ErrorCode::Unavailable, "the node is shutting down"));
+        (stop, async move { Ok(std::mem::take(&mut task.await.map_err(stopped)??.answer)) })
+    }
+
+    async fn receive_until<R: Waits>(
         &self,
         target: &Target,
         id: RequestId,
         request: R,
+        stopped: impl Future<Output = ()>,
     ) -> Result<R::Answer, Status> {
         let (request_id, operation) = (request.request_id().to_owned(), request.command());
-        // The caller can also disconnect while the request is replicated.
-        let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
-        let mut withdrawal = Withdrawal { target: target.clone(), withdraw };
         let reply = self.write_to(target, id, operation).await;
+        let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
         // After an error with an unknown outcome, the request can still be committed, and then wait.
         let is_uncertain = reply.as_ref().is_err_and(|error| error.may_have_happened);
-        let withdraw = withdrawal.withdraw.take_if(|_| !is_uncertain);
+        let mut withdrawal =
+            Withdrawal { target: target.clone(), withdraw: withdraw.clone().filter(|_| is_uncertain) };
         let reply = reply?;
         let index = reply.index;
         let answer: R::Answer = decode(result(reply)?)?;
         let Some(position) = R::position(&answer) else { return Ok(answer) };
         withdrawal.withdraw = withdraw;
-        let pick = |event| R::outcome(event).map(Ok);
-        let answer = outcome(target, &request_id, (position, index), pick).await?;
+        let mut outcome = pin!(outcome(target, &request_id, (position, index), |it| R::outcome(it).map(Ok)));
+        let answer = tokio::select! {
+            answer = &mut outcome => answer?,
+            () = stopped => {
+                // One event follows: the messages that came first, or the end of the wait.
+                Box::pin(target.unguarded().propose_idempotent(R::withdraw(request_id.clone()))).await?;
+                outcome.await?
+            }
+        };
         withdrawal.withdraw = None;
         Ok(answer)
+    }
+}
+
+/// Returns its messages when dropped.
+struct Unsent<R: Waits> {
+    target: Target,
+    request: R,
+    answer: R::Answer,
+}
+
+impl<R: Waits> Drop for Unsent<R> {
+    fn drop(&mut self) {
+        let reject = |unstarted| self.request.reject(&self.answer, unstarted);
+        let Some(unstarted) = reject(true) else { return };
+        self.target.propose_detached_or(unstarted, reject(false));
     }
 }
 

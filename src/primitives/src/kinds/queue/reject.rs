@@ -24,7 +24,8 @@ impl Apply for RejectRequest {
         // This event comes first, because a message can expire when it returns.
         let rejected = messages.len() as u64;
         transition.report(rejected, EventKind::Returned(Returned { count: rejected }));
-        for message in messages {
+        for mut message in messages {
+            message.deliveries = message.deliveries.saturating_sub(self.unstarted.into());
             transition.put_back(message, self.delay_ms.unwrap_or(0))?;
         }
         transition.finish()?;

@@ -486,3 +486,17 @@ fn large_value_is_stored_once_and_removed_with_its_message() {
         assert!(queue.machine.is_empty(), "case {number}");
     }
 }
+
+#[test]
+fn unstarted_message_keeps_its_place_and_its_count_of_deliveries() {
+    let mut queue = Queue::new();
+    queue.add(&["a", "b"]);
+    for _ in 0..3 {
+        let received = queue.receive(ReceiveRequest { max_deliveries: 1, ..Default::default() });
+        let (receipt, value, deliveries) = shown(received.messages).unwrap();
+        assert_eq!((value.as_str(), deliveries), ("a", 1));
+        let reject = RejectRequest { receipts: vec![receipt; 2], unstarted: true, ..Default::default() };
+        let done: RejectResponse = queue.machine.apply(queue.id, Operation::QueueReject(reject)).unwrap();
+        assert_eq!((done.rejected, queue.len()), (1, [2, 0, 0, 0, 0]));
+    }
+}

@@ -7,7 +7,7 @@ use synod_proto::stream::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgment, ExtendRequest, ExtendResponse, RejectRequest,
     RejectResponse,
 };
-use synod_types::Feature;
+use synod_types::{Feature, LogTime};
 
 use super::record::{Consumer, Receipt};
 use super::transition::Transition;
@@ -51,10 +51,18 @@ impl Apply for RejectRequest {
     /// Rejects with `NotFound` if the consumer does not exist.
     fn apply(self, context: &mut Context<'_>) -> Outcome<RejectResponse> {
         bounds::delay(self.delay_ms)?;
-        let deadline = context.now().plus_ms(self.delay_ms.unwrap_or(0));
+        let now = context.now();
+        let deadline = now.plus_ms(self.delay_ms.unwrap_or(0));
         change(context, &self.consumer, &self.receipts, |transition, consumer, receipt| {
             let Some(receipt) = receipt else { return Ok(0) };
-            if consumer.is_last(receipt.deliveries)
+            if self.unstarted {
+                // The next delivery has the same count, so it needs a later time for a receipt of its own.
+                let delivered = receipt.deadline.get().saturating_sub(consumer.wait_ms(receipt.deliveries));
+                let deadline = deadline.max(LogTime(delivered).min(now).plus_ms(1));
+                let deliveries = receipt.deliveries.saturating_sub(1);
+                transition.delete_pending(consumer, &receipt)?;
+                transition.put_pending(consumer, &Receipt { deadline, deliveries, ..receipt }, 0)?;
+            } else if consumer.is_last(receipt.deliveries)
                 && transition.context.environment.has(Feature::PromptDeadLetters)
             {
                 transition.fail(consumer, &receipt)?;

@@ -22,6 +22,7 @@ use crate::service::access::Caller;
 use crate::service::group_client::Timeout;
 use crate::service::status;
 use crate::service::unary::{RequestId, UnaryService, call_by_path};
+use crate::telemetry::trace_id::TraceId;
 
 /// Maximum number of calls in flight.
 const CALLS_MAX: usize = 1_024;
@@ -167,6 +168,9 @@ impl Origin {
         extensions.insert(self.caller.clone());
         if let Some(peer) = &self.peer {
             extensions.insert(peer.clone());
+        }
+        if let Some(trace_id) = TraceId::of_bytes(&call.trace_id) {
+            extensions.insert(trace_id);
         }
         if call.timeout_ms > 0 {
             extensions.insert(Timeout(Duration::from_millis(call.timeout_ms).min(TIMEOUT_MAX)));

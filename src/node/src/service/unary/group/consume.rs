@@ -1,5 +1,7 @@
 //! Pushes messages to a consumer: the node waits for them in its place, as far as the consumer has given credit.
 
+use std::pin::pin;
+
 use futures::{FutureExt as _, StreamExt as _, stream};
 use synod_proto::group::v1::consume_request::Source;
 use synod_proto::group::v1::{ConsumeRequest, ConsumeResponse};
@@ -9,8 +11,8 @@ use synod_types::PrimitiveKind;
 use tonic::{Request, Status, Streaming};
 
 use super::{Answers, Whole as _, invalid, until_interrupted};
-use crate::service::unary::waiting::new_request_id;
-use crate::service::unary::{RequestId, Target, UnaryService};
+use crate::service::unary::waiting::{Waits, new_request_id};
+use crate::service::unary::{Target, UnaryService};
 
 /// How long one request waits. So a request that cannot be withdrawn ends soon.
 const WAIT_MS: u64 = 20_000;
@@ -22,6 +24,7 @@ struct Consumer {
     /// `None` after the caller has closed them.
     requests: Option<Streaming<ConsumeRequest>>,
     credit: u64,
+    is_stopped: bool,
 }
 
 pub(super) async fn consume(
@@ -29,7 +32,7 @@ pub(super) async fn consume(
     request: Request<Streaming<ConsumeRequest>>,
 ) -> Result<Answers<ConsumeResponse>, Status> {
     let (metadata, extensions, mut requests) = request.into_parts();
-    let ConsumeRequest { source, credit } = requests.message().await?.unwrap_or_default();
+    let ConsumeRequest { source, credit, stop } = requests.message().await?.unwrap_or_default();
     let mut source = source.ok_or_else(|| invalid("the first message must name a queue or a stream"))?;
     let (kind, reference) = match &mut source {
         Source::Queue(receive) => (PrimitiveKind::Queue, receive.primitive.take()),
@@ -38,7 +41,8 @@ pub(super) async fn consume(
     let target = Request::from_parts(metadata, extensions, ()).target(service, kind, reference)?;
     target.check().await?;
     let client = target.client.clone();
-    let consumer = Consumer { service: service.clone(), target, source, requests: Some(requests), credit };
+    let (service, requests) = (service.clone(), Some(requests));
+    let consumer = Consumer { service, target, source, requests, credit, is_stopped: stop };
     let pushed = stream::try_unfold(consumer, |mut consumer| async {
         Ok(consumer.next().await?.map(|it| (it, consumer)))
     });
@@ -49,51 +53,73 @@ pub(super) async fn consume(
 }
 
 impl Consumer {
-    /// The next messages. `None` if there is no credit, and the caller can give no more.
+    /// The next messages. `None` after the stop, or if there is no credit and the caller can give no more.
     async fn next(&mut self) -> Result<Option<ConsumeResponse>, Status> {
         loop {
             self.collect_credit().await?;
-            if self.credit == 0 {
+            if self.credit == 0 || self.is_stopped {
                 return Ok(None);
             }
-            let (target, id) = (self.target.with_new_deadline(), RequestId::default());
-            let (request_id, max_wait_ms, credit) = (new_request_id(), Some(WAIT_MS), self.credit);
+            let (max_wait_ms, credit) = (Some(WAIT_MS), self.credit);
+            let id = |chosen: String| if chosen.is_empty() { new_request_id() } else { chosen };
             let mut response = ConsumeResponse::default();
             match self.source.clone() {
                 Source::Queue(it) => {
-                    let receive =
-                        ReceiveRequest { request_id, max_wait_ms, count: it.count.min(credit), ..it };
-                    response.messages = self.service.receive_from(&target, id, receive).await?.messages;
+                    let (request_id, count) = (id(it.request_id), it.count.min(credit));
+                    let receive = ReceiveRequest { request_id, max_wait_ms, count, ..it };
+                    response.messages = self.receive(receive).await?.messages;
                 }
                 Source::Stream(it) => {
-                    let fetch = FetchRequest { request_id, max_wait_ms, count: it.count.min(credit), ..it };
-                    response.deliveries = self.service.receive_from(&target, id, fetch).await?.deliveries;
+                    let (request_id, count) = (id(it.request_id), it.count.min(credit));
+                    let fetch = FetchRequest { request_id, max_wait_ms, count, ..it };
+                    response.deliveries = self.receive(fetch).await?.deliveries;
                 }
             }
             let count = (response.messages.len() + response.deliveries.len()) as u64;
             if count > 0 {
-                self.credit = credit.saturating_sub(count);
+                self.credit = self.credit.saturating_sub(count);
                 return Ok(Some(response));
             }
         }
     }
 
+    /// Waits for messages, until the caller stops the call.
+    async fn receive<R: Waits>(&mut self, request: R) -> Result<R::Answer, Status> {
+        let (stop, answer) = self.service.start_receive(self.target.with_new_deadline(), request);
+        let mut answer = pin!(answer);
+        while let Some(requests) = &mut self.requests {
+            tokio::select! {
+                biased;
+                request = requests.message() => self.accept(request?)?,
+                answer = &mut answer => return answer,
+            }
+        }
+        let _stop = Some(stop).filter(|_| !self.is_stopped);
+        answer.await
+    }
+
     /// Reads the requests that have arrived. Waits for one while there is no credit.
     async fn collect_credit(&mut self) -> Result<(), Status> {
-        while let Some(requests) = &mut self.requests {
+        while let Some(requests) = self.requests.as_mut().filter(|_| !self.is_stopped) {
             let next = if self.credit == 0 {
                 Some(requests.message().await)
             } else {
                 requests.message().now_or_never()
             };
-            match next.transpose()? {
-                None => break,
-                Some(None) => self.requests = None,
-                Some(Some(ConsumeRequest { source: None, credit })) => {
-                    self.credit = self.credit.saturating_add(credit)
-                }
-                Some(Some(_)) => return Err(invalid("only the first message can name a queue or a stream")),
+            let Some(request) = next else { break };
+            self.accept(request?)?;
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self, request: Option<ConsumeRequest>) -> Result<(), Status> {
+        match request {
+            None => self.requests = None,
+            Some(ConsumeRequest { source: Some(_), .. }) => {
+                return Err(invalid("only the first message can name a queue or a stream"));
             }
+            Some(ConsumeRequest { stop: true, .. }) => (self.requests, self.is_stopped) = (None, true),
+            Some(ConsumeRequest { credit, .. }) => self.credit = self.credit.saturating_add(credit),
         }
         Ok(())
     }

@@ -772,3 +772,22 @@ fn backlog_is_the_number_of_messages_that_a_consumer_will_deliver() {
         }
     }
 }
+
+#[test]
+fn unstarted_message_keeps_its_count_of_deliveries_and_gets_a_new_receipt() {
+    let mut stream = Stream::new();
+    stream.publish(&["a"]).unwrap();
+    stream.consumer("c", ConsumerOptions { max_deliveries: 1, ..options() }).unwrap();
+    let mut receipts = Vec::new();
+    for _ in 0..3 {
+        let delivery = stream.fetch("c", 1).remove(0);
+        assert!(delivery.deliveries == 1 && !receipts.contains(&delivery.receipt), "{delivery:?}");
+        receipts.push(delivery.receipt);
+        let (consumer, receipts) = ("c".into(), receipts.clone());
+        let reject = RejectRequest { consumer, receipts, unstarted: true, ..Default::default() };
+        let done: RejectResponse = stream.machine.apply(stream.id, Operation::StreamReject(reject)).unwrap();
+        assert_eq!(done.rejected, 1);
+        assert_eq!(stream.fetch("c", 1), []);
+        stream.machine.advance_ms(1);
+    }
+}
