@@ -141,3 +141,24 @@ async fn leader_withdraws_the_waits_of_a_connection_that_has_ended() {
     process.join().unwrap();
     wait_for(0).await;
 }
+
+#[tokio::test]
+async fn messages_that_no_command_has_started_do_not_count_as_delivered() {
+    let synod = Synod::start(1, 1).await;
+    synod.line("queue configure jobs --max-deliveries 1").await;
+    synod.line("queue push jobs 1 2 3 4 5").await;
+    let mistyped = synod.run(&words("queue run jobs -j 3 -- ./no-such-command")).await;
+    assert_ne!(mistyped.code, 0, "{mistyped:?}");
+    let status = synod.json(&words("queue status jobs")).await;
+    assert_eq!([&status["ready"], &status["dead"]], [5, 0], "{status}");
+
+    let script = "echo started; exec sleep 600";
+    let arguments = [&words("queue run jobs --prefetch 4 --grace 100ms -- sh -c")[..], &[script]].concat();
+    let mut worker = synod.command(&arguments).spawn().unwrap();
+    let mut lines = BufReader::new(worker.stdout.take().unwrap()).lines();
+    timeout(DEADLINE, lines.next_line()).await.unwrap().unwrap();
+    end_with(worker, Signal::TERM).await;
+    assert_eq!(lines.next_line().await.unwrap(), None);
+    let status = synod.json(&words("queue status jobs")).await;
+    assert_eq!([&status["ready"], &status["dead"]], [4, 1], "{status}");
+}

@@ -3,6 +3,7 @@
 mod dependencies;
 mod limits;
 mod mutants;
+mod operations;
 mod skipped;
 mod tidy;
 

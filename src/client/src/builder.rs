@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
 use synod_types::{Application, DEFAULT_NAMESPACE, ErrorCode, check_label};
 
 use crate::client::{Client, Shared};
@@ -18,6 +20,7 @@ use crate::connection::trust::Trust;
 use crate::controller::{Controller, ControllerCa};
 use crate::error::{Error, Result};
 use crate::group::Environment;
+use crate::handle::spans::TraceIdOf;
 use crate::partition::pipeline::Settings;
 
 /// The default controller outside a pod: `synod dev` on the same host.
@@ -44,7 +47,8 @@ pub struct ClientBuilder {
     client_name: Option<String>,
     ca_pem: Option<String>,
     session_timeout: Duration,
-    request_timeout: Duration,
+    request_timeout: Option<Duration>,
+    trace_id_of: Option<TraceIdOf>,
     #[cfg(any(test, feature = "embedded"))]
     pub(crate) embedded: Option<Arc<crate::embedded::Embedded>>,
 }
@@ -64,7 +68,8 @@ impl ClientBuilder {
             client_name: None,
             ca_pem: None,
             session_timeout: Duration::from_secs(15),
-            request_timeout: Duration::from_secs(10),
+            request_timeout: None,
+            trace_id_of: None,
             #[cfg(any(test, feature = "embedded"))]
             embedded: None,
         }
@@ -150,7 +155,9 @@ impl ClientBuilder {
     }
 
     /// Sets the application, a separate set of primitive names within a group. Clients with the same application share
-    /// primitives. 1 to 255 bytes [default: `default`].
+    /// primitives. 1 to 255 bytes.
+    ///
+    /// Defaults to `SYNOD_APPLICATION`, then to `default`.
     #[must_use]
     pub fn application(mut self, application: impl Into<String>) -> Self {
         self.application = Some(application.into());
@@ -167,7 +174,7 @@ impl ClientBuilder {
     /// Sets the trusted CA certificates for replicas, in PEM. The client then never connects to a replica in plain
     /// text.
     ///
-    /// Defaults to what the controller provides for the group.
+    /// Defaults to the file named by `SYNOD_CA`, then to what the controller provides for the group.
     #[must_use]
     pub fn ca(mut self, pem: impl Into<String>) -> Self {
         self.ca_pem = Some(pem.into());
@@ -185,10 +192,21 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets how long an operation retries before it fails: 1 millisecond to 24 hours [default: 10 seconds].
+    /// Sets how long an operation retries before it fails: 1 millisecond to 24 hours.
+    ///
+    /// Defaults to `SYNOD_TIMEOUT`, then to 10 seconds.
     #[must_use]
     pub const fn request_timeout(mut self, timeout: Duration) -> Self {
-        self.request_timeout = timeout;
+        self.request_timeout = Some(timeout);
+        self
+    }
+
+    /// Gives each request a [`tracing::Span`] [default: no spans]. `trace_id` returns the ID of a span's trace, which the leader
+    /// adds to its log of slow requests. With `tracing-opentelemetry`, that is
+    /// `|span| Some(span.context().span().span_context().trace_id().to_bytes())`.
+    #[must_use]
+    pub const fn tracing(mut self, trace_id: fn(&tracing::Span) -> Option<[u8; 16]>) -> Self {
+        self.trace_id_of = Some(trace_id);
         self
     }
 
@@ -203,9 +221,11 @@ impl ClientBuilder {
             self.session_timeout,
             (Duration::from_secs(1), Duration::from_secs(86_400)),
         )?;
+        self.read_variables(variable)?;
+        let request_timeout = self.request_timeout.unwrap_or(Duration::from_secs(10));
         check_duration(
             "request_timeout",
-            self.request_timeout,
+            request_timeout,
             (Duration::from_millis(1), Duration::from_secs(86_400)),
         )?;
         self.resolve_by_addresses()?;
@@ -218,7 +238,7 @@ impl ClientBuilder {
         let defaults = EnvironmentDefaults::read();
         let namespace = self.namespace.or(defaults.namespace).unwrap_or_else(|| DEFAULT_NAMESPACE.into());
         check_label("namespace", &namespace)?;
-        let group = self.group.or(defaults.group);
+        let group = self.group;
         if let Some(group) = &group {
             check_label("group", group)?;
         }
@@ -228,7 +248,7 @@ impl ClientBuilder {
             None => {
                 let ca = match (self.controller_ca_pem, &defaults.controller_ca) {
                     (Some(pem), _) => Some(pem),
-                    (None, Some(path)) => Some(read_controller_ca(path)?),
+                    (None, Some(path)) => Some(read_ca(path, "SYNOD_CONTROLLER_CA")?),
                     (None, None) => None,
                 };
                 let address = self.controller.or(defaults.controller).ok_or_else(no_service_account)?;
@@ -253,7 +273,8 @@ impl ClientBuilder {
         };
         let environment = Environment {
             settings,
-            request_timeout: self.request_timeout,
+            request_timeout,
+            trace_id_of: self.trace_id_of,
             connections: Arc::new(Connections::new(Runtime::current())),
             // Locks need new grants and addresses also while the program blocks.
             resolver_runtime: controller.is_some().then(Runtime::background).transpose()?,
@@ -262,6 +283,39 @@ impl ClientBuilder {
         };
         let groups = Mutex::new(HashMap::new());
         Ok(Client::new(Shared { resolver, controller, namespace, group, application, environment, groups }))
+    }
+
+    /// Applies the variables that do not depend on a pod to the settings that the program has left out.
+    fn read_variables(&mut self, variable: impl Fn(&'static str) -> Option<String>) -> Result<()> {
+        self.application = self.application.take().or_else(|| variable("SYNOD_APPLICATION"));
+        if let (None, Some(group)) = (&self.group, variable("SYNOD_GROUP")) {
+            let (namespace, name) = group.split_once('/').unzip();
+            self.namespace = self.namespace.take().or(namespace.map(str::to_owned));
+            self.group = Some(name.unwrap_or(&group).to_owned());
+        }
+        if let (None, Some(text)) = (self.request_timeout, variable("SYNOD_TIMEOUT")) {
+            let span = SpanParser::new().parse_span(&text);
+            let timeout = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+            self.request_timeout = Some(timeout.and_then(Duration::try_from).map_err(|_| {
+                Error::new(
+                    ErrorCode::Invalid,
+                    format!("SYNOD_TIMEOUT is {text:?}: use a duration such as 10s"),
+                )
+            })?);
+        }
+        if self.resolver.is_some() {
+            return Ok(());
+        }
+        if let (None, Some(path)) = (&self.ca_pem, variable("SYNOD_CA")) {
+            self.ca_pem = Some(read_ca(Path::new(&path), "SYNOD_CA")?);
+        }
+        let is_named = self.addresses.is_some()
+            || self.controller.is_some()
+            || ["SYNOD_ADDRESSES", "SYNOD_CONTROLLER"].into_iter().any(|name| variable(name).is_some());
+        if !is_named && variable("SYNOD_CONFIG").is_some() {
+            tracing::warn!("only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR");
+        }
+        Ok(())
     }
 
     /// Sets the resolver, if there are addresses of nodes.
@@ -294,9 +348,9 @@ fn check_duration(field: &str, given: Duration, (min, max): (Duration, Duration)
 
 /// # Errors
 /// [`ErrorCode::Invalid`] if the file cannot be read.
-fn read_controller_ca(path: &Path) -> Result<String> {
+fn read_ca(path: &Path, variable: &str) -> Result<String> {
     std::fs::read_to_string(path).map_err(|error| {
-        let message = format!("cannot read \"{}\" (set by SYNOD_CONTROLLER_CA): {error}", path.display());
+        let message = format!("cannot read \"{}\" (set by {variable}): {error}", path.display());
         Error::new(ErrorCode::Invalid, message)
     })
 }
@@ -327,7 +381,6 @@ struct EnvironmentDefaults {
     controller_ca: Option<PathBuf>,
     credentials: Credentials,
     namespace: Option<String>,
-    group: Option<String>,
 }
 
 impl EnvironmentDefaults {
@@ -356,7 +409,6 @@ impl EnvironmentDefaults {
                 (None, None) => Credentials::Pod,
             },
             namespace: variable("SYNOD_NAMESPACE").or(pod_namespace).filter(|name| !name.is_empty()),
-            group: variable("SYNOD_GROUP"),
         }
     }
 }
@@ -422,6 +474,23 @@ mod tests {
         );
         assert_eq!(file.credentials, Credentials::TokenFile("/token".into()));
         assert_eq!(set.namespace.as_deref(), Some("synod_namespace"));
-        assert_eq!(set.group.as_deref(), Some("synod_group"));
+    }
+
+    #[test]
+    fn variables_apply_as_on_the_command_line_unless_the_program_has_a_setting() {
+        let read = |mut builder: ClientBuilder, variables: &[(&str, &str)]| {
+            let variable = |name| variables.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
+            builder.read_variables(variable).map(|()| {
+                let names = [builder.application, builder.namespace, builder.group];
+                (names.map(Option::unwrap_or_default), builder.request_timeout.unwrap().as_secs())
+            })
+        };
+        let all = [("SYNOD_APPLICATION", "a"), ("SYNOD_GROUP", "n/g"), ("SYNOD_TIMEOUT", "1m30s")];
+        assert_eq!(read(ClientBuilder::new(), &all), Ok((["a", "n", "g"].map(String::from), 90)));
+        let own = ClientBuilder::new().application("b").group("h").request_timeout(Duration::from_secs(1));
+        assert_eq!(read(own, &all), Ok((["b", "", "h"].map(String::from), 1)));
+        for invalid in [("SYNOD_TIMEOUT", "10"), ("SYNOD_CA", "missing")] {
+            assert!(read(ClientBuilder::new(), &[invalid]).unwrap_err().message().contains(invalid.0));
+        }
     }
 }

@@ -56,6 +56,9 @@ impl Client {
     /// | `SYNOD_TLS_DIR` | directory with the certificates for these nodes | none |
     /// | `SYNOD_NAMESPACE` | namespace of the groups | the namespace of the pod, else `default` |
     /// | `SYNOD_GROUP` | the group of [`Client::default_group`] | the only group of the namespace |
+    /// | `SYNOD_APPLICATION` | application of the primitives | `default` |
+    /// | `SYNOD_CA` | PEM file of trusted CA certificates for the replicas | those that the controller provides |
+    /// | `SYNOD_TIMEOUT` | request timeout, such as `5s` | 10 seconds |
     pub fn builder() -> ClientBuilder {
         ClientBuilder::new()
     }

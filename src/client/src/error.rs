@@ -14,7 +14,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// An error answers three questions:
 ///
 /// - What went wrong? [`Error::code`]
-/// - Can a retry succeed? [`Error::is_retryable`]
+/// - Can a retry succeed? [`Error::is_retryable`], and [`Error::is_safe_to_retry`] if it is also safe
 /// - Might the write have been executed anyway? [`Error::may_have_happened`]
 ///
 /// The client has already retried for the whole request timeout wherever that was safe. The program decides what to do
@@ -100,6 +100,16 @@ impl Error {
     /// first.
     pub const fn is_retryable(&self) -> bool {
         self.0.is_retryable()
+    }
+
+    /// Whether a retry can succeed, and cannot execute the write twice.
+    pub const fn is_safe_to_retry(&self) -> bool {
+        self.is_retryable() && !self.may_have_happened()
+    }
+
+    /// Whether an outage can cause this error, so that a loop without an end continues after it.
+    pub(crate) fn can_pass(&self) -> bool {
+        self.is_retryable() || self.code() == ErrorCode::SessionNotFound
     }
 
     /// Whether the write might have been executed despite the error. Always false for reads.

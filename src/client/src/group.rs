@@ -18,6 +18,8 @@ use crate::connection::pool::Connections;
 use crate::connection::resolver::{Resolver, Topology};
 use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
+use crate::handle::spans::TraceIdOf;
+use crate::health::Health;
 use crate::lock;
 use crate::ownership::latest_owners::LatestOwners;
 use crate::partition::pipeline::Settings;
@@ -25,6 +27,12 @@ use crate::partition::{LastLeader, LinkContext, Partition, StreamIdentity};
 
 /// First and maximum delay between requests to a controller that does not respond.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// Maximum time of a cleanup in the background.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a client that closes waits for its cleanups.
+const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
 /// A handle of a partition group, for the primitives of one application. Clones are cheap and share connections and
 /// sessions.
@@ -59,6 +67,10 @@ pub(crate) struct Shared {
     request_timeout: Duration,
     grants: Grants,
     latest_owners: LatestOwners,
+    connectivity: Health,
+    /// Each cleanup in progress has a receiver.
+    cleanups: watch::Sender<()>,
+    trace_id_of: Option<TraceIdOf>,
     /// Keeps the embedded node running while the group is in use.
     #[cfg(any(test, feature = "embedded"))]
     _embedded: Option<Arc<crate::embedded::Embedded>>,
@@ -70,6 +82,7 @@ pub(crate) struct Environment {
     pub(crate) settings: Settings,
     pub(crate) request_timeout: Duration,
     pub(crate) connections: Arc<Connections>,
+    pub(crate) trace_id_of: Option<TraceIdOf>,
     /// Runs the calls of the resolver, if the runtime of the connections does not.
     pub(crate) resolver_runtime: Option<Runtime>,
     #[cfg(any(test, feature = "embedded"))]
@@ -105,6 +118,9 @@ impl Shared {
             request_timeout: environment.request_timeout,
             grants,
             latest_owners: LatestOwners::default(),
+            connectivity: Health::default(),
+            cleanups: watch::Sender::new(()),
+            trace_id_of: environment.trace_id_of,
             #[cfg(any(test, feature = "embedded"))]
             _embedded: environment.embedded,
         }))
@@ -124,8 +140,15 @@ impl Shared {
         Ok(self.ownership.get_or_init(|| Partitions::new(connections, self.seen.len())))
     }
 
+    async fn finish_cleanups(&self) {
+        let _ = tokio::time::timeout(CLEANUP_WAIT, self.cleanups.closed()).await;
+    }
+
     /// Closes the partitions of a lane that were opened.
     pub(crate) async fn close(&self, lane: Lane) {
+        if lane == Lane::Data && self.cleanups.receiver_count() > 0 {
+            self.finish_cleanups().await;
+        }
         let partitions = match lane {
             Lane::Data => Some(&self.data),
             Lane::Ownership => self.ownership.get(),
@@ -189,6 +212,37 @@ impl Group {
     /// Receives each change of the topology.
     pub fn topology_changes(&self) -> watch::Receiver<Arc<Topology>> {
         self.shared.topology.clone()
+    }
+
+    /// Whether the client reaches the leaders of all partitions that it has used. After a failure, it looks for them even if the
+    /// program sends no request. Watches deliver nothing from a partition that the client does not reach.
+    pub fn is_connected(&self) -> bool {
+        self.shared.connectivity.is_good()
+    }
+
+    /// Receives each change of [`Group::is_connected`].
+    pub fn connection_changes(&self) -> watch::Receiver<bool> {
+        self.shared.connectivity.changes()
+    }
+
+    pub(crate) fn is_traced(&self) -> bool {
+        self.shared.trace_id_of.is_some()
+    }
+
+    /// Runs a cleanup in the background, where the program cannot cancel it.
+    pub(crate) fn clean_up(&self, cleanup: impl Future<Output = ()> + Send + 'static) {
+        let in_progress = self.shared.cleanups.subscribe();
+        self.shared.data.connections.runtime().spawn(async move {
+            if tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await.is_err() {
+                tracing::warn!("cannot return messages: they are delivered again after their timeout");
+            }
+            drop(in_progress);
+        });
+    }
+
+    /// Waits for the cleanups in progress, at most a few seconds.
+    pub(crate) async fn finish_cleanups(&self) {
+        self.shared.finish_cleanups().await;
     }
 
     /// Acquires several locks, all or none. Awaiting the result waits until all are granted.
@@ -263,6 +317,8 @@ impl Group {
                 grants: grants.clone(),
                 seen: seen.clone(),
                 leader: LastLeader::default(),
+                connectivity: self.shared.connectivity.clone(),
+                trace_id_of: self.shared.trace_id_of,
             };
             Arc::new(Partition::new(settings.clone(), context))
         });

@@ -44,7 +44,7 @@
 //! | Keep the order in which entries were added | [`IndexedMap`] |
 //! | Read and watch past revisions, or share data with clients of etcd | [`Keyspace`] |
 //! | Store files and other large data | [`Objects`] |
-//! | Distribute work | [`Queue`] |
+//! | Distribute work | [`Queue`], and a [`Worker`](worker::Worker) that runs a function for each message |
 //! | Publish messages that several consumers read at their own pace | [`Stream`] |
 //! | Count, or assign unique numbers | [`Counter`] |
 //! | Keep statistics of many events in little space | [`Bloom`], [`HyperLogLog`], [`CountMin`], [`TopK`], [`TDigest`] |
@@ -56,7 +56,9 @@
 //! | Get a lock back after a restart | [`lock::Acquire::recoverable`] |
 //! | Let only a few processes at a time do something | [`Semaphore`] |
 //! | Reject writes of a process that has lost its lock | [`Map::if_fence`], and `if_fence` of every other primitive |
-//! | Elect a leader | [`Election`] |
+//! | Elect a leader | [`Election::run_while_leader`] |
+//! | Notice an outage | [`Group::is_connected`], [`EventStream::is_stale`] |
+//! | Trace requests | [`ClientBuilder::tracing`] |
 //! | React to changes | [`Map::events`], and the method `events` of every other primitive |
 //! | Keep a local copy of a map or set | [`Map::watch`], [`Set::watch`] |
 //! | Decide whether to retry after an error | [`Error`] |
@@ -92,6 +94,7 @@
 //! - A write that was not sent yet is never sent.
 //! - A write that was already sent might be executed, and is not sent again. The same applies to a write that timed
 //!   out.
+//! - A request for a lock or a candidacy is withdrawn. The messages of a receive are returned, and do not count as delivered.
 //!
 //! To find out what happened to such a write, await a later write of this client to the same partition, started while
 //! no earlier write was pending. After that write has succeeded, the abandoned write has either been executed or never
@@ -124,6 +127,7 @@
 pub mod admin;
 pub mod controller;
 pub mod tunnel;
+pub mod worker;
 
 mod builder;
 mod catalog;
@@ -137,6 +141,7 @@ mod error;
 mod events;
 mod group;
 mod handle;
+mod health;
 mod ownership;
 mod partition;
 mod primitives;

@@ -75,7 +75,7 @@ impl SimulatedClient {
         self.last_id += 1;
         let (answer, answered) = oneshot::channel();
         let (id, deadline) = (self.last_id, Some(deadline));
-        self.pipeline.submit(Request { id, work, deadline, answer: Some(answer) });
+        self.pipeline.submit(Request { id, work, deadline, answer: Some(answer), trace_id: None });
         self.answers.insert(id, answered);
         id
     }

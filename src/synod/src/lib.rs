@@ -63,7 +63,8 @@ pub fn run() -> ExitCode {
     let Arguments { logging, command } =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     logging.start(match command {
-        Command::Client(_) | Command::Bench(_) => "warn",
+        // The commands report outages and lost locks themselves.
+        Command::Client(_) | Command::Bench(_) => "warn,synod_client=error,synod_client::worker=warn",
         Command::Atomix(_) | Command::Dev(_) | Command::Node(_) | Command::Operator { .. } => "info",
     });
     let result = match command {

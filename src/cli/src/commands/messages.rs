@@ -13,63 +13,35 @@ use crate::exit::Failure;
 use crate::output::{Encoding, Printing, RecordValue};
 use crate::stop::Stop;
 
-/// The default visibility timeout of a queue, and acknowledgment wait of a consumer.
-pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Where messages come from.
 pub(super) enum Source {
     /// The request has all options except for the number of messages and the wait.
     Queue(Queue, Box<queue::Receive>),
-    Stream(Stream, Consumer),
+    Stream(Consumer),
 }
 
 /// A message that is not acknowledged yet.
-pub(super) enum Received {
+enum Received {
     Queue(queue::Delivery),
     Stream(stream::Delivery),
 }
 
 impl Source {
-    pub(super) async fn receive(&self, max: u64, wait: Duration) -> Result<Vec<Received>> {
+    async fn receive(&self, max: u64, wait: Duration) -> Result<Vec<Received>> {
         Ok(match self {
             Self::Queue(_, request) => {
                 request.clone().max(max).wait(wait).await?.into_iter().map(Received::Queue).collect()
             }
-            Self::Stream(_, consumer) => {
+            Self::Stream(consumer) => {
                 consumer.fetch().max(max).wait(wait).await?.into_iter().map(Received::Stream).collect()
             }
         })
     }
 
-    /// Whether no message is left that is ready, delayed or in progress, also in another process.
-    pub(super) async fn is_empty(&self) -> Result<bool> {
-        Ok(match self {
-            Self::Queue(queue, _) => {
-                let counts = queue.counts().await?;
-                counts.ready + counts.delayed + counts.received == 0
-            }
-            // In this order, because a message moves from the backlog to the pending ones.
-            Self::Stream(stream, consumer) => {
-                consumer.backlog().await? == 0
-                    && find_consumer(stream, consumer.name()).await?.is_none_or(|info| info.pending == 0)
-            }
-        })
-    }
-
-    /// The environment variables with the names, for a command.
-    pub(super) fn environment(&self) -> Vec<(&'static str, &str)> {
-        match self {
-            Self::Queue(queue, _) => vec![("SYNOD_QUEUE", queue.name())],
-            Self::Stream(stream, consumer) => {
-                vec![("SYNOD_STREAM", stream.name()), ("SYNOD_CONSUMER", consumer.name())]
-            }
-        }
-    }
-
     fn has_no_message(&self) -> Failure {
         Failure::not_found(match self {
             Self::Queue(queue, _) => format!("queue {:?} has no message", queue.name()),
-            Self::Stream(_, consumer) => format!("consumer {:?} has no message", consumer.name()),
+            Self::Stream(consumer) => format!("consumer {:?} has no message", consumer.name()),
         })
     }
 }
@@ -94,21 +66,21 @@ struct Record<'a> {
 }
 
 impl Received {
-    pub(super) const fn payload(&self) -> &Bytes {
+    const fn payload(&self) -> &Bytes {
         match self {
             Self::Queue(delivery) => &delivery.value,
             Self::Stream(delivery) => &delivery.message.payload,
         }
     }
 
-    pub(super) const fn deliveries(&self) -> u32 {
+    const fn deliveries(&self) -> u32 {
         match self {
             Self::Queue(delivery) => delivery.deliveries,
             Self::Stream(delivery) => delivery.deliveries,
         }
     }
 
-    pub(super) const fn of_stream(&self) -> Option<&stream::Message> {
+    const fn of_stream(&self) -> Option<&stream::Message> {
         match self {
             Self::Queue(_) => None,
             Self::Stream(delivery) => Some(&delivery.message),
@@ -132,25 +104,17 @@ impl Received {
         }
     }
 
-    pub(super) async fn acknowledge(&self) -> Result<bool> {
+    async fn acknowledge(&self) -> Result<bool> {
         match self {
             Self::Queue(delivery) => delivery.acknowledge().await,
             Self::Stream(delivery) => delivery.acknowledge().await,
         }
     }
 
-    pub(super) async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
+    async fn return_unstarted(&self) -> Result<bool> {
         match self {
-            Self::Queue(delivery) => delivery.reject(delay).await,
-            Self::Stream(delivery) => delivery.reject(delay).await,
-        }
-    }
-
-    /// Keeps the message from other clients. A consumer has a timeout of its own.
-    pub(super) async fn extend(&mut self, timeout: Duration) -> Result<()> {
-        match self {
-            Self::Queue(delivery) => delivery.extend(timeout).await,
-            Self::Stream(delivery) => delivery.extend().await,
+            Self::Queue(delivery) => delivery.return_unstarted().await,
+            Self::Stream(delivery) => delivery.return_unstarted().await,
         }
     }
 }
@@ -175,10 +139,12 @@ impl Take {
         }
         let mut messages = messages.iter();
         while let Some(message) = messages.next() {
-            if let Err(failure) = stop.print(&self.render(message, printing)?).await {
+            if let Err(failure) = async { stop.print(&self.render(message, printing)?).await }.await {
                 // After an error, a message returns when its timeout ends.
-                futures::future::join_all(messages.chain([message]).map(|message| message.reject(None)))
-                    .await;
+                futures::future::join_all(
+                    messages.chain([message]).map(|message| message.return_unstarted()),
+                )
+                .await;
                 return Err(failure);
             }
             if !self.no_ack {

@@ -361,7 +361,7 @@ async fn run(
         }
         Verb::Run { visibility, max_deliveries, worker, .. } => {
             let request = queue.receive().visibility(visibility).max_deliveries(max_deliveries.unwrap_or(0));
-            worker.run(&Source::Queue(queue, request.into()), visibility).await?;
+            worker.run(request.worker(), &[("SYNOD_QUEUE", queue.name())]).await?;
         }
         Verb::Ack { receipt, .. } => receipts::check(queue.delivery(receipt).acknowledge().await?)?,
         Verb::Nack { receipt, delay, .. } => receipts::check(queue.delivery(receipt).reject(delay).await?)?,

@@ -14,6 +14,7 @@ use crate::clock;
 use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
+use crate::health::{Fault, Health};
 use crate::partition::pipeline::WatchItem;
 use crate::partition::{Partition, WatchReceiver};
 
@@ -63,6 +64,9 @@ pub(crate) struct ChangeFeed {
     /// Everything up to here was received.
     received_to: Position,
     backoff: Backoff,
+    /// Where the feed reports that it is stale, if it belongs to a watch of the program.
+    freshness: Option<Health>,
+    staleness: Option<Fault>,
 }
 
 impl ChangeFeed {
@@ -80,6 +84,22 @@ impl ChangeFeed {
             received: VecDeque::new(),
             received_to: Position(0),
             backoff: Backoff::new(Duration::from_millis(20), Duration::from_secs(1), clock::random()),
+            freshness: None,
+            staleness: None,
+        }
+    }
+
+    /// Reports a fault from the end of each watch until the start of the next one.
+    pub(crate) fn reporting_to(self, freshness: Health) -> Self {
+        Self { freshness: Some(freshness), ..self }
+    }
+
+    fn ended(&mut self) {
+        self.receiver = None;
+        if let (Some(freshness), None) = (&self.freshness, &self.staleness) {
+            self.staleness = Some(freshness.fault());
+            let (name, partition) = (&self.description.name, self.partition.id());
+            tracing::warn!(name, %partition, "watch is stale, will resume");
         }
     }
 
@@ -114,6 +134,9 @@ impl ChangeFeed {
             match receiver.next().await {
                 Some(Ok(WatchItem::Started(position))) => {
                     self.backoff.reset();
+                    if self.staleness.take().is_some() {
+                        tracing::info!(name = self.description.name, "watch has resumed");
+                    }
                     self.started(position);
                     if self.start.is_some() && std::mem::take(&mut self.has_gap) {
                         return Err(missed());
@@ -124,13 +147,13 @@ impl ChangeFeed {
                     self.received_to = position;
                 }
                 Some(Err(error)) => {
-                    self.receiver = None;
+                    self.ended();
                     self.failed(error).await?;
                     if self.backoff.failures() >= STALL_FAILURES {
                         return Ok(FeedItem::Stalled);
                     }
                 }
-                None => self.receiver = None,
+                None => self.ended(),
             }
         }
     }

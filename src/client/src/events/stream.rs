@@ -13,6 +13,7 @@ use synod_types::{ErrorCode, Index, PartitionId, Position};
 use super::{ChangeFeed, Cursor, FeedItem, Filter, Start};
 use crate::error::{Error, Result};
 use crate::handle::Handle;
+use crate::health::Health;
 
 /// A change and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,7 @@ pub struct EventStream<C> {
     cursor: Cursor,
     has_failed: bool,
     reports_stalls: bool,
+    freshness: Health,
 }
 
 /// An item of one partition: an event, only its progress, or neither if its feed is stalled.
@@ -53,6 +55,17 @@ impl<C> EventStream<C> {
     /// The position after the last item that this stream returned. Pass it to [`Events::after`] to continue from there.
     pub const fn cursor(&self) -> &Cursor {
         &self.cursor
+    }
+
+    /// Whether changes cannot arrive at this moment, because the stream must resume on a partition. Only a stream that is polled
+    /// notices that.
+    pub fn is_stale(&self) -> bool {
+        !self.freshness.is_good()
+    }
+
+    /// Receives `false` when the stream becomes [stale](EventStream::is_stale), and `true` when it has resumed.
+    pub fn freshness_changes(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.freshness.changes()
     }
 
     /// Also returns [`ErrorCode::Compacted`] while the server rejects the watch, so that the caller polls the state.
@@ -110,12 +123,13 @@ async fn open<C: Send + 'static>(
 ) -> Result<EventStream<C>> {
     after.iter().try_for_each(|cursor| cursor.check(&partitions, handle.group.partition_ids().count()))?;
     handle.check(handle.deadline()).await?;
-    let mut feeds = Vec::new();
+    let (mut feeds, freshness) = (Vec::new(), Health::default());
     for partition in partitions {
         let position = after.as_ref().and_then(|cursor| cursor.position(partition));
         let start = position.map_or(Start::Now, Start::After);
         let partition = handle.group.partition(partition)?;
-        feeds.push(begin(ChangeFeed::new(partition, &handle, filter.clone(), start)));
+        let feed = ChangeFeed::new(partition, &handle, filter.clone(), start);
+        feeds.push(begin(feed.reporting_to(freshness.clone())));
     }
     let begun = tokio::time::timeout(handle.timeout, futures::future::try_join_all(feeds)).await;
     let begun = begun.map_err(|_| {
@@ -127,7 +141,7 @@ async fn open<C: Send + 'static>(
         cursor.set(feed.partition().id(), position);
         partitions.push(items(feed, decode));
     }
-    Ok(EventStream { partitions, cursor, has_failed: false, reports_stalls: false })
+    Ok(EventStream { partitions, cursor, has_failed: false, reports_stalls: false, freshness })
 }
 
 /// A pending subscription to the changes of a primitive. Awaiting it returns an [`EventStream`].

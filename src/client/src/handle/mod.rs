@@ -15,6 +15,7 @@
 //! which keeps the futures of all requests small.
 
 pub(crate) mod declare;
+pub(crate) mod spans;
 pub(crate) mod transactions;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use synod_transactions::{ignore_undecided, ignore_undecided_in_scan, locks_of_qu
 use synod_types::{
     ErrorCode, Fence, Index, Monotonic, PartitionId, PrimitiveId, PrimitiveKind, PrimitiveName,
 };
+use tracing::Instrument as _;
 
 use crate::clock;
 use crate::connection::lanes::Lane;
@@ -174,6 +176,18 @@ impl Handle {
         operation: Write,
         scope: SessionScope,
     ) -> Result<Answer> {
+        let span = self.span(&operation);
+        let answer = self.write_untraced(partition, operation, scope).instrument(span.clone()).await;
+        spans::record(&span, &answer);
+        answer
+    }
+
+    async fn write_untraced(
+        &self,
+        partition: PartitionId,
+        operation: Write,
+        scope: SessionScope,
+    ) -> Result<Answer> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let command = self.command(operation, self.first_use());
@@ -214,6 +228,13 @@ impl Handle {
     }
 
     async fn send_read(&self, partition: PartitionId, operation: Read) -> Result<Option<Answer>> {
+        let span = self.span(&operation);
+        let answer = self.read_untraced(partition, operation).instrument(span.clone()).await;
+        spans::record(&span, &answer);
+        answer
+    }
+
+    async fn read_untraced(&self, partition: PartitionId, operation: Read) -> Result<Option<Answer>> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let (primitive, operation) = (self.id.get(), Some(operation));
@@ -268,6 +289,18 @@ impl Handle {
     /// Starts a listing. It waits for the decisions of transactions that might change its entries only if `is_strict` is set.
     /// Otherwise, it returns at least what this client has read before.
     pub(crate) async fn list(
+        &self,
+        partition: PartitionId,
+        operation: List,
+        is_strict: bool,
+    ) -> Result<Chunks> {
+        let span = self.span(&operation);
+        let chunks = self.list_untraced(partition, operation, is_strict).instrument(span.clone()).await;
+        spans::record(&span, &chunks);
+        chunks
+    }
+
+    async fn list_untraced(
         &self,
         partition: PartitionId,
         operation: List,
@@ -421,6 +454,17 @@ impl Handle {
     }
 
     async fn send_write_if_exists(&self, partition: PartitionId, operation: Write) -> Result<Option<Answer>> {
+        let span = self.span(&operation);
+        let answer = self.write_if_exists_untraced(partition, operation).instrument(span.clone()).await;
+        spans::record(&span, &answer);
+        answer
+    }
+
+    async fn write_if_exists_untraced(
+        &self,
+        partition: PartitionId,
+        operation: Write,
+    ) -> Result<Option<Answer>> {
         let deadline = self.begin().await?;
         let at = self.group.partition(partition)?;
         let command = self.command(operation, None);

@@ -22,6 +22,8 @@ use crate::connection::pool::Connections;
 use crate::connection::resolver::{PartitionTopology, Topology};
 use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
+use crate::handle::spans::TraceIdOf;
+use crate::health::{Fault, Health};
 use crate::partition::timer::Timer;
 
 /// Maximum number of commands taken from the queue at once.
@@ -55,6 +57,9 @@ pub(crate) struct LinkContext {
     /// The greatest command index seen in a response or event of the partition.
     pub(crate) seen: Arc<AtomicU64>,
     pub(crate) leader: LastLeader,
+    /// Has a fault for each partition whose leader the client cannot reach.
+    pub(crate) connectivity: Health,
+    pub(crate) trace_id_of: Option<TraceIdOf>,
 }
 
 /// The address at which the leader was last found.
@@ -80,13 +85,14 @@ pub(crate) struct Link {
     commands: mpsc::UnboundedSender<Command>,
     runtime: Runtime,
     last_id: AtomicU64,
+    trace_id_of: Option<TraceIdOf>,
 }
 
 impl Link {
     /// Starts the task on the runtime of the client. It connects on first use.
     pub(crate) fn start(target: Target, settings: Settings, context: LinkContext) -> Self {
         let (commands, queue) = mpsc::unbounded_channel();
-        let runtime = context.connections.runtime().clone();
+        let (runtime, trace_id_of) = (context.connections.runtime().clone(), context.trace_id_of);
         let driver = Driver {
             pipeline: Pipeline::new(settings, context.seen.clone(), clock::random()),
             route: Route::new(target, clock::random()),
@@ -95,9 +101,10 @@ impl Link {
             new_grant: None,
             closing: Vec::new(),
             closes_at: None,
+            outage: None,
         };
         runtime.spawn(driver.run(queue));
-        Self { commands, runtime, last_id: AtomicU64::new(0) }
+        Self { commands, runtime, last_id: AtomicU64::new(0), trace_id_of }
     }
 
     /// Executes a request and returns its response. Dropping the future abandons the request: if it was not sent yet,
@@ -106,7 +113,8 @@ impl Link {
         let (answer, answered) = oneshot::channel();
         let id = self.next_id();
         let mut abandon = Abandon { commands: Some(&self.commands), id };
-        let request = Request { id, work, deadline: Some(deadline), answer: Some(answer) };
+        let trace_id = self.trace_id_of.and_then(|of| of(&tracing::Span::current())).map(Box::new);
+        let request = Request { id, work, deadline: Some(deadline), answer: Some(answer), trace_id };
         self.send(Command::Submit(request))?;
         let answer = answered.await;
         abandon.commands = None;
@@ -115,7 +123,7 @@ impl Link {
 
     /// Executes a request in the background, and retries it for as long as its session is alive.
     pub(crate) fn execute_detached(&self, work: Work) {
-        let request = Request { id: self.next_id(), work, deadline: None, answer: None };
+        let request = Request { id: self.next_id(), work, deadline: None, answer: None, trace_id: None };
         // If the task has ended, so has the session.
         let _ = self.send(Command::Submit(request));
     }
@@ -233,6 +241,8 @@ struct Driver {
     /// Callers that wait until the link is closed.
     closing: Vec<oneshot::Sender<()>>,
     closes_at: Option<Monotonic>,
+    /// Set until the leader has responded again.
+    outage: Option<Fault>,
 }
 
 impl Driver {
@@ -362,6 +372,10 @@ impl Driver {
             Event::Received(Ok(frame)) => {
                 self.pipeline.receive(clock::now(), frame);
                 self.follow_redirect();
+                if !self.pipeline.is_searching() && self.outage.take().is_some() {
+                    let StreamIdentity { group, partition, .. } = &self.context.identity;
+                    tracing::info!(group, %partition, "connection restored");
+                }
             }
         }
     }
@@ -377,7 +391,11 @@ impl Driver {
                 }
             }
             Some(redirect) => {
+                let knows_leader = redirect.leader.is_some();
                 let wait = self.route.redirected(&stream.address, redirect.leader);
+                if !knows_leader {
+                    self.begin_outage(&"the replica has no leader");
+                }
                 self.disconnect(wait, None);
             }
         }
@@ -393,7 +411,17 @@ impl Driver {
         tracing::debug!(address, %error, "connection lost");
         self.context.connections.forget(address);
         let wait = self.route.failed(address);
+        self.begin_outage(&error);
         self.disconnect(wait, Some(error));
+    }
+
+    fn begin_outage(&mut self, error: &dyn std::fmt::Display) {
+        if self.route.target() == Target::Leader && self.outage.is_none() && self.closes_at.is_none() {
+            let StreamIdentity { group, partition, .. } = &self.context.identity;
+            tracing::warn!(group, %partition, %error, "cannot reach the leader, will retry");
+            self.outage = Some(self.context.connectivity.fault());
+            self.pipeline.search();
+        }
     }
 
     fn disconnect(&mut self, wait: Duration, problem: Option<Error>) {

@@ -32,7 +32,7 @@ mod pages;
 mod sketch;
 mod span;
 mod versions;
-mod waiting;
+pub(crate) mod waiting;
 mod watch;
 
 pub use span::Span;

@@ -14,6 +14,7 @@ use crate::connection::backoff::Backoff;
 use crate::error::{Error, Result};
 use crate::events::{ChangeFeed, Event, FeedItem, Filter, Start};
 use crate::handle::Handle;
+use crate::health::Health;
 
 /// A step of [`Map::watch`](crate::Map::watch) or [`Set::watch`](crate::Set::watch).
 ///
@@ -150,6 +151,6 @@ impl<T: Listed, C> Watcher<T, C> {
             prefix => Filter::Prefix(prefix.to_owned()),
         };
         let partition = self.handle.group.partition(self.partition)?;
-        Ok(ChangeFeed::new(partition, &self.handle, filter, start))
+        Ok(ChangeFeed::new(partition, &self.handle, filter, start).reporting_to(Health::default()))
     }
 }

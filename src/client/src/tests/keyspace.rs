@@ -240,3 +240,17 @@ async fn history_is_trimmed_by_the_maximum_age_and_not_by_writes() {
         eventually("the compaction", async || Some(revisions().await).filter(|kept| kept.len() < 4)).await;
     assert_eq!(kept, [5, 4]);
 }
+
+#[tokio::test]
+async fn leases_are_listed_with_their_keys_until_they_end() {
+    let client = crate::Client::embedded().await.unwrap();
+    let (keyspace, ttl) = (client.default_group().await.unwrap().keyspace("k"), Duration::from_secs(600));
+    let lease = keyspace.lease(ttl).await.unwrap();
+    let id = lease.id();
+    keyspace.put("a", "1").lease(&lease).await.unwrap();
+    assert_eq!(keyspace.leases().try_collect::<Vec<_>>().await.unwrap(), [id]);
+    let status = keyspace.lease_status(id).await.unwrap().unwrap();
+    assert_eq!((status.ttl, status.keys), (ttl, vec!["a".into()]));
+    lease.revoke().await.unwrap();
+    assert_eq!(keyspace.lease_status(id).await.unwrap(), None);
+}

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use synod_client::stream::{Acknowledgment, Consumer, ConsumerInfo, ConsumerOptions, FailedMessage};
+use synod_client::stream::{Consumer, ConsumerInfo, ConsumerOptions, FailedMessage};
 use synod_client::{ErrorCode, Stream};
 
 use super::Message;
 use super::options::{ConsumerSettings, flags_of};
 use crate::commands::configure::Configure;
-use crate::commands::messages::{self, DEFAULT_TIMEOUT, Source, Take, find_consumer};
+use crate::commands::messages::{self, Source, Take, find_consumer};
 use crate::commands::records;
 use crate::commands::show::Show;
 use crate::commands::worker::Worker;
@@ -200,24 +200,13 @@ impl Verb {
                 of.consumer(&stream).delete().await?.then_some(()).ok_or_else(|| of.missing())
             }
             Self::Fetch { of, max, wait, no_ack, show } => {
-                let consumer = of.consumer(&stream);
-                Take { max, wait, no_ack, show }.run(&Source::Stream(stream, consumer), printing).await
+                Take { max, wait, no_ack, show }.run(&Source::Stream(of.consumer(&stream)), printing).await
             }
             Self::Run { of, worker } => {
-                let info = find_consumer(&stream, &of.consumer).await?;
-                let info =
-                    info.ok_or_else(|| of.missing().hint("create it with `synod stream create-consumer`"))?;
-                let ConsumerOptions { acknowledgment, acknowledgment_wait, backoff, .. } = info.options;
-                if acknowledgment != Acknowledgment::Explicit {
-                    let message = format!(
-                        "consumer {:?} does not acknowledge each message, so it cannot retry one",
-                        of.consumer
-                    );
-                    return Err(Failure::usage(message).hint("create another consumer"));
-                }
-                let timeout = backoff.into_iter().min().or(acknowledgment_wait).unwrap_or(DEFAULT_TIMEOUT);
-                let consumer = of.consumer(&stream);
-                worker.run(&Source::Stream(stream, consumer), timeout).await
+                let found = find_consumer(&stream, &of.consumer).await?;
+                found.ok_or_else(|| of.missing().hint("create it with `synod stream create-consumer`"))?;
+                let names = [("SYNOD_STREAM", stream.name()), ("SYNOD_CONSUMER", &of.consumer)];
+                worker.run(of.consumer(&stream).worker(), &names).await
             }
             Self::Failed { of, limit } => {
                 records::list(printing, records::limited(of.consumer(&stream).failed(), limit), Failed::from)

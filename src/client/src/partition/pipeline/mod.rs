@@ -74,6 +74,7 @@ struct Pending {
     work: Work,
     deadline: Option<Monotonic>,
     answer: Option<oneshot::Sender<Result<Answer>>>,
+    trace_id: Option<Box<[u8; 16]>>,
     /// The identity under which a write was first sent.
     write_id: Option<WriteId>,
     /// The acknowledged sequence number that the last attempt of a write carried.
@@ -132,6 +133,7 @@ enum InFlight {
     Open { sent_at: Monotonic },
     KeepAlive { session: SessionId, sent_at: Monotonic },
     Close,
+    Search,
 }
 
 /// The requests of one client to one partition.
@@ -158,6 +160,10 @@ pub(crate) struct Pipeline {
     /// The last problem of the connection or the session.
     problem: Option<Error>,
     is_closing: bool,
+    /// Whether the pipeline looks for a leader, even without requests.
+    is_searching: bool,
+    /// Whether the request for that is in flight.
+    has_asked: bool,
 }
 
 /// A replica reported that it is not the leader.
@@ -187,12 +193,14 @@ impl Pipeline {
             redirect: None,
             problem: None,
             is_closing: false,
+            is_searching: false,
+            has_asked: false,
         }
     }
 
     /// Accepts a request.
     pub(crate) fn submit(&mut self, request: Request) {
-        let Request { id, mut work, deadline, answer } = request;
+        let Request { id, mut work, deadline, answer, trace_id } = request;
         if let Err(error) = self.admit(&mut work) {
             return respond(answer, Err(error));
         }
@@ -203,6 +211,7 @@ impl Pipeline {
             work,
             deadline,
             answer,
+            trace_id,
             write_id: None,
             acknowledged: 0,
             in_flight: false,
@@ -257,6 +266,7 @@ impl Pipeline {
     /// The stream was lost, or could not be opened. Requests in flight are sent again in the same order.
     pub(crate) fn disconnected(&mut self, problem: Option<Error>) {
         self.connected = false;
+        self.has_asked = false;
         self.silent_since = None;
         self.problem = problem.or(self.problem.take());
         self.watches.disconnected();
@@ -305,9 +315,21 @@ impl Pipeline {
             .map(|since| since + self.settings.stall_timeout / 2)
     }
 
+    /// Looks for a leader until one has confirmed its leadership.
+    pub(crate) const fn search(&mut self) {
+        self.is_searching = true;
+    }
+
+    pub(crate) const fn is_searching(&self) -> bool {
+        self.is_searching
+    }
+
     /// Whether there is any work that needs a stream.
     pub(crate) fn needs_connection(&self) -> bool {
-        !self.pending.is_empty() || !self.watches.is_empty() || self.session.open().is_some()
+        self.is_searching
+            || !self.pending.is_empty()
+            || !self.watches.is_empty()
+            || self.session.open().is_some()
     }
 
     /// The liveness of the open session.

@@ -35,6 +35,7 @@ impl Pipeline {
             // Whether the session was closed now or earlier makes no difference.
             Some(InFlight::Close) => self.close_answered(body),
             Some(InFlight::CancelWatch) => {}
+            Some(InFlight::Search) => self.search_answered(body),
             // A watch that the server ends gets a second response.
             Some(InFlight::Watch(_)) | None => self.watch_answered(tag, body),
         }
@@ -193,6 +194,20 @@ impl Pipeline {
                 }
                 self.session = Session::default();
             }
+        }
+    }
+
+    fn search_answered(&mut self, body: Option<Body>) {
+        match body {
+            Some(Body::Error(error))
+                if matches!(
+                    ErrorCode::from_number(error.code),
+                    ErrorCode::NotLeader | ErrorCode::Unavailable
+                ) =>
+            {
+                self.redirected(error.leader);
+            }
+            _ => (self.is_searching, self.has_asked) = (false, false),
         }
     }
 

@@ -22,6 +22,8 @@ pub(crate) struct Request {
     pub(crate) deadline: Option<Monotonic>,
     /// Receives the response, if a caller waits for it.
     pub(crate) answer: Option<oneshot::Sender<Result<Answer>>>,
+    /// For the log of slow requests.
+    pub(crate) trace_id: Option<Box<[u8; 16]>>,
 }
 
 /// A write or a read.

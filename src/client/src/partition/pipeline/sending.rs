@@ -26,6 +26,7 @@ impl Pipeline {
         let can_write = self.next_to_write(now).is_some();
         self.connected
             && (self.session.has_request(now, !self.writes.is_empty(), self.wants_to_end())
+                || self.is_searching && !self.has_asked
                 || self.watches.has_request(self.session.open().is_some())
                 || has_room && (!self.reads.is_empty() || can_write))
     }
@@ -44,7 +45,11 @@ impl Pipeline {
         if let Some((body, what)) = self.session.next_request(now, is_wanted, wants_to_end, &self.settings) {
             requests.push(self.tagged(body, what));
         }
-        let mut bytes = 0;
+        if self.is_searching && !std::mem::replace(&mut self.has_asked, true) {
+            // Without a session, a keep-alive only confirms the leadership.
+            requests.push(self.tagged(Body::KeepAlive(wire::KeepAlive::default()), InFlight::Search));
+        }
+        let (mut bytes, mut frame) = (0, wire::ClientFrame::default());
         while bytes < FRAME_WATCH_BYTES_MAX
             && requests.len() < FRAME_REQUESTS_MAX
             && let Some((body, watch)) = self.watches.next_request(self.seen.load(Ordering::Acquire))
@@ -67,6 +72,9 @@ impl Pipeline {
             for (id, body, length) in next.into_iter().flatten() {
                 bytes += length;
                 requests.push(self.tagged(body, InFlight::Request(id)));
+                if let Some(trace_id) = self.pending.get(&id).and_then(|pending| pending.trace_id.as_ref()) {
+                    frame.trace_ids.insert(self.last_tag, trace_id.to_vec().into());
+                }
             }
             if requests.len() == before {
                 break;
@@ -76,7 +84,7 @@ impl Pipeline {
             return None;
         }
         self.silent_since.get_or_insert(now);
-        Some(wire::ClientFrame { requests, ..Default::default() })
+        Some(wire::ClientFrame { requests, ..frame })
     }
 
     fn tagged(&mut self, body: Body, what: InFlight) -> wire::Request {

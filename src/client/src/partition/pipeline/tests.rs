@@ -62,7 +62,13 @@ impl Client {
         let (answer, answered) = oneshot::channel();
         self.last_id += 1;
         let deadline = Some(self.now + SECOND * 10);
-        self.pipeline.submit(Request { id: self.last_id, work, deadline, answer: Some(answer) });
+        self.pipeline.submit(Request {
+            id: self.last_id,
+            work,
+            deadline,
+            answer: Some(answer),
+            trace_id: None,
+        });
         answered
     }
 

@@ -18,9 +18,10 @@ use crate::handle::{Executed, Handle};
 use crate::ownership::{Loss, Ownership, OwnershipTracker};
 use crate::partition::Consistency;
 use crate::partition::pipeline::SessionScope;
+use crate::primitives::lock::protected::while_held;
 
 /// Delay before a failed request is sent again.
-const RETRY: Duration = Duration::from_millis(250);
+pub(super) const RETRY: Duration = Duration::from_millis(250);
 
 /// A candidate in an election, returned by [`Election::enter`](crate::Election::enter).
 ///
@@ -210,6 +211,19 @@ impl Candidacy {
         }
     }
 
+    /// Runs `work` until it ends, or returns `None` when this term has ended.
+    pub(super) async fn during<W: Future>(&self, term: Fence, work: W) -> Option<W::Output> {
+        let ended = async {
+            let mut terms = self.term_changes();
+            tokio::select! {
+                loss = self.lost() => loss,
+                _ = terms.wait_for(|now| now.id != term) => Loss::Forced,
+            }
+        };
+        let state = || if self.fence() == Some(term) { Ownership::Held } else { Ownership::Lost };
+        while_held(state, ended, work).await.ok()
+    }
+
     /// Withdraws the candidate and waits for the confirmation of the server. Does nothing if another candidacy has replaced this
     /// one.
     ///
@@ -261,7 +275,15 @@ async fn maintain(shared: Arc<Shared>, feed: ChangeFeed, index: Index) {
         loss = shared.ownership.until_lost() => loss,
         loss = until_removed(&shared, feed, index) => loss,
     };
+    // After a pause, the clock explains the loss better than the event that has caught up.
+    shared.ownership.state();
     shared.ownership.mark_lost(loss);
+    if let Some(loss) =
+        shared.ownership.loss().filter(|loss| !matches!(loss, Loss::Released | Loss::Replaced))
+    {
+        let Registration { handle, candidate, .. } = &shared.registration;
+        tracing::warn!(election = handle.name(), candidate, ?loss, "candidacy lost");
+    }
     if loss == Loss::Unconfirmed {
         // The session might still be alive: withdraw the candidate, so that others need not wait for the session to
         // end.

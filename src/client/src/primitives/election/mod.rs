@@ -12,6 +12,7 @@ use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::Fence;
 
+use crate::Loss;
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::handle;
@@ -78,6 +79,72 @@ impl Election {
     /// See [`Error`](crate::Error).
     pub async fn enter(&self, candidate: impl Into<String>) -> Result<Candidacy> {
         Candidacy::enter(self.handle.clone(), candidate.into()).await
+    }
+
+    /// Enters a candidate, and waits until it leads. Unlike [`Election::enter`], it waits through outages of any length, and enters
+    /// again if the session ends meanwhile. Dropping the future withdraws the candidate.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotHeld`](crate::ErrorCode::NotHeld) if the candidate was evicted, or the program has entered it again. Otherwise
+    /// only errors that cannot pass.
+    pub async fn campaign(&self, candidate: impl Into<String>) -> Result<(Candidacy, Fence)> {
+        self.lead(&candidate.into(), &[Loss::Forced, Loss::Replaced]).await
+    }
+
+    /// Campaigns, and runs `work` with the fencing token whenever the candidate leads. At a loss, drops the work and campaigns
+    /// again. When the work ends, resigns and returns its output. Dropping the future drops the work, and then resigns.
+    ///
+    /// ```
+    /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
+    /// let election = group.election("scheduler");
+    /// election.run_while_leader("pod-0", |fence| async move {
+    ///     println!("leading with fencing token {fence}");
+    ///     std::future::pending().await
+    /// }).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Election::campaign`], except for an eviction.
+    pub async fn run_while_leader<W: IntoFuture>(
+        &self,
+        candidate: impl Into<String>,
+        mut work: impl FnMut(Fence) -> W,
+    ) -> Result<W::Output> {
+        let candidate = candidate.into();
+        loop {
+            let (candidacy, term) = self.lead(&candidate, &[Loss::Replaced]).await?;
+            if let Some(output) = candidacy.during(term, async { work(term).await }).await {
+                // After an error, the client continues in the background.
+                let _ = candidacy.withdraw().await;
+                return Ok(output);
+            }
+            if candidacy.loss() == Some(Loss::Replaced) {
+                // Two loops with one name would replace each other without an end.
+                candidacy.wait_until_leader().await?;
+            }
+            tracing::warn!(election = self.name(), candidate, %term, "leadership lost, will campaign again");
+        }
+    }
+
+    /// Enters a candidate until it leads, or its candidacy ends for one of these reasons.
+    async fn lead(&self, candidate: &str, final_losses: &[Loss]) -> Result<(Candidacy, Fence)> {
+        loop {
+            match self.enter(candidate).await {
+                Ok(candidacy) => match candidacy.wait_until_leader().await {
+                    Ok(term) => return Ok((candidacy, term)),
+                    Err(error) if candidacy.loss().is_some_and(|loss| final_losses.contains(&loss)) => {
+                        return Err(error);
+                    }
+                    Err(_) => {}
+                },
+                Err(error) if error.can_pass() => {
+                    tracing::debug!(%error, "cannot enter the election, will retry")
+                }
+                Err(error) => return Err(error),
+            }
+            tokio::time::sleep(candidacy::RETRY).await;
+        }
     }
 
     /// Returns the current leader and the queue.

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::stream::BoxStream;
 use synod_proto::keyspace::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
+use synod_proto::primitive::v1::query::Operation as Read;
 use synod_types::ErrorCode;
 
+use super::Keyspace;
 use crate::connection::lanes::Lane;
 use crate::connection::runtime::Runtime;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
+use crate::primitives::pages;
 
 /// Maximum pause after a failed renewal: the lease might end before the next regular one.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -20,6 +25,56 @@ pub struct Lease {
     handle: Handle,
     id: i64,
     ttl: Duration,
+}
+
+/// The state of a lease of any client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaseStatus {
+    /// The full length.
+    pub ttl: Duration,
+    /// The time until the lease ends, unless it is renewed.
+    pub remaining: Duration,
+    /// The keys that end with it, in order.
+    pub keys: Vec<Bytes>,
+}
+
+impl Keyspace {
+    /// Streams the IDs of all leases, in order.
+    pub fn leases(&self) -> BoxStream<'static, Result<i64>> {
+        let handle = self.handle.clone();
+        pages::pages(0, move |after_id| {
+            let handle = handle.clone();
+            Box::pin(async move {
+                let list =
+                    Read::KeyspaceListLeases(wire::ListLeasesRequest { after_id, ..Default::default() });
+                let page = handle.read(handle.name_partition(), list).await?;
+                let wire::ListLeasesResponse { ids, more, .. } = page.unwrap_or_default();
+                let next = ids.last().copied().filter(|_| more);
+                Ok((ids, next))
+            })
+        })
+    }
+
+    /// Returns the state of a lease, or `None` if it has ended.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn lease_status(&self, id: i64) -> Result<Option<LeaseStatus>> {
+        let mut keys: Vec<Bytes> = Vec::new();
+        loop {
+            let after_key = keys.last().cloned().unwrap_or_default();
+            let get = Read::KeyspaceGetLease(wire::GetLeaseRequest { id, after_key, ..Default::default() });
+            let page: Option<wire::GetLeaseResponse> =
+                self.handle.read(self.handle.name_partition(), get).await?;
+            let Some(page) = page else { return Ok(None) };
+            keys.extend(page.keys);
+            if !page.more {
+                let [ttl, remaining] = [page.ttl_ms, page.remaining_ms].map(Duration::from_millis);
+                return Ok(Some(LeaseStatus { ttl, remaining, keys }));
+            }
+        }
+    }
 }
 
 impl Lease {

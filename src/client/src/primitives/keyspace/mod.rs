@@ -22,7 +22,7 @@ use synod_proto::primitive::v1::options::OfType;
 use synod_proto::primitive::v1::query::Operation as Read;
 
 pub use self::background::{Callback, TemporaryKey};
-pub use self::lease::Lease;
+pub use self::lease::{Lease, LeaseStatus};
 pub use self::ownership::Ownership;
 pub use self::transaction::{Condition, Put, Step, Transacted, Transaction};
 use super::pages;

@@ -8,7 +8,7 @@ mod acquire;
 mod acquire_all;
 mod guard;
 mod operations;
-mod protected;
+pub(crate) mod protected;
 mod renewal;
 mod status;
 mod withdrawal;

@@ -11,7 +11,7 @@ use crate::ownership::{Loss, Ownership};
 
 /// Runs `work` until it ends or the lock is lost. `lost` wakes the task at the loss. `state` is also right when the notification
 /// is late, for example after the process was paused.
-pub(super) async fn while_held<W: Future>(
+pub(crate) async fn while_held<W: Future>(
     state: impl Fn() -> Ownership,
     lost: impl Future<Output = Loss>,
     work: W,

@@ -31,6 +31,9 @@ pub(super) async fn maintain(grant: Arc<Grant>, feed: Option<Box<ChangeFeed>>) {
         loss = renew_periodically(&grant) => loss,
     };
     grant.ownership.mark_lost(loss);
+    if !matches!(loss, Loss::Released | Loss::Replaced) {
+        tracing::warn!(lock = grant.handle.name(), ?loss, "lock lost");
+    }
     grant.release_after(loss);
 }
 

@@ -18,12 +18,13 @@ use synod_proto::queue::v1 as wire;
 pub use self::change::Change;
 pub use self::receive::Receive;
 pub use super::moves::End;
-use super::pages;
 use super::versions::versioned;
+use super::{pages, waiting};
 use crate::clock::{self, millis};
 use crate::error::Result;
 use crate::events::Events;
 use crate::handle::{Handle, handle};
+use crate::worker::Worker;
 
 /// Default visibility timeout.
 const VISIBILITY: Duration = Duration::from_secs(30);
@@ -131,6 +132,11 @@ impl Queue {
             max_deliveries: 0,
             back: false,
         }
+    }
+
+    /// Returns a worker, which runs a function for each message. For another visibility timeout, use [`Receive::worker`].
+    pub fn worker(&self) -> Worker {
+        self.receive().worker()
     }
 
     /// Returns the delivery of a [receipt](Delivery::receipt), for example to acknowledge it in another process. Sends no
@@ -415,11 +421,21 @@ impl Delivery {
     /// # Errors
     /// See [`Error`](crate::Error).
     pub async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
+        waiting::reject(&self.handle, |_| self.rejection(delay, false), false).await
+    }
+
+    /// Returns a message on which no work has begun. This delivery does not count toward a maximum, from feature level 3 on. Returns
+    /// `false` if the message was already delivered again.
+    ///
+    /// # Errors
+    /// See [`Error`](crate::Error).
+    pub async fn return_unstarted(&self) -> Result<bool> {
+        waiting::reject(&self.handle, |unstarted| self.rejection(None, unstarted), true).await
+    }
+
+    pub(crate) fn rejection(&self, delay: Option<Duration>, unstarted: bool) -> Write {
         let (receipts, delay_ms) = (vec![self.receipt], delay.map(millis));
-        let reject = Write::QueueReject(wire::RejectRequest { primitive: None, receipts, delay_ms });
-        let response: Option<wire::RejectResponse> =
-            self.handle.write_if_exists(self.handle.name_partition(), reject).await?;
-        Ok(response.unwrap_or_default().rejected > 0)
+        Write::QueueReject(wire::RejectRequest { primitive: None, receipts, delay_ms, unstarted })
     }
 
     /// Restarts the visibility timeout, for a message that takes longer.

@@ -14,17 +14,18 @@ use crate::clock::millis;
 use crate::error::Result;
 use crate::handle::Handle;
 use crate::primitives::waiting::{self, Answer, Outcome, Waits};
+use crate::worker::{Source, Worker};
 
 /// A pending [`Queue::receive`](super::Queue::receive). Awaiting it returns the messages.
 ///
-/// If the future is dropped while it waits, the request is withdrawn. A message that has already arrived for it is delivered
-/// again after the visibility timeout.
+/// If the future is dropped, the request is withdrawn. A message that has already arrived for it is
+/// [returned](Delivery::return_unstarted).
 #[derive(Clone, Debug)]
 #[must_use = "nothing is received until it is awaited"]
 pub struct Receive {
-    pub(super) handle: Handle,
+    pub(crate) handle: Handle,
     pub(super) max: u64,
-    pub(super) visibility: Duration,
+    pub(crate) visibility: Duration,
     pub(super) wait: Option<Duration>,
     pub(super) max_deliveries: u32,
     pub(super) back: bool,
@@ -62,6 +63,12 @@ impl Receive {
         self.max_deliveries = max_deliveries;
         self
     }
+
+    /// Returns a worker that receives messages with these options, except for their number and the wait. The visibility timeout
+    /// is the time after which the messages of a dead worker are delivered again. It does not limit a job.
+    pub fn worker(self) -> Worker {
+        Worker::new(Source::Queue(self))
+    }
 }
 
 impl Waits for Receive {
@@ -82,6 +89,11 @@ impl Waits for Receive {
 
     fn withdraw(request_id: String) -> Write {
         Write::QueueWithdraw(wire::WithdrawRequest { request_id, ..Default::default() })
+    }
+
+    fn reject(&self, messages: &[wire::Message], unstarted: bool) -> Write {
+        let receipts = messages.iter().map(|message| message.receipt).collect();
+        Write::QueueReject(wire::RejectRequest { receipts, unstarted, ..Default::default() })
     }
 
     fn answer(response: wire::ReceiveResponse) -> Answer<wire::Message> {

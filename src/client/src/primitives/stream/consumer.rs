@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, StreamExt as _};
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, TryStreamExt as _};
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::query::Operation as Read;
@@ -13,21 +13,16 @@ use synod_proto::stream::v1 as wire;
 use synod_proto::stream::v1::event::Event as WireChange;
 use synod_types::ErrorCode;
 
-use super::{Acknowledgment, ConsumerOptions, Message, StartAt};
+use super::{Acknowledgment, ConsumerOptions, Message, StartAt, Stream, prefetch};
 use crate::clock::millis;
 use crate::error::{Error, Result};
 use crate::handle::Handle;
 use crate::primitives::pages;
 use crate::primitives::waiting::{self, Answer, Outcome, Waits};
 
-/// How many messages [`Consumer::messages`] fetches at a time, and how long one request waits.
-const FETCHED: u64 = 16;
-const FETCH_WAIT: Duration = Duration::from_secs(60);
+use crate::worker::{Source, Worker};
 
-/// Time between requests that return no message, because the wait has ended, or too many clients wait.
-const FETCH_PAUSE: Duration = Duration::from_millis(50);
-
-/// A pending [`Stream::consumer`](super::Stream::consumer). Awaiting it creates the consumer.
+/// A pending [`Stream::consumer`]. Awaiting it creates the consumer.
 ///
 /// If the consumer exists, its options are replaced. Some cannot be changed, see [`ConsumerOptions`]:
 /// [`ErrorCode::AlreadyExists`] if they differ.
@@ -104,10 +99,10 @@ impl IntoFuture for CreateConsumer {
     }
 }
 
-/// A named position in a [`Stream`](super::Stream). Clients that use the same consumer divide its messages among them.
+/// A named position in a [`Stream`]. Clients that use the same consumer divide its messages among them.
 #[derive(Clone, Debug)]
 pub struct Consumer {
-    handle: Handle,
+    pub(crate) handle: Handle,
     name: String,
 }
 
@@ -129,22 +124,42 @@ impl Consumer {
     /// Streams messages without an end, and waits for new ones. It continues after connection losses and leader changes, and
     /// ends after any other error.
     ///
-    /// It fetches up to 16 messages at a time. So the acknowledgment wait must be long enough to process 16 messages. If the
-    /// stream is dropped, those that it has not returned are delivered again after this wait.
+    /// It fetches up to 16 messages at a time, and extends those that wait in the client. If the stream is dropped, they are
+    /// [returned](Delivery::return_unstarted).
     pub fn messages(&self) -> BoxStream<'static, Result<Delivery>> {
-        let batches = stream::unfold(Some(self.clone()), |consumer| async {
-            let consumer = consumer?;
-            loop {
-                match consumer.fetch().max(FETCHED).wait(FETCH_WAIT).await {
-                    Ok(batch) if !batch.is_empty() => {
-                        return Some((batch.into_iter().map(Ok).collect::<Vec<_>>(), Some(consumer)));
-                    }
-                    Err(error) if !error.is_retryable() => return Some((vec![Err(error)], None)),
-                    _ => tokio::time::sleep(FETCH_PAUSE).await,
-                }
-            }
-        });
-        batches.flat_map(stream::iter).boxed()
+        prefetch::messages(self.clone())
+    }
+
+    /// Returns a worker, which runs a function for each message. The consumer must acknowledge each message.
+    pub fn worker(&self) -> Worker {
+        Worker::new(Source::Stream(self.clone()))
+    }
+
+    pub(crate) async fn info(&self) -> Result<super::ConsumerInfo> {
+        let all = Stream { handle: self.handle.clone() }.consumers();
+        all.try_filter(|info| std::future::ready(info.name == self.name))
+            .try_next()
+            .await?
+            .ok_or_else(|| self.missing())
+    }
+
+    fn missing(&self) -> Error {
+        Error::new(ErrorCode::NotFound, format!("consumer {:?} not found", self.name))
+    }
+
+    pub(crate) fn rejection(&self, receipts: Vec<Bytes>, delay: Option<Duration>, unstarted: bool) -> Write {
+        let (consumer, delay_ms) = (self.name.clone(), delay.map(millis));
+        Write::StreamReject(wire::RejectRequest { primitive: None, consumer, receipts, delay_ms, unstarted })
+    }
+
+    /// Returns a new receipt for each of these, or an empty one if its message was delivered again or removed.
+    pub(super) async fn extend_all(
+        &self,
+        receipts: Vec<Bytes>,
+    ) -> Result<impl Iterator<Item = Bytes> + use<>> {
+        let request = wire::ExtendRequest { primitive: None, consumer: self.name.clone(), receipts };
+        let response: Option<wire::ExtendResponse> = self.write(Write::StreamExtend(request)).await?;
+        Ok(response.unwrap_or_default().receipts.into_iter())
     }
 
     /// Returns the delivery of a [receipt](Delivery::receipt), for example to acknowledge it in another process. Sends no
@@ -235,8 +250,7 @@ impl Consumer {
     }
 
     async fn read<R: prost::Message + Default>(&self, query: Read) -> Result<R> {
-        let missing = || Error::new(ErrorCode::NotFound, format!("consumer {:?} not found", self.name));
-        self.handle.read(self.handle.name_partition(), query).await?.ok_or_else(missing)
+        self.handle.read(self.handle.name_partition(), query).await?.ok_or_else(|| self.missing())
     }
 
     /// Deletes the consumer. Returns whether it existed.
@@ -267,8 +281,8 @@ pub struct FailedMessage {
 
 /// A pending [`Consumer::fetch`]. Awaiting it returns the messages.
 ///
-/// If the future is dropped while it waits, the request is withdrawn. A message that has already arrived for it is delivered
-/// again after the acknowledgment wait.
+/// If the future is dropped, the request is withdrawn. A message that has already arrived for it is
+/// [returned](Delivery::return_unstarted).
 #[derive(Clone, Debug)]
 #[must_use = "nothing is fetched until it is awaited"]
 pub struct Fetch {
@@ -309,6 +323,10 @@ impl Waits for Fetch {
 
     fn withdraw(request_id: String) -> Write {
         Write::StreamWithdraw(wire::WithdrawRequest { request_id, ..Default::default() })
+    }
+
+    fn reject(&self, deliveries: &[wire::Delivery], unstarted: bool) -> Write {
+        self.consumer.rejection(deliveries.iter().map(|it| it.receipt.clone()).collect(), None, unstarted)
     }
 
     fn answer(response: wire::FetchResponse) -> Answer<wire::Delivery> {
@@ -357,7 +375,7 @@ pub struct Delivery {
     /// How often the message was delivered, including this time.
     pub deliveries: u32,
     consumer: Consumer,
-    receipt: Bytes,
+    pub(super) receipt: Bytes,
 }
 
 impl Delivery {
@@ -386,11 +404,20 @@ impl Delivery {
     /// # Errors
     /// See [`Error`].
     pub async fn reject(&self, delay: Option<Duration>) -> Result<bool> {
-        let (consumer, receipts) = (self.consumer.name.clone(), vec![self.receipt.clone()]);
-        let request =
-            wire::RejectRequest { primitive: None, consumer, receipts, delay_ms: delay.map(millis) };
-        let response = self.consumer.write(Write::StreamReject(request)).await?;
-        Ok(response.is_some_and(|wire::RejectResponse { rejected }| rejected > 0))
+        waiting::reject(&self.consumer.handle, |_| self.rejection(delay, false), false).await
+    }
+
+    /// Returns a message on which no work has begun. This delivery does not count toward a maximum, from feature level 3 on. Returns
+    /// `false` if the message was already delivered again.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn return_unstarted(&self) -> Result<bool> {
+        waiting::reject(&self.consumer.handle, |unstarted| self.rejection(None, unstarted), true).await
+    }
+
+    pub(crate) fn rejection(&self, delay: Option<Duration>, unstarted: bool) -> Write {
+        self.consumer.rejection(vec![self.receipt.clone()], delay, unstarted)
     }
 
     /// Restarts the acknowledgment wait, for a message that takes longer.
@@ -398,11 +425,7 @@ impl Delivery {
     /// # Errors
     /// [`ErrorCode::NotHeld`] if the message was already delivered again. See also [`Error`].
     pub async fn extend(&mut self) -> Result<()> {
-        let (consumer, receipts) = (self.consumer.name.clone(), vec![self.receipt.clone()]);
-        let request = wire::ExtendRequest { primitive: None, consumer, receipts };
-        let response: Option<wire::ExtendResponse> =
-            self.consumer.write(Write::StreamExtend(request)).await?;
-        let receipt = response.and_then(|response| response.receipts.into_iter().next()).unwrap_or_default();
+        let receipt = self.consumer.extend_all(vec![self.receipt.clone()]).await?.next().unwrap_or_default();
         if receipt.is_empty() {
             let message = "the message was delivered again, or removed";
             return Err(Error::new(ErrorCode::NotHeld, message));

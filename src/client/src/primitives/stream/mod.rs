@@ -3,6 +3,7 @@
 mod consumer;
 mod follow;
 mod options;
+mod prefetch;
 mod publish;
 
 use std::ops::Range;

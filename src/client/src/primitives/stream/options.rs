@@ -94,6 +94,13 @@ pub struct ConsumerOptions {
     pub expires_after: Option<Duration>,
 }
 
+impl ConsumerOptions {
+    /// The shortest time for which a delivery stays with its client.
+    pub(crate) fn shortest_wait(&self) -> Duration {
+        self.backoff.iter().min().copied().or(self.acknowledgment_wait).unwrap_or(Duration::from_secs(30))
+    }
+}
+
 /// The first message that a consumer delivers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StartAt {

@@ -126,7 +126,13 @@ impl Simulation {
             let work = Work::Write { command: command.clone(), scope };
             let deadline = Some(self.schedule.now + MILLISECOND + self.schedule.delay(6_000));
             let (answer, answered) = oneshot::channel();
-            self.pipeline.submit(Request { id: self.last_id, work, deadline, answer: Some(answer) });
+            self.pipeline.submit(Request {
+                id: self.last_id,
+                work,
+                deadline,
+                answer: Some(answer),
+                trace_id: None,
+            });
             self.writes.insert(command, answered);
         }
         if self.schedule.one_in(300) {
