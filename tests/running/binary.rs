@@ -33,6 +33,18 @@ pub fn example(name: &str) -> PathBuf {
     built(&binary, "synod_client", &source, &["build", "--workspace", "--example", name])
 }
 
+/// The conformance driver of the Rust client, built in the same way.
+///
+/// # Panics
+/// If the build fails.
+pub fn rust_driver() -> &'static Path {
+    static DRIVER: OnceLock<PathBuf> = OnceLock::new();
+    let command = ["build", "--workspace", "--example", "rust_driver"];
+    DRIVER.get_or_init(|| {
+        built("examples/rust_driver", "synod_client", "../tests/sdk/rust_driver.rs", &command)
+    })
+}
+
 /// A binary that consists of a library and one source file. The tests depend on the library, so Cargo has compiled it after the
 /// last change of any of its inputs. The binary is current if it was linked later.
 fn built(name: &str, library: &str, source: &str, command: &[&str]) -> PathBuf {

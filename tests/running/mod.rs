@@ -6,7 +6,7 @@ mod environment;
 mod host;
 mod protocol;
 
-pub use binary::{binary, example};
+pub use binary::{binary, example, rust_driver};
 pub use dev::{Dev, Group, Node, Output, Paused, Ports, State, is_running};
 pub use environment::command;
 pub use host::Host;

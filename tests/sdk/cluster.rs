@@ -9,10 +9,10 @@ use std::sync::Arc;
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use synod_controller::service::ClientCertificate;
-use synod_harness::{GROUP, Pair, ProcessGroup};
+use synod_harness::{GROUP, Pair, ProcessGroup, check, eventually};
 use synod_proto::controller::v1 as wire;
 use synod_tests::running::binary;
-use synod_types::slot_count;
+use synod_types::{SlotTable, slot_count};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -21,10 +21,14 @@ use super::proxy::{self, Mode};
 
 pub(crate) const PARTITIONS: u32 = 2;
 const REPLICAS: usize = 3;
+pub(crate) const NODES: Range<usize> = 0..PARTITIONS as usize * REPLICAS;
 
 pub(crate) struct Cluster {
     pub(crate) group: ProcessGroup,
+    /// Those of all ports for clients.
     pub(crate) proxies: watch::Sender<Mode>,
+    /// For each node, that of its port for other replicas.
+    peer_proxies: Vec<watch::Sender<Mode>>,
     pub(crate) grants: Arc<Grants>,
 }
 
@@ -32,21 +36,24 @@ impl Cluster {
     pub(crate) async fn start() -> Self {
         let mut group = ProcessGroup::default().with_tls(&format!("synod://{GROUP}/0"));
         group.settings.partitions = PARTITIONS;
-        let mut cluster = Self { group, proxies: watch::Sender::new(Mode::Pass), grants: Arc::default() };
+        let peer_proxies = NODES.map(|_| watch::Sender::new(Mode::Pass)).collect();
+        let mut cluster =
+            Self { group, proxies: watch::Sender::new(Mode::Pass), peer_proxies, grants: Arc::default() };
         let ca = cluster.group.ca().clone();
         std::fs::write(cluster.ca_file(), ca.pem()).unwrap();
-        for node in (0..PARTITIONS).flat_map(nodes_of) {
+        for node in NODES {
             ca.write(
                 &cluster.group.tls_dir(node).unwrap(),
                 &[&format!("synod://{GROUP}/{}", node / REPLICAS)],
             );
             cluster.run(node).await;
-            let listener = TcpListener::bind(cluster.proxy(node)).await.unwrap();
-            tokio::spawn(proxy::serve(
-                listener,
-                cluster.group.ports[&node].client,
-                cluster.proxies.subscribe(),
-            ));
+            let ports = cluster.group.ports[&node];
+            for (address, port, mode) in [
+                (cluster.proxy(node), ports.client, &cluster.proxies),
+                (cluster.peer_proxy(node), ports.peer, &cluster.peer_proxies[node]),
+            ] {
+                tokio::spawn(proxy::serve(TcpListener::bind(address).await.unwrap(), port, mode.clone()));
+            }
         }
         let group = wire::Group {
             namespace: "default".into(),
@@ -80,9 +87,35 @@ impl Cluster {
         (self.group.address, (6_100 + node / REPLICAS * 10 + node % REPLICAS) as u16).into()
     }
 
+    fn peer_proxy(&self, node: usize) -> SocketAddr {
+        (self.group.address, 6_200 + node as u16).into()
+    }
+
+    /// Keeps the messages of other replicas from a node, or lets them pass again. Clients still reach it.
+    pub(crate) fn isolate(&self, node: usize, is_isolated: bool) {
+        self.peer_proxies[node].send_replace(if is_isolated { Mode::Stall } else { Mode::Pass });
+    }
+
+    /// Stops a node as Kubernetes does, and waits for its end.
+    pub(crate) async fn terminate(&mut self, node: usize) {
+        self.signal(node, Signal::TERM);
+        let process = &mut self.group.nodes.get_mut(&node).unwrap().process;
+        eventually("the node has ended", async || process.has_ended()).await;
+        self.group.stop(node).await;
+    }
+
+    /// Starts a stopped node, and waits until it has a leader.
+    pub(crate) async fn rejoin(&mut self, node: usize) {
+        self.run(node).await;
+        let (contact, partition) = (self.group.contact(node), (node / REPLICAS) as u32);
+        let has_leader =
+            async || check(contact.running_replica(partition).await?.leader, |leader| *leader != 0);
+        eventually("the node has a leader", has_leader).await;
+    }
+
     /// Starts the process of a node.
     pub(crate) async fn run(&mut self, node: usize) {
-        let own = self.proxy(node);
+        let (own, peer) = (self.proxy(node), self.peer_proxy(node));
         let others: Vec<_> =
             (0..REPLICAS).map(|replica| format!("{}:61{{partition}}{replica}", own.ip())).collect();
         self.group.configure(move |command| {
@@ -90,6 +123,7 @@ impl Cluster {
             command.arguments = vec![
                 "--wal-segment-bytes=4194304".to_owned(),
                 format!("--client-address={own}"),
+                format!("--peer-address={peer}"),
                 format!("--partition-addresses={}", others.join(",")),
             ];
         });
@@ -100,6 +134,7 @@ impl Cluster {
         let behind_proxy = |node| {
             let mut contact = self.group.contact(node);
             contact.member.client_address = self.proxy(node).to_string();
+            contact.member.peer_address = self.peer_proxy(node).to_string();
             contact
         };
         let nodes: Vec<_> = nodes_of(partition).map(behind_proxy).collect();
@@ -120,6 +155,13 @@ impl Cluster {
     }
 }
 
-fn nodes_of(partition: u32) -> Range<usize> {
+/// A name with this beginning that belongs to a partition.
+pub(crate) fn name_on(partition: u32, beginning: &str) -> String {
+    let slots = SlotTable::new(PARTITIONS).unwrap();
+    let mut names = (0..).map(|number| format!("{beginning}.{number}"));
+    names.find(|name| slots.partition_of(name.as_bytes()).get() == partition).unwrap()
+}
+
+pub(crate) fn nodes_of(partition: u32) -> Range<usize> {
     partition as usize * REPLICAS..(partition as usize + 1) * REPLICAS
 }

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use futures::future::join_all;
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_harness::soon;
+use synod_tests::running::rust_driver;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::cluster::Cluster;
 use super::controller::TOKEN;
-use super::rust_driver;
 
 /// The shell commands of the drivers besides that of the Rust client, one in each line, as `name=command`.
 const DRIVERS: &str = "SYNOD_DRIVERS";
@@ -30,7 +30,29 @@ pub(crate) struct Driver {
     input: UnboundedSender<Value>,
     waiting: Arc<Mutex<BTreeMap<u64, UnboundedSender<Value>>>>,
     last_id: AtomicU64,
-    _process: Option<Child>,
+    /// Dropping it kills the driver.
+    _process: Child,
+}
+
+/// A request that prints more lines: a watch or a loop.
+pub(crate) struct Running<'a> {
+    pub(crate) driver: &'a Driver,
+    pub(crate) id: u64,
+    lines: Lines,
+}
+
+impl Running<'_> {
+    /// The next line, which must have this field.
+    pub(crate) async fn next(&mut self, field: &str) -> Value {
+        let what = format!("{} prints \"{field}\" for request {}", self.driver.name, self.id);
+        let line = soon(&what, self.lines.recv()).await.unwrap();
+        assert!(line.get(field).is_some(), "expected that {what}, but found {line}");
+        line
+    }
+
+    pub(crate) async fn cancel(&self) {
+        self.driver.ok("cancel", json!({"of": self.id})).await;
+    }
 }
 
 /// Starts all drivers, which must connect.
@@ -48,27 +70,16 @@ pub(crate) async fn connect(cluster: &Cluster) -> Vec<Driver> {
 /// Starts all drivers, and returns each with its first line.
 pub(crate) async fn start(cluster: &Cluster, token: &str) -> Vec<(Driver, Value)> {
     let others = std::env::var(DRIVERS).unwrap_or_default();
-    let others =
-        others.lines().map(|line| line.split_once('=').unwrap()).map(|(name, command)| (name, Some(command)));
-    join_all(
-        [("rust", None)]
-            .into_iter()
-            .chain(others)
-            .map(|(name, command)| Driver::start(cluster, token, name, command)),
-    )
-    .await
+    let others = others.lines().map(|line| line.split_once('=').unwrap());
+    let rust = format!("{:?}", rust_driver());
+    let all = [("rust", rust.as_str())].into_iter().chain(others);
+    join_all(all.map(|(name, command)| Driver::start(cluster, token, name, command))).await
 }
 
 impl Driver {
-    async fn start(cluster: &Cluster, token: &str, name: &str, command: Option<&str>) -> (Self, Value) {
+    async fn start(cluster: &Cluster, token: &str, name: &str, command: &str) -> (Self, Value) {
         let ((input, requests), (lines, mut output)) = (unbounded_channel(), unbounded_channel());
-        let process = match command {
-            Some(command) => Some(spawn(cluster, token, command, requests, lines)),
-            None => {
-                rust_driver::spawn(cluster, token, requests, lines);
-                None
-            }
-        };
+        let process = spawn(cluster, token, command, requests, lines);
         let first = soon(name, output.recv()).await.unwrap_or_else(|| panic!("{name} has printed nothing"));
         let driver = Self {
             name: name.into(),
@@ -89,14 +100,26 @@ impl Driver {
         (driver, first)
     }
 
-    /// Sends a request. Returns its ID, its outcome and its later lines.
-    pub(crate) async fn begin(&self, op: &str, mut request: Value) -> (u64, Outcome, Lines) {
-        let (id, (sender, mut lines)) =
-            (self.last_id.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
+    /// Sends a request. Returns its ID and its lines.
+    pub(crate) fn send(&self, op: &str, mut request: Value) -> (u64, Lines) {
+        let (id, (sender, lines)) = (self.last_id.fetch_add(1, Ordering::Relaxed) + 1, unbounded_channel());
         self.waiting.lock().unwrap().insert(id, sender);
         (request["id"], request["op"]) = (id.into(), op.into());
-        let what = format!("{} answers {request}", self.name);
         self.input.send(request).unwrap();
+        (id, lines)
+    }
+
+    /// Starts a watch or a loop.
+    pub(crate) async fn run(&self, op: &str, request: Value) -> Running<'_> {
+        let (id, outcome, lines) = self.begin(op, request).await;
+        outcome.unwrap_or_else(|error| panic!("{}: {op}: {error}", self.name));
+        Running { driver: self, id, lines }
+    }
+
+    /// Sends a request. Returns its ID, its outcome and its later lines.
+    pub(crate) async fn begin(&self, op: &str, request: Value) -> (u64, Outcome, Lines) {
+        let what = format!("{} answers {op} {request}", self.name);
+        let (id, mut lines) = self.send(op, request);
         let line =
             soon(&what, lines.recv()).await.unwrap_or_else(|| panic!("the driver has ended before {what}"));
         let outcome = line.get("error").cloned().map_or_else(|| Ok(line["ok"].clone()), Err);
@@ -125,11 +148,13 @@ fn spawn(
     lines: UnboundedSender<Value>,
 ) -> Child {
     let mut shell = Command::new("bash");
-    shell.args(["-c", command]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    shell.args(["-c", &format!("exec {command}")]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     shell
         .env("SYNOD_CONTROLLER", cluster.controller())
         .env("SYNOD_CONTROLLER_CA", cluster.ca_file())
-        .env("SYNOD_TOKEN", token);
+        .env("SYNOD_TOKEN", token)
+        // A call that takes longer on a busy host has not failed.
+        .env("SYNOD_TIMEOUT", "60s");
     let mut process = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let (mut input, mut output) =
         (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()).lines());

@@ -1,4 +1,4 @@
-//! A TCP proxy in front of the client port of a node.
+//! A TCP proxy in front of a port of a node.
 
 use std::net::SocketAddr;
 
@@ -14,16 +14,30 @@ pub(crate) enum Mode {
     LoseReplies,
     /// Nothing moves, and the connections stay open.
     Stall,
+    /// This many reads pass, over all connections and in both directions. Then nothing moves.
+    Steps(u32),
 }
 
-pub(crate) async fn serve(listener: TcpListener, node: SocketAddr, mode: watch::Receiver<Mode>) {
+impl Mode {
+    /// Takes a step. Returns whether data can pass.
+    fn step(&mut self) -> bool {
+        match self {
+            Self::Stall | Self::Steps(0) => return false,
+            Self::Steps(left) => *left -= 1,
+            Self::Pass | Self::LoseReplies => {}
+        }
+        true
+    }
+}
+
+pub(crate) async fn serve(listener: TcpListener, node: SocketAddr, mode: watch::Sender<Mode>) {
     loop {
         let (client, _) = listener.accept().await.unwrap();
         tokio::spawn(relay(client, node, mode.clone()));
     }
 }
 
-async fn relay(client: TcpStream, node: SocketAddr, mode: watch::Receiver<Mode>) -> std::io::Result<()> {
+async fn relay(client: TcpStream, node: SocketAddr, mode: watch::Sender<Mode>) -> std::io::Result<()> {
     let node = TcpStream::connect(node).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
@@ -31,13 +45,18 @@ async fn relay(client: TcpStream, node: SocketAddr, mode: watch::Receiver<Mode>)
     let copy = async |mut from: tokio::net::tcp::OwnedReadHalf,
                       mut to: tokio::net::tcp::OwnedWriteHalf,
                       is_reply| {
-        let (mut buffer, mut mode) = (vec![0; 16 << 10], mode.clone());
+        let (mut buffer, mut changes) = (vec![0; 16 << 10], mode.subscribe());
         loop {
             let bytes = from.read(&mut buffer).await?;
-            let Ok(mode) = mode.wait_for(|mode| *mode != Mode::Stall).await.map(|mode| *mode) else {
-                return Ok(());
-            };
-            if bytes == 0 || (is_reply && mode == Mode::LoseReplies) {
+            let mut passes = false;
+            while !passes {
+                changes.wait_for(|mode| !matches!(mode, Mode::Stall | Mode::Steps(0))).await.unwrap();
+                mode.send_if_modified(|mode| {
+                    passes = mode.step();
+                    *mode == Mode::Steps(0) && passes
+                });
+            }
+            if bytes == 0 || (is_reply && *mode.borrow() == Mode::LoseReplies) {
                 return Ok(());
             }
             to.write_all(&buffer[..bytes]).await?;
