@@ -14,7 +14,7 @@ from synod._stop import Stop
 from synod._wire import group_pb2, rpc, stream_pb2
 
 # Older nodes ignore `stop`.
-_STOP_SECONDS = 2
+_STOP_SECONDS = 1
 
 
 class Inbox:
@@ -173,15 +173,23 @@ class Inbox:
         link = self.link
         if self._pump is None:
             return
-        if self.position.call is not None and not self.position.call.ended:
-            self.position.call.write(group_pb2.ConsumeRequest(stop=True), last=True)
-        if self.position.call is not None:
-            await asyncio.wait([self._pump], timeout=_STOP_SECONDS)
-        self._pump.cancel()
-        await asyncio.wait([self._pump])
+        pump, timeout = self._pump, link.timeout(self._origin.request)
+
+        async def withdraw() -> None:
+            what = f"withdraw a request from {self._origin.name}"
+            await asyncio.wait([link.clean_up(what, self._origin.withdraw())], timeout=timeout / 2)
+
+        if (call := self.position.call) is not None:
+            call.write(group_pb2.ConsumeRequest(stop=True), last=True)
+            await asyncio.wait([pump], timeout=_STOP_SECONDS)
+            if not pump.done():
+                # A node that is only slow gets the time of another request.
+                await withdraw()
+                await asyncio.wait([pump], timeout=_STOP_SECONDS)
+        pump.cancel()
+        await asyncio.wait([pump])
         # A request that still waits would take the returned messages.
-        ends = [link.clean_up(f"withdraw a request from {self._origin.name}", self._origin.withdraw())]
-        await asyncio.wait(ends, timeout=_STOP_SECONDS)
+        await withdraw()
         self._drained = True
-        ends += [self._waiting.popleft().give_back() for _ in range(len(self._waiting))]
-        await asyncio.wait(ends, timeout=link.timeout(self._origin.request))
+        if returns := [self._waiting.popleft().give_back() for _ in range(len(self._waiting))]:
+            await asyncio.wait(returns, timeout=timeout)
