@@ -1,6 +1,8 @@
 // The client, and how it connects.
 
+import { EventEmitter } from "node:events";
 import { type Codec, text } from "./codecs.js";
+import type { SynodError } from "./errors.js";
 import { Group } from "./gen/synod/group/v1/group_pb.js";
 import { Kind } from "./gen/synod/types/v1/types_pb.js";
 import { Counter } from "./primitives/counter.js";
@@ -19,9 +21,10 @@ import { SynodSet } from "./primitives/set.js";
 import { Bloom, CountMin, HyperLogLog, TDigest, TopK } from "./primitives/sketches.js";
 import { Stream } from "./primitives/stream.js";
 import { Value } from "./primitives/value.js";
-import { type CallOptions, Core } from "./protocol/core.js";
+import { Core, type Observers } from "./protocol/core.js";
 import { Holds } from "./protocol/holds.js";
 import { camelCase } from "./protocol/messages.js";
+import { type CallOptions, checked } from "./protocol/options.js";
 import { type ConnectOptions, resolveSettings, type Settings } from "./protocol/settings.js";
 
 /**
@@ -36,13 +39,15 @@ export async function connect(
     ...more,
     ...(typeof target === "string" || target instanceof Array ? { addresses: target } : target),
   };
-  return open(resolveSettings(options), options.signal);
+  return open(resolveSettings(options), options);
 }
 
-export async function open(settings: Settings, signal?: AbortSignal): Promise<Client> {
-  const core = new Core(settings);
+export async function open(settings: Settings, options: Observers & CallOptions = {}): Promise<Client> {
+  const limits = checked({ signal: options.signal });
+  const core = new Core(settings, options);
+  if (settings.warning) core.log.warn(settings.warning);
   try {
-    await core.connect({ signal });
+    await core.connect(limits);
   } catch (error) {
     await core.close();
     throw error;
@@ -50,13 +55,30 @@ export async function open(settings: Settings, signal?: AbortSignal): Promise<Cl
   return new Client({ core, holds: new Holds(core) });
 }
 
+/** The events of a client. */
+export interface ClientEvents {
+  /** A node responds again. */
+  connected: [];
+  /** A call or stream has found no node that reaches a leader. The client keeps looking for one. */
+  disconnected: [cause: SynodError];
+}
+
 /** A connection to one group. Share it within a process. Values are strings, unless you pass a codec. */
-export class Client implements AsyncDisposable {
+export class Client extends EventEmitter<ClientEvents> implements AsyncDisposable {
   readonly #context: Context;
   #closing: Promise<unknown> | undefined;
 
   constructor(context: Context) {
+    super();
     this.#context = context;
+    // Later, so that a listener that throws cannot interrupt a call.
+    context.core.state.onChange = (cause) =>
+      process.nextTick(() => (cause ? this.emit("disconnected", cause) : this.emit("connected")));
+  }
+
+  /** False from a call or stream that finds the group unavailable, until a node responds again. Also after `close`. */
+  get connected(): boolean {
+    return this.#context.core.state.connected;
   }
 
   /** The group as `namespace/name`. */
@@ -177,13 +199,16 @@ export class Client implements AsyncDisposable {
     const { core } = this.#context;
     const found = new Map<string, string>();
     const request = () => ({ group: core.group, application: core.settings.application });
-    for await (const [{ primitives }] of core.stream(Group.method.listPrimitives, request, options)) {
+    for await (const [{ primitives }] of core.stream(Group.method.listPrimitives, request, checked(options))) {
       for (const { name, kind } of primitives) found.set(name, camelCase(Kind[kind] ?? "unknown"));
     }
     return Array.from(found, ([name, type]) => ({ name, type })).sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** Releases all locks, leases and leaderships, and closes the connection. Calls in flight fail with `CANCELLED`. */
+  /**
+   * Releases all locks, leases and leaderships, stops workers and leader loops, and closes the connection. It waits up to 5
+   * seconds for these cleanups. Calls in flight fail with `CANCELLED`.
+   */
   async close(): Promise<void> {
     await (this.#closing ??= Promise.all([this.#context.holds.close(), this.#context.core.close()]));
   }

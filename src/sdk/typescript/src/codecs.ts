@@ -1,6 +1,6 @@
 // Conversions between the values of a program and the bytes that Synod stores.
 
-import { messageOf, SynodError } from "./errors.js";
+import { isSynodError, messageOf, SynodError } from "./errors.js";
 
 /** Converts values to bytes and back. */
 export interface Codec<T> {
@@ -47,11 +47,14 @@ export function json<T>(): Codec<T> {
   };
 }
 
-/** A codec whose failures are errors of Synod that name the primitive. */
+/** A codec whose failures are errors of Synod that name the primitive and the key. */
 export class Values<T> {
   constructor(
     private readonly codec: Codec<T>,
     private readonly name: string,
+    private readonly onError: (error: SynodError) => T = (error) => {
+      throw error;
+    },
   ) {}
 
   readonly encode = (value: T): Uint8Array => {
@@ -67,12 +70,58 @@ export class Values<T> {
   /** Decodes the result of a write, which has happened also if this fails. */
   readonly decodeWritten = (stored: Uint8Array): T => this.#decode(stored, true);
 
-  #decode(stored: Uint8Array, mayHaveHappened: boolean): T {
+  /** Returns `decode` or `decodeWritten` for the values of a key. */
+  at(key: string | undefined, written = false): (stored: Uint8Array) => T {
+    return (stored) => this.#decode(stored, written, key);
+  }
+
+  /** Returns a function that decodes at its first call. */
+  lazy(stored: Uint8Array): () => T {
+    let decoded: { value: T } | undefined;
+    return () => (decoded ??= { value: this.decode(stored) }).value;
+  }
+
+  /** Builds an event. Where the codec rejects a value, the event has a property that throws on access. */
+  event<E>(build: (values: Values<T>) => E): E {
+    try {
+      return build(this);
+    } catch (error) {
+      if (!isSynodError(error, "INVALID")) throw error;
+    }
+    const event = build(new Values(this.codec, this.name, (error) => new Rejected(error) as T));
+    throwOnAccess(event, EVENT_DEPTH);
+    return event;
+  }
+
+  #decode(stored: Uint8Array, mayHaveHappened: boolean, key?: string): T {
     try {
       return this.codec.decode(stored);
     } catch (cause) {
-      const message = `cannot decode a value of "${this.name}": ${messageOf(cause)}: use the codec of its writer`;
-      throw new SynodError("INVALID", message, { cause, mayHaveHappened });
+      const what = key === undefined ? "a value" : `the value of key ${JSON.stringify(key)}`;
+      const message = `cannot decode ${what} of "${this.name}": ${messageOf(cause)}: use the codec of its writer`;
+      return this.onError(new SynodError("INVALID", message, { cause, mayHaveHappened }));
+    }
+  }
+}
+
+/** The deepest value of an event is `changes[0].previous.value`. */
+const EVENT_DEPTH = 4;
+
+class Rejected {
+  constructor(readonly error: SynodError) {}
+}
+
+function throwOnAccess(holder: unknown, depth: number): void {
+  if (depth === 0 || typeof holder !== "object" || holder === null || ArrayBuffer.isView(holder)) return;
+  for (const [name, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(holder))) {
+    const value: unknown = descriptor.value;
+    if (value instanceof Rejected) {
+      const get = (): never => {
+        throw value.error;
+      };
+      Object.defineProperty(holder, name, { get });
+    } else {
+      throwOnAccess(value, depth - 1);
     }
   }
 }

@@ -43,9 +43,17 @@ export class SynodError extends Error {
   }
 }
 
+/** The `NOT_FOUND` of a whole primitive. */
+export class UnknownPrimitive extends SynodError {}
+
 /** Whether `error` is a {@link SynodError}, and has one of the codes if any are given. */
 export function isSynodError(error: unknown, ...codes: ErrorCode[]): error is SynodError {
   return error instanceof SynodError && (codes.length === 0 || codes.includes(error.code));
+}
+
+/** Whether a later call can succeed. A write might have happened, so repeat only an idempotent one. */
+export function canPass(error: unknown): boolean {
+  return isSynodError(error, ...TEMPORARY, "SESSION_NOT_FOUND");
 }
 
 /** Resolves to `undefined` instead of failing with `code`. */

@@ -2,11 +2,21 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-export { type Client, connect } from "./client.js";
+export { type Client, type ClientEvents, connect } from "./client.js";
 export { bytes, type Codec, json, text } from "./codecs.js";
 export { type ErrorCode, isSynodError, SynodError } from "./errors.js";
+export type { Candidacy, Leadership, Term } from "./primitives/candidacy.js";
+export type {
+  Consumer,
+  ConsumerInfo,
+  ConsumerOptions,
+  Delivery,
+  ReceivedDelivery,
+  StreamConsumer,
+  StreamMessage,
+} from "./primitives/consumer.js";
 export type { Counter } from "./primitives/counter.js";
-export type { CampaignOptions, Election, Leadership, Term } from "./primitives/election.js";
+export type { CampaignOptions, Election } from "./primitives/election.js";
 export type { Field, Hash, HashEvent, HashSetOptions } from "./primitives/hash.js";
 export type { IndexOptions, IndexedEntry, IndexedMap, IndexedMapEvent } from "./primitives/indexed-map.js";
 export type { CacheOptions, CacheStats, Keyed, Snapshot } from "./primitives/keyed.js";
@@ -18,6 +28,7 @@ export type {
   Keyspace,
   KeyspaceOperation,
   KeyspaceOptions,
+  KeyspaceWatch,
   Lease,
   Revision,
   Transaction,
@@ -41,11 +52,13 @@ export type {
 export type { Entry, MapEvent, MapOperation, SynodMap } from "./primitives/map.js";
 export type { MultiMap, MultiMapEvent } from "./primitives/multimap.js";
 export type { ObjectInfo, Objects, ObjectsEvent, StoredObject, UploadOptions } from "./primitives/objects.js";
+export type { PrefetchOptions } from "./primitives/prefetch.js";
 export type {
   CollectionOptions,
   Configurable,
   DefaultTtlOptions,
   Fence,
+  InitialWatchOptions,
   KeyWatchOptions,
   ListOptions,
   Primitive,
@@ -56,14 +69,16 @@ export type {
 } from "./primitives/primitive.js";
 export type {
   DeliveryOptions,
+  PeekedMessage,
   PushOptions,
   Queue,
   QueueEvent,
   QueueMessage,
   QueueOptions,
   QueueStatus,
+  ReceivedMessage,
 } from "./primitives/queue.js";
-export type { PrefetchOptions, WaitOptions } from "./primitives/receiving.js";
+export type { WaitOptions } from "./primitives/receiving.js";
 export type { SetEvent, SynodSet } from "./primitives/set.js";
 export type {
   Bloom,
@@ -80,24 +95,22 @@ export type {
   TopKOptions,
 } from "./primitives/sketches.js";
 export type {
-  Consumer,
-  ConsumerInfo,
-  ConsumerOptions,
-  Delivery,
   MessageOptions,
   PublishOptions,
   Published,
   Stream,
   StreamEvent,
   StreamInfo,
-  StreamMessage,
   StreamOptions,
 } from "./primitives/stream.js";
 export type { Value, ValueEvent } from "./primitives/value.js";
 export type { Versioned, Written } from "./primitives/versioned.js";
-export type { CallOptions } from "./protocol/core.js";
+export type { Job, WorkOptions } from "./primitives/worker.js";
 export type { Hold } from "./protocol/holds.js";
+export type { Logger } from "./protocol/logging.js";
 export type { Bytes, Integer } from "./protocol/messages.js";
+export type { CallOptions } from "./protocol/options.js";
 export type { ConnectOptions } from "./protocol/settings.js";
 export type { Subscription } from "./protocol/subscription.js";
+export type { Tracer } from "./protocol/tracing.js";
 export type { Watch, WatchOptions } from "./protocol/watch.js";

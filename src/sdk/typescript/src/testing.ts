@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Client, open } from "./client.js";
 import { SynodError } from "./errors.js";
+import { checkNames } from "./protocol/options.js";
 import { type ConnectOptions, resolveSettings } from "./protocol/settings.js";
 
 /** Options of `startGroup`. */
@@ -39,6 +40,7 @@ const STOP_MS = 10_000;
 
 /** Starts `synod dev` on free ports, and returns when the group is ready. */
 export async function startGroup(options: GroupOptions = {}): Promise<TestGroup> {
+  checkNames(options, { program: true, partitions: true, replicas: true, timeoutMs: true });
   const { program = process.env.SYNOD ?? "synod", partitions = 3, replicas = 1, timeoutMs = 60_000 } = options;
   const directory = await mkdtemp(join(tmpdir(), "synod-"));
   const manifest = join(directory, "group.json");
@@ -92,7 +94,7 @@ export async function startGroup(options: GroupOptions = {}): Promise<TestGroup>
     });
     const env = { SYNOD_CONTROLLER: `http://${controller}`, SYNOD_NAMESPACE: "default", SYNOD_GROUP: "test" };
     const connect = async (options: ConnectOptions = {}): Promise<Client> => {
-      const client = await open(resolveSettings(options, env, directory), options.signal);
+      const client = await open(resolveSettings(options, env, directory), options);
       clients.push(client);
       return client;
     };

@@ -3,8 +3,12 @@
 import "./types.js";
 import "./messaging.js";
 import "./ownership.js";
+import "./loops.js";
+import "./cancellation.js";
+import "./observing.js";
 import "./faults.js";
 import "./input.js";
 import "./pod.js";
 import "./machines.js";
 import "./programs.js";
+import "./methods.js";

@@ -2,11 +2,15 @@
 
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
-import { equal, fails, pluck, scenario, take, until } from "./group.js";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { block, equal, fails, Log, pluck, scenario, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 import { Core } from "#internal/protocol/core.js";
 import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
 import { Group } from "#internal/gen/synod/group/v1/group_pb.js";
+import { limitsOf } from "#internal/protocol/options.js";
+import { Sessions } from "#internal/protocol/session.js";
 import { resolveSettings } from "#internal/protocol/settings.js";
 
 scenario("a write whose reply is lost counts once", async (_, connect, context) => {
@@ -44,12 +48,15 @@ scenario(
   "an ended session is replaced, but a write that might have happened is not repeated",
   async (_, __, context) => {
     const proxy = await Proxy.start(context);
-    const core = new Core(resolveSettings({ addresses: proxy.address, timeoutMs: 60_000 }, {}));
+    const core = new Core(resolveSettings({ addresses: proxy.address, timeoutMs: 60_000 }, {}), { logger: new Log() });
     context.after(() => core.close());
     const primitive = { application: context.name, name: "hits" };
-    const increment = () => core.call(Counter.method.increment, { primitive, delta: 1 }, {}, { write: core.sessions });
+    const increment = () =>
+      core.call(Counter.method.increment, { primitive, delta: 1 }, limitsOf(), { write: core.sessions });
     const end = () =>
-      core.call(Group.method.closeSession, { primitive, session: core.sessions.current?.id }, {}, { alone: true });
+      core.call(Group.method.closeSession, { primitive, session: core.sessions.current?.id }, limitsOf(), {
+        alone: true,
+      });
     await increment();
     await end();
     equal((await increment()).value, 2n);
@@ -69,6 +76,30 @@ scenario(
     equal((await increment()).value, 4n);
   },
 );
+
+scenario("a write whose connection is refused has not happened", async (_, connect, context) => {
+  const proxy = await Proxy.start(context);
+  const counter = (await connect({ addresses: proxy.address })).counter("hits");
+  await proxy.stopGracefully();
+  const error = await unavailable((timeoutMs) => counter.increment(1, { timeoutMs }), /ECONNREFUSED/);
+  equal([error.mayHaveHappened, error.retryable], [false, true]);
+});
+
+test("a session is replaced after half of its timeout without a write", () => {
+  const sessions = new Sessions(60_000);
+  const tickets = [0, 30_000, 60_000, 90_001].map((time) => sessions.begin(time));
+  equal([pluck(tickets, "sequence"), new Set(pluck(tickets, "session")).size], [[1n, 2n, 3n, 1n], 2]);
+});
+
+scenario("a response is delivered after the event loop was blocked beyond the time limit", async (client) => {
+  const counter = client.counter("hits");
+  await counter.increment();
+  const sent = counter.increment(1, { timeoutMs: 1000 });
+  for (let turn = 0; turn < 2; turn++) await setImmediate();
+  const unsent = counter.increment(1, { timeoutMs: 1000 });
+  block(4000);
+  equal((await Promise.all([sent, unsent])).sort(), [2n, 3n]);
+});
 
 scenario("watches and listings resume without a gap or a duplicate", async (writer, connect, context) => {
   const proxy = await Proxy.start(context);

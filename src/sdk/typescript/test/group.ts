@@ -13,6 +13,22 @@ export const PATIENCE_MS = 60_000;
 export const group = await startGroup();
 after(() => group.stop());
 
+/** A logger that keeps its messages, each after its level. */
+export class Log {
+  readonly #lines: string[] = [];
+  readonly debug = (message: string): void => void this.#lines.push(`debug ${message}`);
+  readonly info = (message: string): void => void this.#lines.push(`info ${message}`);
+  readonly warn = (message: string): void => void this.#lines.push(`warn ${message}`);
+
+  has(pattern: RegExp): boolean {
+    return this.#lines.some((line) => pattern.test(line));
+  }
+}
+
+export function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
 export type Connect = (options?: ConnectOptions) => Promise<Client>;
 
 /** A test with an application of its own. `connect` returns further clients of it. */
@@ -24,7 +40,7 @@ export function scenario(
     const application = randomUUID();
     const clients: Client[] = [];
     const connect: Connect = async (options) => {
-      const client = await group.connect({ application, timeoutMs: PATIENCE_MS, ...options });
+      const client = await group.connect({ application, timeoutMs: PATIENCE_MS, logger: new Log(), ...options });
       clients.push(client);
       return client;
     };

@@ -1,8 +1,10 @@
 // Bad input gets an error that names the cause.
 
 import assert from "node:assert/strict";
-import { bytes, connect, json } from "synod-client";
+import { bytes, type CallOptions, connect, json } from "synod-client";
 import { startGroup } from "synod-client/testing";
+import { Counter } from "#internal/gen/synod/counter/v1/counter_pb.js";
+import { Caller } from "#internal/primitives/primitive.js";
 import { fails, group, PATIENCE_MS, scenario, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
@@ -70,4 +72,108 @@ scenario("a wrong address or group is named", async (_, __, context) => {
 scenario("the test helper reports why a group does not start", async () => {
   await fails("INVALID", startGroup({ program: "./absent" }), /set SYNOD/);
   await fails("INVALID", startGroup({ partitions: 0 }), /partitions/);
+});
+
+scenario("an unknown option is rejected with the allowed ones, before any effect", async (client) => {
+  const [map, queue, stream, space] = [client.map("m"), client.queue("q"), client.stream("s"), client.keyspace("k")];
+  const [lock, election, consumer, work] = [client.lock("l"), client.election("e"), stream.consumer("c"), () => 0];
+  const typo = { ttl: 100 } as never;
+  await fails("INVALID", map.put("a", "", typo), /unknown option "ttl": use ifVersion, ttlMs, skipIfEqual, .*ifFence/);
+  await fails("INVALID", client.counter("c").increment(1, { ifVersion: 1 } as never), /unknown option "ifVersion"/);
+  const calls = [
+    () => map.get("a", typo),
+    () => map.watch(typo),
+    () => take(map.keys(typo)),
+    () => map.snapshot(typo),
+    () => map.transact([{ op: "put", key: "a", value: "", ttl: 100 } as never]),
+    () => client.value("v").watch(typo),
+    () => client.primitives(typo),
+    () => client.lockAll(["a"], typo),
+    () => lock.acquire(typo),
+    () => lock.tryAcquire(typo),
+    () => lock.run(work, typo),
+    () => client.semaphore("p").acquire(typo),
+    () => election.campaign("a", typo),
+    () => election.enter("a", typo),
+    () => election.lead("a", work, typo),
+    () => queue.receive(typo),
+    () => queue.consume(typo),
+    () => queue.work(work, typo),
+    () => take(queue.peek(typo)),
+    () => stream.publish("s", "", typo),
+    () => stream.publishMany([{ subject: "s", value: "", ttl: 100 } as never]),
+    () => stream.follow(typo),
+    () => consumer.fetch(1, typo),
+    () => consumer.work(work, typo),
+    () => space.lease(1000, typo),
+    () => space.watch("a", typo),
+    () => space.transact(typo),
+    () => space.transact({ success: [{ op: "put", key: "a", value: "", ttl: 100 } as never] }),
+    () => client.objects("o").put("a", "data", typo),
+    () => client.bloom("b").merge(client.bloom("c"), typo),
+    () => startGroup(typo),
+  ];
+  for (const call of calls) await fails("INVALID", call(), /unknown option "ttl": use \w/);
+  assert.deepEqual(await client.primitives(), []);
+});
+
+/** The compiler rejects a method that does not name its options. */
+export class Forgetful extends Caller {
+  async get(options: CallOptions & { more?: boolean }): Promise<void> {
+    // @ts-expect-error: `more` is not named.
+    await this.read(Counter.method.get, {}, options);
+    // @ts-expect-error: the options are not checked.
+    await this.context.core.call(Counter.method.get, {}, options);
+  }
+}
+
+scenario("a value that the codec rejects fails only its own access, and names its key", async (client) => {
+  const [map, space, hash, list, value, indexed] = [
+    client.map("m", json()),
+    client.keyspace("k", json()),
+    client.hash("h", json()),
+    client.list("l", json()),
+    client.value("v", json()),
+    client.indexedMap("i", json()),
+  ];
+  const rejected = { code: "INVALID", message: /key "typo"/ };
+  await client.map("m").put("typo", "{oops");
+  await fails("INVALID", map.get("typo"), rejected.message);
+  const watch = await map.watch({ initial: true });
+  await map.put("typo", { fixed: true });
+  const [bad, repaired] = await take(watch, 2);
+  assert.throws(() => bad?.value, rejected);
+  assert.ok(repaired?.type === "updated");
+  assert.deepEqual([bad?.key, repaired.value], ["typo", { fixed: true }]);
+  assert.throws(() => repaired.previous.value, rejected);
+
+  const watches: AsyncIterable<object>[] = await Promise.all([
+    space.watch(),
+    hash.watch(),
+    indexed.watch(),
+    list.watch(),
+    value.watch(),
+  ]);
+  for (const [key, text] of [
+    ["typo", "{oops"],
+    ["good", "1"],
+  ] as const) {
+    await client.keyspace("k").put(key, text);
+    await client.hash("h").set(key, { field: text });
+    await client.indexedMap("i").append(key, text);
+    await client.list("l").append([text]);
+    await client.value("v").set(text);
+  }
+  const toJson = (event: object): string =>
+    JSON.stringify(event, (name, field: unknown) =>
+      name === "previous" || typeof field === "bigint" ? undefined : field,
+    );
+  for (const [at, each] of watches.entries()) {
+    const outcomes = await Promise.allSettled(
+      (await take(each, 2)).map((event) => Promise.resolve(event).then(toJson)),
+    );
+    const errors = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [String(outcome.reason)] : []));
+    assert.equal(errors.length, 1);
+    assert.match(errors.join(), at < 3 ? rejected.message : /cannot decode/);
+  }
 });

@@ -107,3 +107,74 @@ scenario("stream consumers pull and get pushed messages", async (client) => {
     consumer.consume().then((messages) => messages.next()),
   );
 });
+
+scenario("a closed subscription returns its messages without counting a delivery", async (client) => {
+  const queue = client.queue("jobs");
+  await queue.pushMany(["a", "b", "c"]);
+  const subscription = await queue.consume({ prefetch: 16, maxDeliveries: 1, visibilityMs: 600_000 });
+  await until(async () => (await queue.status()).received === 3);
+  equal(await (await take(subscription, 1))[0]?.ack(), true);
+  await until(async () => (await queue.status()).ready === 2);
+  equal(pluck(await take(queue.peek()), "deliveries"), [0, 0]);
+});
+
+scenario("another client settles queue messages by receipt, and redrives one dead letter", async (client, connect) => {
+  const [queue, other] = [client.queue("jobs"), (await connect()).queue("jobs")];
+  await queue.pushMany(["a", "b", "c", "d"]);
+  const receipts = pluck(await queue.receiveMany(4, { maxDeliveries: 1 }), "receipt");
+  await other.extend(some(receipts[0]), 60_000);
+  equal([await other.ack(receipts.slice(0, 2)), await other.reject(receipts)], [2, 2]);
+  const [c, d] = (await take(queue.peek({ dead: true }))).map(({ deadLetterId }) => some(deadLetterId));
+  equal(
+    [
+      await queue.redriveOne(some(c), { discard: true }),
+      await queue.redriveOne(some(d)),
+      await queue.redriveOne(some(d)),
+    ],
+    [true, true, false],
+  );
+  equal(pluck(await take(queue.peek()), "value"), ["d"]);
+  assert.ok((await queue.version()) > 0n);
+  await fails("INVALID", other.ack(["rubbish"]), /receipt/);
+});
+
+scenario("a consumer has a backlog and failed messages, and settles by receipt", async (client) => {
+  const stream = client.stream("orders");
+  await stream.publishMany(["a", "b", "c", "d", "e"].map((value) => ({ subject: "o", value })));
+  const consumer = await stream.createConsumer("billing");
+  const deliveries = await consumer.fetch(4);
+  const first = some(deliveries[0]);
+  equal(
+    [await consumer.backlog(), await Promise.all([first.extend(), first.extend(), first.ack()])],
+    [1, [true, true, true]],
+  );
+  const [late, ...receipts] = await consumer.extend(pluck(deliveries, "receipt"));
+  equal(
+    [
+      late,
+      await consumer.ack(receipts.slice(0, 2).map(some), { failed: true }),
+      await consumer.reject(receipts.map(some)),
+    ],
+    [undefined, 2, 1],
+  );
+  equal(pluck(await take(consumer.failed()), "value"), ["b", "c"]);
+  equal(
+    [await consumer.redrive(2), await consumer.redrive(3, { discard: true }), await consumer.redrive(3)],
+    [true, true, false],
+  );
+  equal(pluck(await consumer.fetch(9), "value").sort(), ["b", "d", "e"]);
+});
+
+scenario("follow yields stored and new messages without a consumer", async (client) => {
+  const stream = client.stream("orders");
+  const publish = (...subjects: string[]) => stream.publishMany(subjects.map((subject) => ({ subject, value: "" })));
+  await publish("eu.1", "eu.2", "us.3");
+  const follower = await stream.follow({ start: 2, filter: "eu.*" });
+  equal((await follower.next()).value?.subject, "eu.2");
+  const next = follower.next();
+  await publish("us.4");
+  await publish("eu.5");
+  equal((await next).value?.subject, "eu.5");
+  await stream.destroy();
+  await fails("COMPACTED", follower.next(), /deleted/);
+});

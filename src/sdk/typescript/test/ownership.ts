@@ -3,12 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withSuspensions } from "#internal/protocol/waiting.js";
-import { equal, fails, pluck, scenario, some, take, until } from "./group.js";
+import { block, equal, fails, Log, pluck, scenario, some, take, until } from "./group.js";
 import { Proxy } from "./proxy.js";
-
-function block(ms: number): void {
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
-}
 
 scenario("lock excludes others and fences their writes", async (client) => {
   const lock = client.lock("deploy");
@@ -90,6 +86,28 @@ scenario("run fails if the lock was lost", async (client) => {
   await fails("NOT_HELD", lost, /lock "deploy" is lost/);
 });
 
+scenario("the end of a block reports a lost lock, and the status has the lease and the lock delay", async (client) => {
+  const lock = client.lock("deploy");
+  const work = async (): Promise<void> => {
+    await using held = await lock.acquire({ leaseMs: 2000, lockDelayMs: 600_000 });
+    assert.ok(some((await lock.status()).holders[0]?.leaseLeftMs) <= 2000);
+    await lock.forceRelease(held.fence);
+    await held.lost;
+  };
+  equal((await fails("NOT_HELD", work(), /lock "deploy" is lost/)).mayHaveHappened, true);
+  assert.ok(some((await lock.status()).lockDelayLeftMs) > 400_000);
+});
+
+scenario("a recovery by request ID that fails keeps the lock", async (client, connect, context) => {
+  const [proxy, abort] = [await Proxy.start(context), new AbortController()];
+  const held = await client.lock("deploy").acquire();
+  const other = await connect({ addresses: proxy.address });
+  proxy.onReply = (path) => (path.endsWith("Acquire") ? (abort.abort(), "drop") : "pass");
+  await fails("CANCELLED", other.lock("deploy").acquire({ requestId: held.requestId, signal: abort.signal }));
+  await other.close();
+  equal(await client.lock("deploy").checkFence(held.fence), true);
+});
+
 scenario("a request ID recovers a lock, and close releases it", async (client, connect) => {
   const held = await client.lock("deploy").acquire();
   const other = await connect();
@@ -116,13 +134,18 @@ scenario("semaphore shares its permits", async (client) => {
   await semaphore.acquire();
   await two.release();
   equal(pluck((await semaphore.status()).holders, "permits"), [1]);
+  const last = await semaphore.acquire({ permits: 2 });
+  const waiting = semaphore.acquire({ leaseMs: 3000 });
+  await until(async () => (await semaphore.status()).waiters.length === 1);
+  block(1100);
+  await semaphore.forceRelease(last.fence);
+  equal([await semaphore.checkFence((await waiting).fence), await semaphore.checkFence(last.fence)], [true, false]);
 });
 
 scenario("candidates lead in turn", async (client) => {
   const election = client.election("scheduler");
   const queued = (count: number) => until(async () => (await election.get()).queue.length === count);
   const a = await election.campaign("a");
-  await fails("ALREADY_EXISTS", election.campaign("a"));
   const second = election.campaign("b");
   await queued(1);
   const third = election.campaign("c");
@@ -144,6 +167,54 @@ scenario("candidates lead in turn", async (client) => {
   await c.lost;
   equal(await election.get(), { term: 0n, leader: undefined, queue: [] });
 });
+
+scenario(
+  "a campaign waits for an earlier candidacy with its name, and a leadership is a fence",
+  async (client, connect) => {
+    const logger = new Log();
+    const earlier = await client.election("e").campaign("pod-0");
+    const restarted = (await connect({ logger })).election("e").campaign("pod-0");
+    await Promise.race([restarted, until(() => logger.has(/waits for the end of an earlier candidacy/))]);
+    await earlier.resign();
+    await client.value("v").set("new", { ifFence: await restarted });
+    await fails("NOT_HELD", client.value("v").set("old", { ifFence: earlier }));
+  },
+);
+
+scenario("a candidate enters without waiting, and an eviction ends its campaign", async (client) => {
+  const election = client.election("e");
+  const [a, b] = [await election.enter("a"), await election.enter("b")];
+  const evicted = fails("NOT_HELD", election.campaign("c"), /removed/);
+  await until(async () => (await election.get()).queue.length === 2);
+  equal(
+    [(await election.promote("c")).queue, (await election.demote("c")).queue],
+    [
+      ["c", "b"],
+      ["b", "c"],
+    ],
+  );
+  await election.evict("c");
+  await evicted;
+  await fails("CANCELLED", b.elected({ signal: AbortSignal.abort() }));
+  await (await a.elected()).resign();
+  equal([(await b.elected()).term, a.held], [(await election.get()).term, false]);
+});
+
+scenario(
+  "a waiting candidate enters again after an outage that is longer than its lease",
+  async (client, connect, context) => {
+    const [proxy, election] = [await Proxy.start(context), client.election("e")];
+    const leader = await election.campaign("a");
+    const waiting = (await connect({ addresses: proxy.address })).election("e").campaign("b", { leaseMs: 2000 });
+    await until(async () => (await election.get()).queue.length === 1);
+    proxy.admit = () => (proxy.cut(), false);
+    proxy.cut();
+    await until(async () => (await election.get()).queue.length === 0);
+    proxy.admit = () => true;
+    await leader.resign();
+    assert.ok((await waiting).term > leader.term);
+  },
+);
 
 test("the clock of leases counts a suspension of the host, and no step of the wall clock", () => {
   const host = { awake: 1000, wall: 50_000, uptime: 1000 };

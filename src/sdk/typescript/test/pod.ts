@@ -21,7 +21,7 @@ import {
   GroupSchema,
 } from "#internal/gen/synod/controller/v1/controller_pb.js";
 import { resolveSettings } from "#internal/protocol/settings.js";
-import { fails, PATIENCE_MS, pluck, some, take, unavailable, until } from "./group.js";
+import { fails, group, Log, PATIENCE_MS, pluck, some, take, unavailable, until } from "./group.js";
 import { Proxy } from "./proxy.js";
 
 const ACCOUNT = "kubernetes.io/serviceaccount";
@@ -38,6 +38,8 @@ class Pod {
   readonly tokens: string[] = [];
   readonly grants: string[] = [];
   grantMs = 3_600_000;
+  /** The answer of the controller to a good token, instead of the group. */
+  rejection: grpc.status | undefined;
   node = new Proxy();
   #port = 0;
 
@@ -91,7 +93,7 @@ class Pod {
     );
     assert.equal(settings.controller?.target, "synod-controller.synod-system:5679");
     settings.controller.target = `127.0.0.1:${this.#port}`;
-    return open(settings);
+    return open(settings, { logger: new Log() });
   }
 
   async #startController(caPem: string): Promise<void> {
@@ -100,7 +102,8 @@ class Pod {
       const handler: grpc.handleUnaryCall<Buffer, Uint8Array> = ({ metadata, request }, done) => {
         const token = String(metadata.get("authorization")[0]);
         this.tokens.push(token);
-        if (token.startsWith("Bearer good")) done(null, respond(request));
+        if (this.rejection) done({ code: this.rejection, details: "no such group" });
+        else if (token.startsWith("Bearer good")) done(null, respond(request));
         else done({ code: grpc.status.UNAUTHENTICATED, details: "invalid token" });
       };
       server.register(
@@ -148,6 +151,22 @@ test("pod: connects without settings, and sends each token only to its server", 
   const expiry = held.expiresAt.getTime();
   await until(() => held.expiresAt.getTime() > expiry + 1000 && held.held);
   assert.deepEqual(new Set(pod.tokens), new Set(["Bearer good-1"]));
+});
+
+test("pod: addresses get the CA and a grant, unless the controller has no group for them", async (context) => {
+  const pod = await new Pod(context).start();
+  const increment = async (addresses: string | readonly string[]): Promise<bigint> => {
+    await using client = await pod.connect({ addresses });
+    const held = await client.lock("deploy").acquire({ leaseMs: 3000 });
+    const expiry = held.expiresAt.getTime();
+    await until(() => held.expiresAt.getTime() > expiry + 500 && held.held);
+    return await client.counter("hits").increment();
+  };
+  assert.deepEqual([await increment(pod.node.address), await increment(group.addresses)], [1n, 2n]);
+  for (pod.rejection of [grpc.status.NOT_FOUND, grpc.status.PERMISSION_DENIED]) {
+    await using client = await pod.connect({ addresses: group.addresses, group: "test" });
+    assert.equal(await client.counter("hits").get(), 2n);
+  }
 });
 
 test("pod: a rejected grant is renewed with the current token, and streams continue", async (context) => {
@@ -213,4 +232,35 @@ test("settings come from options, then variables, then the pod", (context) => {
   assert.deepEqual([namespace, group, some(controller).host, some(controller).token], ["shop", "a", "::1", undefined]);
   assert.equal(resolve({ group: "b" }, env).group, "b");
   assert.throws(() => resolve({ controllerCa: pod.identity.cert }, env), /https/);
+});
+
+test("settings have the variables of the command line", (context) => {
+  const pod = new Pod(context);
+  const resolve = (env: Record<string, string>, options = {}) => resolveSettings(options, env, pod.secrets);
+  const { cert, key } = pod.identity;
+  for (const [name, content] of Object.entries({ "ca.crt": cert, "tls.crt": cert, "tls.key": key }))
+    pod.write(name, content);
+  const env = {
+    SYNOD_ADDRESSES: "a, b:1",
+    SYNOD_TLS_DIR: pod.secrets,
+    SYNOD_TIMEOUT: "1m30s",
+    SYNOD_GROUP: "shop/main",
+  };
+  const { addresses, controller, ca, tlsDir, timeoutMs, namespace, group } = resolve(env);
+  assert.deepEqual(
+    [pluck(addresses, "target"), controller, ca, tlsDir, timeoutMs, namespace, group],
+    [["a:5678", "b:1"], undefined, cert, pod.secrets, 90_000, "shop", "main"],
+  );
+  assert.deepEqual(resolve({ ...env, SYNOD_CONTROLLER: "c:1" }).addresses, []);
+  assert.deepEqual(pluck(resolve(env, { addresses: "c" }).addresses, "target"), ["c:5678"]);
+  assert.equal(resolve({ SYNOD_CA: join(pod.secrets, "ca.crt") }).ca, cert);
+  assert.throws(() => resolve({ SYNOD_TIMEOUT: "5" }), /SYNOD_TIMEOUT is '5'/);
+  assert.match(some(resolve({ SYNOD_CONFIG: "group.yaml" }).warning), /set SYNOD_ADDRESSES/);
+  assert.equal(resolve({ ...env, SYNOD_CONFIG: "group.yaml" }).warning, undefined);
+
+  pod.write(TOKEN, "good");
+  pod.write(`${ACCOUNT}/namespace`, "default");
+  const inPod = { SYNOD_ADDRESSES: "main.shop.svc", KUBERNETES_SERVICE_HOST: "api", KUBERNETES_SERVICE_PORT: "443" };
+  assert.deepEqual(resolve(inPod).controller?.tentative, { namespace: "shop", name: "main" });
+  assert.equal(resolve(inPod, { ca: cert }).controller, undefined);
 });

@@ -25,6 +25,8 @@ const OUTPUTS = {
   locks: "v2\ntrue\n",
   watches: "apple pear\n",
   messages: "resize\norders.eu.1 book\n",
+  worker: "photo.jpg\n",
+  observing: "true\n",
 };
 
 for (const [name, stdout] of Object.entries(OUTPUTS)) {
@@ -32,6 +34,15 @@ for (const [name, stdout] of Object.entries(OUTPUTS)) {
     assert.deepEqual({ ...(await run(`examples/${name}`)) }, { stdout, stderr: "" });
   });
 }
+
+test("example leader works until SIGTERM, and resigns", async () => {
+  await using client = await group.connect({ application: "examples/leader", timeoutMs: PATIENCE_MS });
+  const leader = run("examples/leader");
+  assert.equal((await client.queue("ticks").receive({ waitMs: PATIENCE_MS }))?.value, "tick");
+  leader.child.kill();
+  assert.deepEqual({ ...(await leader) }, { stdout: "", stderr: "" });
+  assert.equal((await client.election("scheduler").get()).leader, undefined);
+});
 
 test("the code in the manual is from the examples", () => {
   const unindented = (path: string): string => readFileSync(new URL(path, root), "utf8").replace(/^ +/gm, "");

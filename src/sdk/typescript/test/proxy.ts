@@ -12,6 +12,8 @@ export class Proxy {
   readonly calls = new Map<http2.ServerHttp2Stream, string>();
   /** Decides about each reply. `cut` breaks all connections instead of sending it. */
   onReply: (path: string, bytes: number) => "pass" | "drop" | "cut" = () => "pass";
+  /** Sees the bytes of all requests. */
+  onRequest: (bytes: Buffer) => void = () => undefined;
   /** Returns false to reject a call as unauthenticated. */
   admit: (headers: http2.IncomingHttpHeaders) => boolean = () => true;
   readonly #sessions = new Set<http2.Http2Session>();
@@ -49,6 +51,13 @@ export class Proxy {
     this.cut();
   }
 
+  /** Returns when the clients have closed their idle connections. */
+  async stopGracefully(): Promise<void> {
+    const closed = new Promise((resolve) => this.#server?.close(resolve));
+    for (const session of this.#sessions) session.close();
+    await closed;
+  }
+
   #serve(session: http2.ServerHttp2Session): void {
     const node = http2.connect(`http://${some(group.addresses[0])}`);
     this.#sessions.add(session);
@@ -61,7 +70,7 @@ export class Proxy {
     session.on("stream", (stream, headers) => {
       stream.on("error", () => stream.destroy());
       if (this.admit(headers)) this.#forward(stream, headers, node);
-      else
+      else if (!stream.destroyed && !session.destroyed)
         stream.respond(
           { "content-type": "application/grpc", "grpc-status": 16, "grpc-message": "invalid grant" },
           { endStream: true },
@@ -76,6 +85,7 @@ export class Proxy {
     let trailers = {};
     this.calls.set(stream, path);
     stream.pipe(upstream);
+    stream.on("data", (bytes: Buffer) => this.onRequest(bytes));
     stream.on("close", () => {
       this.calls.delete(stream);
       cancel.abort();

@@ -189,6 +189,69 @@ scenario("keyspace has revisions, transactions and history", async (client) => {
   await fails("COMPACTED", space.watch("b", { after: first }));
 });
 
+scenario("the cursor of a keyspace resumes a watch, but not on a later keyspace with its name", async (client) => {
+  const space = client.keyspace("settings");
+  const watch = await space.watch();
+  for (const key of "ab") await space.put(key, "");
+  const { cursor } = some((await take(watch, 1))[0]);
+  equal(
+    [watch.cursor, (await take(await space.watch({ prefix: "" }, { after: cursor }), 1))[0]?.changes[0]?.key],
+    [cursor, "b"],
+  );
+  await space.destroy();
+  for (const key of "abc") await space.put(key, "");
+  await fails("COMPACTED", space.watch({ prefix: "" }, { after: cursor }), /deleted/);
+});
+
+scenario("a watch can start with the existing entries", async (client) => {
+  const [map, set] = [client.map("m"), client.set("s")];
+  await Promise.all([map.put("a", "1"), map.put("b", "2"), set.add("a"), set.add("bb")]);
+  const watches = [
+    await map.watch({ initial: true }),
+    await map.watch({ initial: true, key: "b", after: "" }),
+  ] as const;
+  const elements = await set.watch({ initial: true, key: "b" });
+  await Promise.all([map.put("b", "3"), set.add("b")]);
+  const events = await take(watches[0], 3);
+  equal(
+    [pluck(events, "value"), pluck(events, "initial"), events.map(({ cursor }) => cursor !== "")],
+    [
+      ["1", "2", "3"],
+      [true, true, undefined],
+      [false, false, true],
+    ],
+  );
+  equal(
+    [pluck(await take(watches[1], 2), "value"), pluck(await take(elements, 1), "initial")],
+    [["2", "3"], [undefined]],
+  );
+  await map.put("b", "4");
+  equal(pluck(await take(await map.watch({ initial: true, after: events[2]?.cursor }), 1), "value"), ["4"]);
+});
+
+scenario("an existing handle creates no primitive", async (client) => {
+  const map = client.map("m", json()).existing();
+  await fails("NOT_FOUND", map.put("a", 1));
+  await fails("NOT_FOUND", map.get("a"));
+  await fails("NOT_FOUND", client.lock("l").existing().acquire());
+  equal(await client.primitives(), []);
+  await client.map("m").create();
+  await map.put("a", 1);
+  equal([(await map.get("a"))?.value, await map.get("b")], [1, undefined]);
+});
+
+scenario("lists and sketches expire", async (client) => {
+  const sketches = [client.hyperloglog("h"), client.countMin("c"), client.topK("k"), client.tDigest("t")] as const;
+  await Promise.all([sketches[0].add(["a"]), sketches[1].add(["a"]), sketches[2].add(["a"]), sketches[3].add([1])]);
+  for (const sketch of sketches) {
+    await sketch.expire(0, { ifVersion: await sketch.version() });
+    equal(await sketch.version(), 0n);
+  }
+  await client.list("l").append(["a"]);
+  await client.list("l").expire(0);
+  equal(await client.list("l").size(), 0);
+});
+
 scenario("keyspace reads a large range in pages", async (client) => {
   const space = client.keyspace("large", bytes);
   for (const key of "abcdef") await space.put(key, new Uint8Array(600_000));

@@ -2,7 +2,7 @@
 
 import { Counter as Service } from "../gen/synod/counter/v1/counter_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import type { Integer } from "../protocol/messages.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import { Configurable, type DefaultTtlOptions, type WriteOptions } from "./primitive.js";
@@ -21,8 +21,9 @@ export class Counter extends Configurable<DefaultTtlOptions> {
 
   /** Sets the value, and returns the previous one. With `ifValue`, fails with `CONFLICT` if that was another one. */
   async set(value: Integer, options: WriteOptions & { ifValue?: Integer } = {}): Promise<bigint> {
-    if (options.ifValue === undefined) return (await this.write(rpc.set, { value }, options)).previous;
-    await this.write(rpc.update, { value, expected: options.ifValue }, options);
+    if (options.ifValue === undefined)
+      return (await this.write(rpc.set, { value }, options, { ifValue: true })).previous;
+    await this.write(rpc.update, { value, expected: options.ifValue }, options, { ifValue: true });
     return BigInt(options.ifValue);
   }
 

@@ -4,7 +4,7 @@ import { type Codec, Values } from "../codecs.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { type Event, Hash as Service } from "../gen/synod/hash/v1/hash_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import { count, counts, type Flat, flat, type Integer, invalid } from "../protocol/messages.js";
 import type { Watch } from "../protocol/watch.js";
 import { type CacheOptions, type CacheStats, Keyed } from "./keyed.js";
@@ -47,7 +47,7 @@ export class Hash<T> extends Keyed<CacheOptions> {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
@@ -62,7 +62,12 @@ export class Hash<T> extends Keyed<CacheOptions> {
     const fields = entries.map(([name, value]) => ({ name, value: this.#values.encode(value) }));
     const { ttlMs, ifAbsent, keyTtlMs } = options;
     const request = { key, fields, ttlMs, ifAbsent, keyTtlMs, expectedVersion: expected(options) };
-    const { added, version } = await this.write(rpc.set, request, options);
+    const { added, version } = await this.write(rpc.set, request, options, {
+      ifAbsent: true,
+      keyTtlMs: true,
+      ifVersion: true,
+      ttlMs: true,
+    });
     return { added: count(added), version };
   }
 
@@ -73,7 +78,7 @@ export class Hash<T> extends Keyed<CacheOptions> {
 
   /** Returns those of the fields that exist, from one point in time. */
   async getMany(key: string, names: readonly string[], options: CallOptions = {}): Promise<Field<T>[]> {
-    return (await this.read(rpc.get, { key, names }, options)).fields.map(this.#field);
+    return toFields(key, (await this.read(rpc.get, { key, names }, options)).fields, this.#values);
   }
 
   /** Yields the fields of a key in order. */
@@ -83,8 +88,9 @@ export class Hash<T> extends Keyed<CacheOptions> {
         rpc.fields,
         { key, after, start: options.start, end: options.end },
         options,
+        { start: true, end: true },
       );
-      return [fields.map(this.#field), more ? fields.at(-1)?.name : undefined];
+      return [toFields(key, fields, this.#values), more ? fields.at(-1)?.name : undefined];
     });
   }
 
@@ -100,7 +106,10 @@ export class Hash<T> extends Keyed<CacheOptions> {
 
   /** Removes fields, and returns how many existed. */
   async remove(key: string, names: readonly string[], options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.remove, { key, names, expectedVersion: expected(options) }, options)).removed);
+    return count(
+      (await this.write(rpc.remove, { key, names, expectedVersion: expected(options) }, options, { ifVersion: true }))
+        .removed,
+    );
   }
 
   /** Removes a key, and returns how many fields it had. */
@@ -120,14 +129,19 @@ export class Hash<T> extends Keyed<CacheOptions> {
 
   /** Starts a watch. The events of one key are in order. */
   watch(options: KeyWatchOptions = {}): Promise<Watch<HashEvent<T>>> {
-    return this.changes("hash", options, (wire): HashEvent<T> | undefined => {
-      const event = flat(wire);
-      return event?.type === "updated" ? { ...event, fields: event.fields.map(this.#field) } : event;
-    });
+    return this.changes(
+      "hash",
+      options,
+      (wire) =>
+        this.#values.event((values): HashEvent<T> | undefined => {
+          const event = flat(wire);
+          return event?.type === "updated" ? { ...event, fields: toFields(event.key, event.fields, values) } : event;
+        }),
+      { key: true, prefix: true },
+    );
   }
+}
 
-  readonly #field = (field: Field<Uint8Array>): Field<T> => ({
-    name: field.name,
-    ...versioned(field, this.#values.decode),
-  });
+function toFields<T>(key: string, fields: Field<Uint8Array>[], values: Values<T>): Field<T>[] {
+  return fields.map((field) => ({ name: field.name, ...versioned(field, values.at(key)) }));
 }

@@ -1,10 +1,9 @@
 // The type indexed-map.
 
 import { type Codec, Values } from "../codecs.js";
-import { unless } from "../errors.js";
 import { IndexedMap as Service } from "../gen/synod/indexed_map/v1/indexed_map_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import { count, type Integer, present } from "../protocol/messages.js";
 import type { Watch } from "../protocol/watch.js";
 import type { Entry } from "./map.js";
@@ -56,7 +55,7 @@ export class IndexedMap<T> extends Configurable<CollectionOptions> {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
@@ -70,13 +69,14 @@ export class IndexedMap<T> extends Configurable<CollectionOptions> {
       rpc.append,
       { key, value: this.#values.encode(value), ttlMs: options.ttlMs },
       options,
+      { ttlMs: true },
     );
     return { index, version };
   }
 
   /** Returns an entry, if it exists. */
   async get(keyOrIndex: string | Integer, options: CallOptions = {}): Promise<IndexedEntry<T> | undefined> {
-    const found = await unless("NOT_FOUND", this.read(rpc.get, select(keyOrIndex), options));
+    const found = await this.optional(this.read(rpc.get, select(keyOrIndex), options));
     return found && this.#entry(found.entry);
   }
 
@@ -88,14 +88,14 @@ export class IndexedMap<T> extends Configurable<CollectionOptions> {
       ttlMs: options.ttlMs,
       expectedVersion: expected(options),
     };
-    return new Written(await this.write(rpc.update, request, options), this.#values);
+    return new Written(await this.write(rpc.update, request, options, { ifVersion: true, ttlMs: true }), this.#values);
   }
 
   /** Removes an entry and returns it, if it existed. */
   async remove(keyOrIndex: string | Integer, options: VersionOptions = {}): Promise<IndexedEntry<T> | undefined> {
     const request = { ...select(keyOrIndex), expectedVersion: expected(options) };
-    const found = await unless("NOT_FOUND", this.write(rpc.remove, request, options));
-    return found && this.#entry(found.removed, this.#values.decodeWritten);
+    const found = await this.optional(this.write(rpc.remove, request, options, { ifVersion: true }));
+    return found && this.#entry(found.removed, this.#values, true);
   }
 
   /** Yields the entries in the order of their indexes. */
@@ -105,6 +105,7 @@ export class IndexedMap<T> extends Configurable<CollectionOptions> {
         rpc.list,
         { after, end: options.end, backward: options.backward },
         options,
+        { after: true, end: true, backward: true },
       );
       return [entries.map((entry) => this.#entry(entry)), more ? entries.at(-1)?.index : undefined];
     });
@@ -113,7 +114,9 @@ export class IndexedMap<T> extends Configurable<CollectionOptions> {
   /** Returns the entry that `entries` would yield first: with `backward` the last one, with `after` a neighbor. */
   async first(options: IndexOptions = {}): Promise<IndexedEntry<T> | undefined> {
     const { after, end, backward } = options;
-    const [entry] = (await this.read(rpc.list, { after, end, backward, limit: 1 }, options)).entries;
+    const [entry] = (
+      await this.read(rpc.list, { after, end, backward, limit: 1 }, options, { after: true, end: true, backward: true })
+    ).entries;
     return entry && this.#entry(entry);
   }
 
@@ -129,16 +132,22 @@ export class IndexedMap<T> extends Configurable<CollectionOptions> {
 
   /** Starts a watch. */
   watch(options: KeyWatchOptions = {}): Promise<Watch<IndexedMapEvent<T>>> {
-    return this.changes("indexedMap", options, ({ event: { case: type, value } }): IndexedMapEvent<T> | undefined => {
-      if (type === "appended") return { type, ...this.#entry(value.entry) };
-      if (type === "updated") return { type, ...this.#entry(value.entry), previous: this.#entry(value.previous) };
-      if (type === "removed") return { type, ...this.#entry(value.entry), expired: value.expired };
-      return type && { type };
-    });
+    return this.changes(
+      "indexedMap",
+      options,
+      ({ event: { case: type, value } }) =>
+        this.#values.event((values): IndexedMapEvent<T> | undefined => {
+          if (!type || type === "cleared") return type && { type };
+          const entry = this.#entry(value.entry, values);
+          if (type === "updated") return { type, ...entry, previous: this.#entry(value.previous, values) };
+          return type === "removed" ? { type, ...entry, expired: value.expired } : { type, ...entry };
+        }),
+      { key: true, prefix: true },
+    );
   }
 
-  #entry(entry: IndexedEntry<Uint8Array> | undefined, decode = this.#values.decode): IndexedEntry<T> {
+  #entry(entry: IndexedEntry<Uint8Array> | undefined, values = this.#values, written = false): IndexedEntry<T> {
     const { index, key, value, version } = present(entry);
-    return { index, key, value: decode(value), version };
+    return { index, key, value: values.at(key, written)(value), version };
   }
 }

@@ -1,18 +1,18 @@
 // The type keyspace.
 
 import { type Codec, isText, Values } from "../codecs.js";
-import { unless } from "../errors.js";
 import { Event_EventType, type KeyValue as WireKeyValue } from "../gen/etcd/kv_pb.js";
 import * as etcd from "../gen/etcd/rpc_pb.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Keyspace as Service } from "../gen/synod/keyspace/v1/keyspace_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { Endless } from "../protocol/core.js";
+import { type CallOptions, checked, checkNames, type Limits } from "../protocol/options.js";
 import { Hold, type Tenure } from "../protocol/holds.js";
 import { type Bytes, count, bounded, type Init, type Integer, invalid, present } from "../protocol/messages.js";
-import { type Claim, release, SAFE } from "../protocol/renewal.js";
-import { STARTED, Subscription } from "../protocol/subscription.js";
-import { now } from "../protocol/waiting.js";
+import { type Ownership, release, SAFE } from "../protocol/renewal.js";
+import { type Source, STARTED, Subscription } from "../protocol/subscription.js";
+import { now, waitFor } from "../protocol/waiting.js";
 import { Configurable, type Context, pages, type WriteOptions } from "./primitive.js";
 
 const rpc = Service.method;
@@ -52,7 +52,7 @@ export type KeyChange<T> =
 
 /** All changes of one revision, with what each has replaced. */
 export interface Revision<T> {
-  /** Pass it as `after` to resume the watch. */
+  /** Its number. To resume a watch, prefer the `cursor` of the event. */
   revision: bigint;
   /** In the order of the operations. */
   changes: (KeyChange<T> & { previous?: KeyValue<T> })[];
@@ -97,6 +97,38 @@ export class Lease extends Hold {
   }
 }
 
+/** Where a watch continues. The index of the first write tells the keyspace from a later one with its name. */
+interface Position {
+  afterRevision?: Integer;
+  firstWriteIndex: bigint;
+}
+
+function parseCursor(after: Integer | string | undefined): Position {
+  if (typeof after !== "string") return { afterRevision: after, firstWriteIndex: 0n };
+  const [, index, revision] = /^(\d{1,20})@(\d{1,19})$/.exec(after) ?? [];
+  if (!index || !revision) throw invalid("after", after, 'a revision, or the cursor of an event, such as "12@7"');
+  return { afterRevision: BigInt(revision), firstWriteIndex: BigInt(index) };
+}
+
+function formatCursor({ firstWriteIndex, afterRevision = 0 }: Position): string {
+  return `${firstWriteIndex}@${afterRevision}`;
+}
+
+/** The revisions of a keyspace, without a gap. It throws `COMPACTED` if some are gone, or the keyspace was deleted. */
+export class KeyspaceWatch<T> extends Subscription<Revision<T> & { cursor: string }> {
+  readonly #position: Position;
+
+  constructor(name: string, position: Position, limits: Limits, source: Source<Revision<T> & { cursor: string }>) {
+    super(`the watch of "${name}"`, limits, source);
+    this.#position = position;
+  }
+
+  /** The position after the last delivered revision. Pass it as `after` to resume. */
+  get cursor(): string {
+    return formatCursor(this.#position);
+  }
+}
+
 const ZERO = Uint8Array.of(0);
 const ONE = Uint8Array.of(1);
 const { Compare_CompareResult: Result, Compare_CompareTarget: Target } = etcd;
@@ -119,6 +151,8 @@ function toRange(keys: Keys): { key: Bytes; rangeEnd?: Bytes } {
   const first = "prefix" in keys ? keys.prefix : keys.start;
   if (!isText(first) && !((first as unknown) instanceof Uint8Array))
     throw invalid("keys", keys, "a key, { prefix } or { start, end }");
+  if ("prefix" in keys) checkNames(keys, { prefix: true });
+  else checkNames(keys, { start: true, end: true });
   const key = first.length > 0 ? first : ZERO;
   if (!("prefix" in keys)) {
     // No key is before these ends, but on the wire they mean "one key" and "no end".
@@ -137,13 +171,15 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
   /** Returns a key, if it exists now or at an earlier `revision`. */
   async get(key: Bytes, options: CallOptions & { revision?: Integer } = {}): Promise<KeyValue<T> | undefined> {
-    const [found] = (await this.read(rpc.range, { range: { key, revision: options.revision } }, options)).kvs;
+    const [found] = (
+      await this.read(rpc.range, { range: { key, revision: options.revision } }, options, { revision: true })
+    ).kvs;
     return found && this.#entry(found);
   }
 
@@ -155,6 +191,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
         rpc.transact,
         { transaction: { success: [{ request: { case: "requestPut", value: put } }] } },
         options,
+        { lease: true },
       )
     ).revision;
   }
@@ -179,6 +216,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
         rpc.range,
         { range: { ...range, key: next ?? range.key, revision, limit } },
         options,
+        { revision: true, limit: true },
       );
       if (!revision) revision = page.revision;
       if (limit !== undefined) limit -= page.kvs.length;
@@ -204,8 +242,8 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
 
   /** Compares keys, then reads and writes atomically and in one revision. */
   async transact(steps: Transaction<T>, options: WriteOptions = {}): Promise<TransactionResult<T>> {
-    const { if: comparisons, success, failure, ...unknown } = steps;
-    if (Object.keys(unknown).length > 0) throw invalid("a part of the transaction", unknown, "if, success and failure");
+    checkNames(steps, { if: true, success: true, failure: true });
+    const { if: comparisons, success, failure } = steps;
     const transaction = {
       compare: comparisons?.map(this.#compare),
       success: success?.map(this.#operation),
@@ -216,7 +254,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
       if (type === "responsePut") return value.prevKv ? [value.prevKv] : [];
       return type === "responseRange" ? value.kvs : type === "responseDeleteRange" ? value.prevKvs : [];
     });
-    const decode = (entry: WireKeyValue): KeyValue<T> => this.#entry(entry, this.#values.decodeWritten);
+    const decode = (entry: WireKeyValue): KeyValue<T> => this.#entry(entry, this.#values, true);
     return {
       succeeded,
       revision,
@@ -242,36 +280,51 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
     await this.write(rpc.compact, { revision }, options);
   }
 
-  /** Starts a watch of the revisions that change these keys, from now or `after` a revision. It can throw `COMPACTED`. */
+  /** Starts a watch of the revisions that change these keys: from now, or `after` a cursor or a revision. */
   async watch(
     keys: Keys = { prefix: "" },
-    options: CallOptions & { after?: Integer } = {},
-  ): Promise<Subscription<Revision<T>>> {
-    return Subscription.started(new Subscription((inner) => this.#follow(keys, options.after, inner), options));
+    options: CallOptions & { after?: Integer | string } = {},
+  ): Promise<KeyspaceWatch<T>> {
+    const limits = checked(options, { after: true });
+    const position = parseCursor(options.after);
+    return Subscription.started(
+      new KeyspaceWatch<T>(this.name, position, limits, (limits, endless) =>
+        this.#follow(keys, position, limits, endless),
+      ),
+    );
   }
 
   /** Creates a lease, and renews it until you release it. */
   async lease(ttlMs: number, options: WriteOptions = {}): Promise<Lease> {
     const { core, holds } = this.context;
     bounded("ttlMs", ttlMs, 100);
-    await holds.prepare(options);
-    const sentAt = now();
-    const id = await this.grantLease(ttlMs, options);
-    const claims: Claim[] = [{ kind: "lease", primitive: this.reference, id }];
-    try {
-      return new Lease(
-        await holds.keep(`lease ${id} of keyspace "${this.name}"`, claims, ttlMs, sentAt + SAFE * ttlMs, options),
-        id,
-      );
-    } catch (error) {
-      core.cleanUp(release(core, claims, false));
-      throw error;
-    }
+    return core.guard(checked(options, { ifFence: true }), async (limits) => {
+      await holds.prepare(limits);
+      const safeUntil = now() + SAFE * ttlMs;
+      const id = await this.grantLease(ttlMs, { ...options, ...limits });
+      const ownership = this.#ownership(id, ttlMs);
+      try {
+        return new Lease(await holds.keep(ownership, safeUntil, limits), id);
+      } catch (error) {
+        void release(core, ownership);
+        throw error;
+      }
+    });
   }
 
   /** Creates a lease that the client does not renew, and returns its ID. */
   async grantLease(ttlMs: number, options: WriteOptions = {}): Promise<bigint> {
-    return (await this.write(rpc.grantLease, { ttlMs }, options)).id;
+    const { core } = this.context;
+    return core.guard(checked(options, { ifFence: true }), async ({ signal }) => {
+      // Only the response has the ID that revokes the lease after an abort.
+      const granted = this.write(rpc.grantLease, { ttlMs }, { ...options, signal: undefined });
+      try {
+        return (await waitFor(granted, signal, true)).id;
+      } catch (error) {
+        core.cleanups.track(granted.then(({ id }) => release(core, this.#ownership(id, ttlMs))));
+        throw error;
+      }
+    });
   }
 
   /** Restarts the TTL of a lease. Returns whether it exists. */
@@ -281,7 +334,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
 
   /** Ends a lease, and removes its keys. Returns whether it existed. */
   async revokeLease(id: Integer, options: WriteOptions = {}): Promise<boolean> {
-    return (await unless("NOT_FOUND", this.write(rpc.revokeLease, { id }, options))) !== undefined;
+    return (await this.optional(this.write(rpc.revokeLease, { id }, options))) !== undefined;
   }
 
   /** Returns the TTL, the remaining time and the keys of a lease, if it exists. */
@@ -291,7 +344,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
   ): Promise<{ ttlMs: number; remainingMs: number; keys: string[] } | undefined> {
     const keys: string[] = [];
     for (let afterKey: Uint8Array | undefined; ;) {
-      const page = await unless("NOT_FOUND", this.read(rpc.getLease, { id, afterKey }, options));
+      const page = await this.optional(this.read(rpc.getLease, { id, afterKey }, options));
       if (!page) return undefined;
       for (const key of page.keys) keys.push(Buffer.from(key).toString());
       if (!page.more) return { ttlMs: count(page.ttlMs), remainingMs: count(page.remainingMs), keys };
@@ -307,46 +360,48 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
     });
   }
 
+  #ownership(id: bigint, leaseMs: number): Ownership {
+    const claims = [{ kind: "lease", primitive: this.reference, id } as const];
+    return { what: `lease ${id} of keyspace "${this.name}"`, claims, leaseMs };
+  }
+
   async *#follow(
     keys: Keys,
-    afterRevision: Integer | undefined,
-    options: CallOptions,
-  ): AsyncGenerator<Revision<T> | typeof STARTED, void> {
-    let firstWriteIndex = 0n;
-    const request = () => ({ primitive: this.reference, ...toRange(keys), afterRevision, firstWriteIndex });
-    for await (const [response] of this.context.core.stream(Group.method.follow, request, options, true)) {
+    position: Position,
+    limits: Limits,
+    endless: Endless,
+  ): AsyncGenerator<(Revision<T> & { cursor: string }) | typeof STARTED, void> {
+    const request = () => ({ primitive: this.reference, ...toRange(keys), ...position });
+    for await (const [response] of this.context.core.stream(Group.method.follow, request, limits, endless)) {
+      position.firstWriteIndex = response.firstWriteIndex;
+      position.afterRevision ??= response.throughRevision;
       yield STARTED;
       for (const { revision, events } of response.changes) {
-        const changes = events.map(({ type, kv, prevKv }) => ({
-          ...this.#change(present(kv), type === Event_EventType.DELETE),
-          ...(prevKv && { previous: this.#entry(prevKv) }),
+        position.afterRevision = revision;
+        yield this.#values.event((values) => ({
+          revision,
+          cursor: formatCursor(position),
+          changes: events.map(({ type, kv, prevKv }) => ({
+            ...this.#change(present(kv), type === Event_EventType.DELETE, values),
+            ...(prevKv && { previous: this.#entry(prevKv, values) }),
+          })),
         }));
-        yield { revision, changes };
       }
-      ({ throughRevision: afterRevision, firstWriteIndex } = response);
+      position.afterRevision = response.throughRevision;
     }
   }
 
-  #entry(
-    { key, value, createRevision, modRevision, version, lease }: WireKeyValue,
-    decode = this.#values.decode,
-  ): KeyValue<T> {
-    return {
-      key: Buffer.from(key).toString(),
-      keyBytes: key,
-      value: decode(value),
-      createRevision,
-      modRevision,
-      version,
-      lease,
-    };
+  #entry(entry: WireKeyValue, values = this.#values, written = false): KeyValue<T> {
+    const { key: keyBytes, createRevision, modRevision, version, lease } = entry;
+    const key = Buffer.from(keyBytes).toString();
+    return { key, keyBytes, value: values.at(key, written)(entry.value), createRevision, modRevision, version, lease };
   }
 
-  #change(entry: WireKeyValue, removed: boolean): KeyChange<T> {
+  #change(entry: WireKeyValue, removed: boolean, values = this.#values): KeyChange<T> {
     const { key, modRevision } = entry;
     return removed
       ? { type: "removed", key: Buffer.from(key).toString(), keyBytes: key, modRevision }
-      : { type: "put", ...this.#entry(entry) };
+      : { type: "put", ...this.#entry(entry, values) };
   }
 
   readonly #compare = (comparison: Comparison<T>): Init<etcd.Compare> => {
@@ -360,6 +415,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
       );
     }
     const [name, target] = chosen;
+    checkNames<object>(comparison, { key: true, is: true, [name]: true });
     const given = (comparison as Record<string, unknown>)[name];
     const targetUnion =
       name === "value"
@@ -371,6 +427,7 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
   readonly #operation = (step: KeyspaceOperation<T>): Init<etcd.RequestOp> => {
     switch (step.op) {
       case "put":
+        checkNames(step, { op: true, key: true, value: true, lease: true });
         return {
           request: {
             case: "requestPut",
@@ -378,8 +435,10 @@ export class Keyspace<T> extends Configurable<KeyspaceOptions> {
           },
         };
       case "get":
+        checkNames(step, { op: true, key: true });
         return { request: { case: "requestRange", value: toRange(step.key) } };
       case "remove":
+        checkNames(step, { op: true, key: true });
         return { request: { case: "requestDeleteRange", value: { ...toRange(step.key), prevKv: true } } };
       default:
         throw invalid("an operation", step, "the op put, get or remove");

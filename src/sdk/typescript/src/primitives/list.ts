@@ -3,7 +3,7 @@
 import { type Codec, Values } from "../codecs.js";
 import { List as Service } from "../gen/synod/list/v1/list_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import { count, invalid } from "../protocol/messages.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import { type CollectionOptions, Configurable, type Context, pages, type VersionOptions } from "./primitive.js";
@@ -37,7 +37,7 @@ export class List<T> extends Configurable<CollectionOptions> {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
@@ -59,20 +59,22 @@ export class List<T> extends Configurable<CollectionOptions> {
   /** Replaces the value at a position, and returns the new version. */
   async set(position: number, value: T, options: VersionOptions = {}): Promise<bigint> {
     const request = { position, value: this.#values.encode(value), expectedVersion: options.ifVersion };
-    return (await this.write(rpc.set, request, options)).version;
+    return (await this.write(rpc.set, request, options, { ifVersion: true })).version;
   }
 
   /** Removes up to `count` values from a position on, by default one, and returns them. */
   async remove(position: number, options: VersionOptions & { count?: number } = {}): Promise<T[]> {
     if (options.count === 0) throw invalid("count", 0, "at least 1");
     const request = { position, count: options.count, expectedVersion: options.ifVersion };
-    return (await this.write(rpc.remove, request, options)).values.map(this.#values.decodeWritten);
+    return (await this.write(rpc.remove, request, options, { ifVersion: true, count: true })).values.map(
+      this.#values.decodeWritten,
+    );
   }
 
   /** Yields the values from `start` on. A long list is read in pages, between which it can change. */
   values(options: CallOptions & { start?: number } = {}): AsyncGenerator<T, void> {
     return pages(options.start ?? 0, async (position) => {
-      const { values, len } = await this.read(rpc.get, { position }, options);
+      const { values, len } = await this.read(rpc.get, { position }, options, { start: true });
       const next = position + values.length;
       return [values.map(this.#values.decode), next < len ? next : undefined];
     });
@@ -90,54 +92,59 @@ export class List<T> extends Configurable<CollectionOptions> {
 
   /** Keeps only the values from `start` to before `end`, and returns how many it has removed. */
   async trim(start: number, end?: number, options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.trim, { start, end }, options)).removed);
+    return count((await this.write(rpc.trim, { start, end }, options, { ifVersion: true })).removed);
   }
 
   /** Removes all values, and returns their number. */
   async clear(options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.clear, {}, options)).removed);
+    return count((await this.write(rpc.clear, {}, options, { ifVersion: true })).removed);
   }
 
   /** Removes all values after `ttlMs`. `null` cancels that. */
   async expire(ttlMs: number | null, options: VersionOptions = {}): Promise<void> {
-    await this.write(rpc.expire, { ttlMs: ttlMs ?? undefined }, options);
+    await this.write(rpc.expire, { ttlMs: ttlMs ?? undefined }, options, { ifVersion: true });
   }
 
-  /** Moves a value to another list atomically, and returns it, if there was one. */
+  /**
+   * Moves a value to another list, and returns it, if there was one. It is never lost, but between partitions it is in
+   * neither list for a moment.
+   */
   async moveTo(destination: string, options: MoveOptions = {}): Promise<T | undefined> {
     const { value } = await this.write(
       rpc.move,
       { destination, fromBack: options.fromBack, toFront: options.toFront },
       options,
+      { fromBack: true, toFront: true, ifVersion: true },
     );
     return value && this.#values.decodeWritten(value);
   }
 
   /** Starts a watch. */
   watch(options: WatchOptions = {}): Promise<Watch<ListEvent<T>>> {
-    const { decode } = this.#values;
-    return this.changes("list", options, ({ event: { case: type, value } }): ListEvent<T> | undefined => {
-      switch (type) {
-        case "inserted":
-        case "removed":
-          return { type, position: count(value.position), values: value.values.map(decode) };
-        case "updated":
-          return {
-            type,
-            position: count(value.position),
-            value: decode(value.value),
-            previous: decode(value.previous),
-          };
-        case "trimmed":
-          return { type, start: count(value.start), end: count(value.end) };
-        default:
-          return type && { type };
-      }
-    });
+    return this.changes("list", options, ({ event: { case: type, value } }) =>
+      this.#values.event(({ decode }): ListEvent<T> | undefined => {
+        switch (type) {
+          case "inserted":
+          case "removed":
+            return { type, position: count(value.position), values: value.values.map(decode) };
+          case "updated":
+            return {
+              type,
+              position: count(value.position),
+              value: decode(value.value),
+              previous: decode(value.previous),
+            };
+          case "trimmed":
+            return { type, start: count(value.start), end: count(value.end) };
+          default:
+            return type && { type };
+        }
+      }),
+    );
   }
 
   async #insert(position: number | undefined, values: readonly T[], options: VersionOptions): Promise<number> {
     const request = { position, values: encodeAll(values, this.#values), expectedVersion: options.ifVersion };
-    return count((await this.write(rpc.insert, request, options)).len);
+    return count((await this.write(rpc.insert, request, options, { ifVersion: true })).len);
   }
 }

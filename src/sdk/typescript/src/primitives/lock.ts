@@ -1,13 +1,14 @@
 // The types lock and semaphore, and the acquisition of several locks.
 
 import { randomUUID } from "node:crypto";
-import { isSynodError, SynodError } from "../errors.js";
+import { canPass, isSynodError } from "../errors.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { type Event, Event_Reason, Mode } from "../gen/synod/lock/v1/lock_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import { type CallOptions, checkOptions, type Plan } from "../protocol/core.js";
-import { Hold, type Tenure } from "../protocol/holds.js";
+import type { Plan } from "../protocol/core.js";
+import { endedEarly, Hold, type Tenure } from "../protocol/holds.js";
 import { camelCase, count, bounded, type Integer, invalid, present } from "../protocol/messages.js";
+import { type CallOptions, checked, checkFunction, checkNames, type Limits } from "../protocol/options.js";
 import { type Claim, hasEnded, type Reference, release, SAFE, serviceOf } from "../protocol/renewal.js";
 import { now, pause } from "../protocol/waiting.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
@@ -46,12 +47,21 @@ export interface PermitOptions extends AcquireOptions {
 
 /** The holders of a lock or semaphore, and the requests that wait. */
 export interface LockStatus {
-  /** Empty if it is free. */
-  holders: { requestId: string; mode: LockMode; fence: bigint; metadata: string; permits: number }[];
+  /** Empty if it is free. `leaseLeftMs` is the time until a grant ends without a renewal. */
+  holders: {
+    requestId: string;
+    mode: LockMode;
+    fence: bigint;
+    metadata: string;
+    permits: number;
+    leaseLeftMs?: number;
+  }[];
   /** In the order of the next grants. */
   waiters: { requestId: string; mode: LockMode; metadata: string }[];
   /** Every later grant has a greater fencing token. */
   lastFence: bigint;
+  /** The rest of the lock delay, if the lock is unavailable after a loss. */
+  lockDelayLeftMs?: number;
 }
 
 /** A change of a lock or semaphore. */
@@ -96,57 +106,60 @@ interface Acquired {
 
 type Type = "lock" | "semaphore";
 
-/** Builds the common fields of one attempt. */
-type Attempt = () => { requestId: string; leaseMs: number; maxWaitMs?: number; metadata?: string };
-type Send = (attempt: Attempt, plan: Plan) => Promise<{ fences: bigint[]; leaseMs?: bigint }>;
+/** `plan.attempt` provides the fields that all acquisitions have. */
+type Send = (limits: Limits, plan: Plan) => Promise<{ fences: bigint[]; leaseMs?: bigint }>;
 
 const NEW_ID_PAUSE_MS = 50;
+const ACQUIRE = { waitMs: true, leaseMs: true, metadata: true, requestId: true } as const;
+const LOCK = { ...ACQUIRE, mode: true, lockDelayMs: true } as const;
 
 async function acquire(
   { core, holds }: Context,
   kind: Type,
   locks: Reference[],
   options: AcquireOptions,
+  outer: Limits,
   send: Send,
 ): Promise<Acquired> {
-  checkOptions(options);
   const leaseMs = bounded("leaseMs", options.leaseMs ?? 15_000, 100);
   const waitMs =
     options.waitMs === undefined ? Infinity : bounded("waitMs", options.waitMs, 0, Number.MAX_SAFE_INTEGER);
-  await holds.prepare(options);
-  const waitUntil = now() + waitMs;
-  const giveUpAt = waitUntil + (options.timeoutMs ?? core.settings.timeoutMs);
-  for (;;) {
-    const requestId = options.requestId ?? randomUUID();
-    const claims = (fences: bigint[]): Claim[] =>
-      locks.map((primitive, at) => ({ kind, primitive, requestId, fence: fences[at] ?? 0n }));
-    let sentAt = 0;
-    let granted: Claim[] | undefined;
-    const attempt: Attempt = () => {
-      sentAt = now();
-      const maxWaitMs = waitMs === Infinity ? undefined : Math.max(0, Math.ceil(waitUntil - sentAt));
-      return { requestId, leaseMs, maxWaitMs, metadata: options.metadata };
-    };
-    try {
-      const response = await send(attempt, { write: true, waitUntil });
-      granted = claims(response.fences);
-      const safeUntil = sentAt + SAFE * Math.min(Number(response.leaseMs ?? leaseMs), leaseMs);
-      const what = `${kind} ${locks.map(({ name }) => `"${name}"`).join(", ")}`;
-      const tenure = await holds.keep(what, granted, leaseMs, safeUntil, options);
-      return {
-        tenure,
-        requestId,
-        fences: locks.map(({ name }, at) => ({ lock: name, fence: present(response.fences[at]) })),
+  const what = `${kind} ${locks.map(({ name }) => `"${name}"`).join(", ")}`;
+  // An ID of the program can hold the lock from an earlier call, so it is neither released nor replaced.
+  const ownsId = options.requestId === undefined;
+  return core.guard(outer, async (limits) => {
+    await holds.prepare(limits);
+    const waitUntil = now() + waitMs;
+    const giveUpAt = waitUntil + (limits.timeoutMs ?? core.settings.timeoutMs);
+    for (;;) {
+      const requestId = options.requestId ?? randomUUID();
+      const claims = (fences: bigint[]): Claim[] =>
+        locks.map((primitive, at) => ({ kind, primitive, requestId, fence: fences[at] ?? 0n }));
+      let sentAt = 0;
+      let granted: Claim[] | undefined;
+      const attempt = (): object => {
+        sentAt = now();
+        const maxWaitMs = waitMs === Infinity ? undefined : Math.max(0, Math.ceil(waitUntil - sentAt));
+        return { requestId, leaseMs, maxWaitMs, metadata: options.metadata };
       };
-    } catch (error) {
-      if (granted || (isSynodError(error) && error.mayHaveHappened))
-        core.cleanUp(release(core, granted ?? claims([]), false));
-      const withdrawn = isSynodError(error, "NOT_HELD", "CANCELLED") || (granted !== undefined && hasEnded(error));
-      const stopped = options.signal?.aborted || holds.closed || options.requestId !== undefined;
-      if (!withdrawn || stopped || now() > giveUpAt) throw error;
-      await pause(NEW_ID_PAUSE_MS, options.signal);
+      try {
+        const response = await send(limits, { write: true, waitUntil, attempt });
+        granted = claims(response.fences);
+        const fences = locks.map(({ name }, at) => ({ lock: name, fence: present(response.fences[at]) }));
+        const safeUntil = sentAt + SAFE * Math.min(Number(response.leaseMs ?? leaseMs), leaseMs);
+        return { tenure: await holds.keep({ what, claims: granted, leaseMs }, safeUntil, limits), requestId, fences };
+      } catch (error) {
+        // A request can stay in the queue although its call has ended without an effect.
+        const isOpen = isSynodError(error) && (error.mayHaveHappened || error.retryable || error.code === "CANCELLED");
+        if (ownsId && (granted || (isOpen && sentAt > 0)))
+          void release(core, { what, claims: granted ?? claims([]), leaseMs });
+        const unconfirmed = granted !== undefined && (hasEnded(error) || canPass(error));
+        const withdrawn = unconfirmed || isSynodError(error, "NOT_HELD", "CANCELLED");
+        if (!withdrawn || !ownsId || limits.signal.aborted || now() > giveUpAt) throw error;
+        await pause(NEW_ID_PAUSE_MS, limits.signal);
+      }
     }
-  }
+  });
 }
 
 function toMode(mode: LockMode = "write"): Mode {
@@ -165,45 +178,44 @@ export async function acquireAll(
   options: LockOptions,
 ): Promise<HeldLocks> {
   if (!(wanted instanceof Array)) throw invalid("locks", wanted, "an array of names");
+  const limits = checked(options, LOCK);
   const { core } = context;
   const primitive = { group: core.group, application: core.settings.application };
-  const locks = wanted.map((lock) =>
-    typeof lock === "string"
-      ? { name: lock, mode: toMode(options.mode) }
-      : { name: lock.name, mode: toMode(lock.mode) },
-  );
+  const locks = wanted.map((lock) => {
+    if (typeof lock === "string") return { name: lock, mode: toMode(options.mode) };
+    checkNames(lock, { name: true, mode: true });
+    return { name: lock.name, mode: toMode(lock.mode) };
+  });
   const references = locks.map(({ name }) => ({ ...primitive, name }));
-  const send: Send = (attempt, plan) =>
-    core.call(
-      Group.method.acquireAll,
-      () => ({ primitive, locks, lockDelayMs: options.lockDelayMs, ...attempt() }),
-      options,
-      plan,
-    );
-  return new HeldLocks(await acquire(context, "lock", references, options, send));
+  const request = { primitive, locks, lockDelayMs: options.lockDelayMs };
+  const send: Send = (limits, plan) => core.call(Group.method.acquireAll, request, limits, plan);
+  return new HeldLocks(await acquire(context, "lock", references, options, limits, send));
 }
 
 /** What locks and semaphores share. Requests are granted in the order of their arrival. */
 export abstract class Acquirable<O extends AcquireOptions> extends Primitive {
   protected abstract readonly type: Type;
 
+  protected abstract limits(options: O): Limits;
+
   protected abstract fields(options: O): { mode?: Mode; lockDelayMs?: number; permits?: number; limit?: number };
 
   /** Waits for the grant. Release it with `await using`, or with `release`. */
   async acquire(options: O = {} as O): Promise<HeldLock> {
+    const limits = this.limits(options);
     const primitive = this.reference;
-    const send: Send = async (attempt, plan) => {
-      const fields = this.fields(options);
-      const request = () => ({ primitive, ...fields, ...attempt() });
-      const { outcome } = await this.context.core.call(serviceOf(this.type).acquire, request, options, plan);
+    const request = { primitive, ...this.fields(options) };
+    const send: Send = async (limits, plan) => {
+      const { outcome } = await this.context.core.call(serviceOf(this.type).acquire, request, limits, plan);
       const { fence, leaseMs } = present(outcome.case === "granted" ? outcome.value : undefined);
       return { fences: [fence], leaseMs };
     };
-    return new HeldLock(await acquire(this.context, this.type, [primitive], options, send));
+    return new HeldLock(await acquire(this.context, this.type, [primitive], options, limits, send));
   }
 
   /** Returns `undefined` if it is not free at once, or within `waitMs`. */
   async tryAcquire(options: O = {} as O): Promise<HeldLock | undefined> {
+    this.limits(options);
     try {
       return await this.acquire({ ...options, waitMs: options.waitMs ?? 0 });
     } catch (error) {
@@ -214,31 +226,33 @@ export abstract class Acquirable<O extends AcquireOptions> extends Primitive {
 
   /** Holds it while `work` runs, and returns the result. Fails with `NOT_HELD` if it was lost before the end. */
   async run<T>(work: (held: HeldLock) => T | Promise<T>, options?: O): Promise<T> {
+    checkFunction("the first argument", work);
     const held = await this.acquire(options);
     try {
       const result = await work(held);
       if (held.held) return result;
-      const { message } = held.signal.reason as SynodError;
-      throw new SynodError("NOT_HELD", message, { mayHaveHappened: true });
+      throw endedEarly(held);
     } finally {
-      // The outcome of the work matters more. If the release fails, the lease ends the grant.
+      // The outcome of the work matters more. A release that fails continues in the background.
       await held.release().catch(() => false);
     }
   }
 
   /** Returns the holders and the requests that wait. */
   async status(options: CallOptions = {}): Promise<LockStatus> {
-    const { holders, queue, lastFence } = await this.read(serviceOf(this.type).get, {}, options);
+    const { holders, queue, lastFence, unavailableMs } = await this.read(serviceOf(this.type).get, {}, options);
     return {
-      holders: holders.map(({ requestId, mode, fence, metadata, permits }) => ({
+      holders: holders.map(({ requestId, mode, fence, metadata, permits, leaseLeftMs }) => ({
         requestId,
         mode: fromMode(mode),
         fence,
         metadata,
         permits: count(permits),
+        ...(leaseLeftMs !== undefined && { leaseLeftMs: count(leaseLeftMs) }),
       })),
       waiters: queue.map(({ requestId, mode, metadata }) => ({ requestId, mode: fromMode(mode), metadata })),
       lastFence,
+      ...(unavailableMs > 0n && { lockDelayLeftMs: count(unavailableMs) }),
     };
   }
 
@@ -273,6 +287,10 @@ export class Lock extends Acquirable<LockOptions> {
   protected readonly kind = Kind.LOCK;
   protected readonly type = "lock";
 
+  protected limits(options: LockOptions): Limits {
+    return checked(options, LOCK);
+  }
+
   protected fields({ mode, lockDelayMs }: LockOptions): { mode: Mode; lockDelayMs?: number } {
     return { mode: toMode(mode), lockDelayMs };
   }
@@ -302,6 +320,10 @@ export class Semaphore extends Acquirable<PermitOptions> {
   /** Returns the options. Fails with `NOT_FOUND` if the semaphore does not exist. */
   options(options?: CallOptions): Promise<SemaphoreOptions> {
     return new SemaphoreSettings(this.context, this.name).options(options);
+  }
+
+  protected limits(options: PermitOptions): Limits {
+    return checked(options, { ...ACQUIRE, permits: true, limit: true });
   }
 
   protected fields({ permits, limit }: PermitOptions): { permits?: number; limit?: number } {

@@ -1,18 +1,17 @@
 // The type map.
 
 import { type Codec, Values } from "../codecs.js";
-import { unless } from "../errors.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Map as Service, type TransactRequest_Operation } from "../gen/synod/map/v1/map_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import { type CallOptions, checkNames } from "../protocol/options.js";
 import { counts, type Init, type Integer, invalid } from "../protocol/messages.js";
 import type { Watch } from "../protocol/watch.js";
 import { type CacheOptions, type CacheStats, Keyed, type Snapshot } from "./keyed.js";
 import {
   type Context,
   expected,
-  type KeyWatchOptions,
+  type InitialWatchOptions,
   type ListOptions,
   type TtlOption,
   type VersionOptions,
@@ -52,19 +51,19 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
   /** Returns the value of a key, if it exists. */
   async get(key: string, options: CallOptions = {}): Promise<Versioned<T> | undefined> {
-    const found = await unless("NOT_FOUND", this.read(rpc.get, { key }, options));
-    return found && versioned(found, this.#values.decode);
+    const found = await this.optional(this.read(rpc.get, { key }, options));
+    return found && versioned(found, this.#values.at(key));
   }
 
   /** Returns whether a key exists. */
   async has(key: string, options: CallOptions = {}): Promise<boolean> {
-    return (await unless("NOT_FOUND", this.read(rpc.get, { key }, options))) !== undefined;
+    return (await this.optional(this.read(rpc.get, { key }, options))) !== undefined;
   }
 
   /** Sets an entry. With `skipIfEqual`, an equal value without a TTL keeps its version. */
@@ -75,13 +74,17 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
   ): Promise<Written<T>> {
     const { ttlMs, skipIfEqual } = options;
     const request = { key, value: this.#values.encode(value), ttlMs, skipIfEqual, expectedVersion: expected(options) };
-    return new Written(await this.write(rpc.put, request, options), this.#values);
+    return new Written(
+      await this.write(rpc.put, request, options, { ifVersion: true, ttlMs: true, skipIfEqual: true }),
+      this.#values,
+      key,
+    );
   }
 
   /** Creates an entry. Fails with `ALREADY_EXISTS` if the key exists. */
   async insert(key: string, value: T, options: WriteOptions & TtlOption = {}): Promise<Written<T>> {
     const request = { key, value: this.#values.encode(value), ttlMs: options.ttlMs };
-    return new Written(await this.write(rpc.insert, request, options), this.#values);
+    return new Written(await this.write(rpc.insert, request, options, { ttlMs: true }), this.#values, key);
   }
 
   /** Replaces an entry. Fails with `NOT_FOUND` if the key does not exist. */
@@ -92,7 +95,11 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
       ttlMs: options.ttlMs,
       expectedVersion: expected(options),
     };
-    return new Written(await this.write(rpc.update, request, options), this.#values);
+    return new Written(
+      await this.write(rpc.update, request, options, { ifVersion: true, ttlMs: true }),
+      this.#values,
+      key,
+    );
   }
 
   /** Adds to a value that is a 64-bit integer in decimal text, and returns the sum. A missing entry counts as 0. */
@@ -102,18 +109,17 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
 
   /** Removes an entry and returns it, if it existed. */
   async remove(key: string, options: VersionOptions = {}): Promise<Versioned<T> | undefined> {
-    const found = await unless(
-      "NOT_FOUND",
-      this.write(rpc.remove, { key, expectedVersion: expected(options) }, options),
+    const found = await this.optional(
+      this.write(rpc.remove, { key, expectedVersion: expected(options) }, options, { ifVersion: true }),
     );
-    return found && versioned(found.removed, this.#values.decodeWritten);
+    return found && versioned(found.removed, this.#values.at(key, true));
   }
 
   /** Executes all operations or none, each on another key. Returns their results; `previous` has what `read` found. */
   async transact(steps: readonly MapOperation<T>[], options: WriteOptions = {}): Promise<Written<T>[]> {
     const operations = steps.map((step) => ({ operation: this.#operation(step) }));
     const { results } = await this.write(rpc.transact, { operations }, options);
-    return results.map((result) => new Written(result, this.#values));
+    return results.map((result, at) => new Written(result, this.#values, steps[at]?.key));
   }
 
   /** Yields the entries in the order of their keys. */
@@ -132,20 +138,26 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
   }
 
   /** Starts a watch. The events of one key are in order. */
-  watch(options: KeyWatchOptions = {}): Promise<Watch<MapEvent<T>>> {
-    const { decode } = this.#values;
-    return this.changes("map", options, ({ key, event }): MapEvent<T> | undefined => {
-      if (!event.case) return undefined;
-      const entry = { key, ...versioned(event.value.value, decode) };
-      if (event.case === "inserted") return { type: "inserted", ...entry };
-      if (event.case === "updated")
-        return { type: "updated", ...entry, previous: versioned(event.value.previous, decode) };
-      return { type: "removed", ...entry, expired: event.value.expired, evicted: event.value.evicted };
-    });
+  watch(options: InitialWatchOptions = {}): Promise<Watch<MapEvent<T> & { initial?: true }>> {
+    return this.changesAfterEntries(
+      "map",
+      options,
+      ({ key, event }) =>
+        this.#values.event((values): MapEvent<T> | undefined => {
+          if (!event.case) return undefined;
+          const decode = values.at(key);
+          const entry = { key, ...versioned(event.value.value, decode) };
+          if (event.case === "inserted") return { type: "inserted", ...entry };
+          if (event.case === "updated")
+            return { type: "updated", ...entry, previous: versioned(event.value.previous, decode) };
+          return { type: "removed", ...entry, expired: event.value.expired, evicted: event.value.evicted };
+        }),
+      (entry) => this.#values.event((values): MapEvent<T> => ({ type: "inserted", ...this.#entry(entry, values) })),
+    );
   }
 
-  #entry(entry: Entry<Uint8Array>): Entry<T> {
-    return { key: entry.key, ...versioned(entry, this.#values.decode) };
+  #entry(entry: Entry<Uint8Array>, values = this.#values): Entry<T> {
+    return { key: entry.key, ...versioned(entry, values.at(entry.key)) };
   }
 
   #operation(step: MapOperation<T>): Init<TransactRequest_Operation>["operation"] {
@@ -154,17 +166,22 @@ export class SynodMap<T> extends Keyed<CacheOptions> {
     switch (step.op) {
       case "put":
       case "update":
+        checkNames(step, { op: true, key: true, value: true, ttlMs: true, ifVersion: true });
         return {
           case: step.op,
           value: { key, value: encode(step.value), ttlMs: step.ttlMs, expectedVersion: expected(step) },
         };
       case "insert":
+        checkNames(step, { op: true, key: true, value: true, ttlMs: true });
         return { case: "insert", value: { key, value: encode(step.value), ttlMs: step.ttlMs } };
       case "remove":
+        checkNames(step, { op: true, key: true, ifVersion: true });
         return { case: "remove", value: { key, expectedVersion: expected(step) } };
       case "check":
+        checkNames(step, { op: true, key: true, version: true });
         return { case: "check", value: { key, expectedVersion: step.version } };
       case "read":
+        checkNames(step, { op: true, key: true });
         return { case: "read", value: { key } };
       default:
         throw invalid("an operation", step, "the op put, insert, update, remove, check or read");

@@ -1,11 +1,10 @@
 // The type multimap.
 
 import { randomBytes } from "node:crypto";
-import { unless } from "../errors.js";
 import { CombineRequest_Operation as Operation, Group } from "../gen/synod/group/v1/group_pb.js";
 import { type Event, MultiMap as Service } from "../gen/synod/multimap/v1/multimap_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import { type CallOptions, checked } from "../protocol/options.js";
 import { count, type Flat, flat } from "../protocol/messages.js";
 import type { Watch } from "../protocol/watch.js";
 import { Keyed } from "./keyed.js";
@@ -29,17 +28,17 @@ export class MultiMap extends Keyed<CollectionOptions> {
 
   /** Adds values to a key, and returns how many were new. */
   async add(key: string, values: readonly string[], options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.add, { key, values }, options)).added);
+    return count((await this.write(rpc.add, { key, values }, options, { ifVersion: true })).added);
   }
 
   /** Removes values from a key, and returns how many existed. */
   async remove(key: string, values: readonly string[], options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.remove, { key, values }, options)).removed);
+    return count((await this.write(rpc.remove, { key, values }, options, { ifVersion: true })).removed);
   }
 
   /** Replaces all values of a key, and returns how many it had. Without values, removes the key. */
   async replace(key: string, values: readonly string[], options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.replace, { key, values }, options)).replaced);
+    return count((await this.write(rpc.replace, { key, values }, options, { ifVersion: true })).replaced);
   }
 
   /** Returns whether a key has a value. */
@@ -59,6 +58,7 @@ export class MultiMap extends Keyed<CollectionOptions> {
         rpc.get,
         { key, after, start: options.start, end: options.end },
         options,
+        { start: true, end: true },
       );
       return [values, more ? values.at(-1) : undefined];
     });
@@ -67,7 +67,7 @@ export class MultiMap extends Keyed<CollectionOptions> {
   /** Returns a random value of a key, if it exists. */
   async sample(key: string, options: CallOptions = {}): Promise<string | undefined> {
     const random = randomBytes(8).readBigUInt64BE();
-    return (await unless("NOT_FOUND", this.read(rpc.sample, { key, random }, options)))?.value;
+    return (await this.optional(this.read(rpc.sample, { key, random }, options)))?.value;
   }
 
   /** Yields the values that any of the keys has. */
@@ -87,7 +87,7 @@ export class MultiMap extends Keyed<CollectionOptions> {
 
   /** Removes a key after `ttlMs`. `null` cancels that. Fails with `NOT_FOUND` if the key does not exist. */
   async expire(key: string, ttlMs: number | null, options: VersionOptions = {}): Promise<void> {
-    await this.write(rpc.expire, { key, ttlMs: ttlMs ?? undefined }, options);
+    await this.write(rpc.expire, { key, ttlMs: ttlMs ?? undefined }, options, { ifVersion: true });
   }
 
   /** Returns the version of a key, or 0 if it does not exist. */
@@ -97,13 +97,13 @@ export class MultiMap extends Keyed<CollectionOptions> {
 
   /** Starts a watch. The events of one key are in order. */
   watch(options: KeyWatchOptions = {}): Promise<Watch<MultiMapEvent>> {
-    return this.changes("multimap", options, flat);
+    return this.changes("multimap", options, flat, { key: true, prefix: true });
   }
 
   async *#combine(operation: Operation, keys: readonly string[], options: CallOptions): AsyncGenerator<string, void> {
     let after = "";
     const request = () => ({ primitive: this.reference, operation, keys, after });
-    for await (const [{ values }] of this.context.core.stream(Group.method.combine, request, options)) {
+    for await (const [{ values }] of this.context.core.stream(Group.method.combine, request, checked(options))) {
       yield* values;
       after = values.at(-1) ?? after;
     }

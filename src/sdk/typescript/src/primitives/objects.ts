@@ -2,11 +2,16 @@
 
 import { createHash, randomUUID } from "node:crypto";
 import { bytes, isText, text, Values } from "../codecs.js";
-import { SynodError, unless } from "../errors.js";
-import { type Object$ as WireObject, Objects as Service } from "../gen/synod/objects/v1/objects_pb.js";
+import { ignore, SynodError } from "../errors.js";
+import {
+  type CommitRequest,
+  type Object$ as WireObject,
+  Objects as Service,
+} from "../gen/synod/objects/v1/objects_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import { type CallOptions, checkOptions } from "../protocol/core.js";
-import { type Bytes, count, bounded, invalid, present } from "../protocol/messages.js";
+import { type Bytes, count, bounded, type Init, invalid, present } from "../protocol/messages.js";
+import { type CallOptions, checked, limitsOf } from "../protocol/options.js";
+import { throwIfAborted, waitFor } from "../protocol/waiting.js";
 import type { Watch } from "../protocol/watch.js";
 import {
   type CollectionOptions,
@@ -50,6 +55,11 @@ export interface UploadOptions extends VersionOptions, TtlOption {
   metadata?: string;
   /** At most the limit of the group for values. Default: 262,144. */
   chunkBytes?: number;
+  /**
+   * Makes the upload resumable: after a failure, put the same content with the same ID, and only the rest is sent. Use a
+   * new ID for each object. The server removes an upload after 1 hour without progress.
+   */
+  uploadId?: string;
 }
 
 /** A change of the objects. */
@@ -98,38 +108,65 @@ export class Objects extends Configurable<CollectionOptions> {
 
   /** Stores an object from a string, bytes or a stream. It becomes visible when it is complete. */
   async put(name: string, content: Content, options: UploadOptions = {}): Promise<ObjectInfo> {
-    checkOptions(options);
-    const { signal, timeoutMs, metadata, ttlMs, ifVersion } = options;
+    const own = {
+      ifFence: true,
+      ifVersion: true,
+      ttlMs: true,
+      metadata: true,
+      chunkBytes: true,
+      uploadId: true,
+    } as const;
+    const outer = checked(options, own);
+    const { metadata, ttlMs, ifVersion, ifFence, uploadId = randomUUID() } = options;
     const chunkBytes = bounded("chunkBytes", options.chunkBytes ?? 256 << 10, 1, 1 << 20);
-    const uploadId = randomUUID();
-    const hash = createHash("sha256");
-    let [chunks, size] = [0, 0];
-    try {
-      for await (const data of chunksOf(content, chunkBytes)) {
-        await this.write(rpc.append, { uploadId, number: chunks++, data }, { signal, timeoutMs });
-        hash.update(data);
-        size += data.length;
-      }
-      const request = {
-        name,
-        uploadId,
-        chunks,
-        size,
-        sha256: hash.digest(),
-        metadata,
-        ttlMs,
-        expectedVersion: ifVersion,
+    const { core } = this.context;
+    return core.guard(outer, async (limits) => {
+      // An append continues after an abort, so that the removal of the upload cannot overtake it.
+      let appending: Promise<unknown> | undefined;
+      const send = async (): Promise<Init<CommitRequest>> => {
+        const stored = options.uploadId === undefined ? undefined : await this.read(rpc.uploaded, { uploadId }, limits);
+        const hash = createHash("sha256");
+        let [chunks, size, skip] = [stored?.chunks ?? 0n, 0, count(stored?.size ?? 0n)];
+        for await (const chunk of chunksOf(content, chunkBytes)) {
+          throwIfAborted(limits.signal);
+          hash.update(chunk);
+          size += chunk.length;
+          const data = chunk.subarray(skip);
+          skip = Math.max(0, skip - chunk.length);
+          if (data.length === 0) continue;
+          const request = { uploadId, number: chunks++, data };
+          await (appending = this.write(rpc.append, request, limitsOf(undefined, limits.timeoutMs)));
+        }
+        return { name, uploadId, chunks, size, sha256: hash.digest(), metadata, ttlMs, expectedVersion: ifVersion };
       };
-      return toInfo((await this.write(rpc.commit, request, options)).object);
-    } catch (error) {
-      if (chunks > 0) this.context.core.cleanUp(this.write(rpc.abort, { uploadId }, {}));
-      throw error;
-    }
+      try {
+        const request = await waitFor(send(), limits.signal);
+        return toInfo((await this.write(rpc.commit, request, { ...limits, ifFence })).object);
+      } catch (error) {
+        if (appending && options.uploadId === undefined) {
+          core.cleanups.start(`remove an upload of "${this.name}"`, 0, async (limits) => {
+            await appending?.catch(ignore);
+            await this.abortUpload(uploadId, limits);
+          });
+        }
+        throw error;
+      }
+    });
+  }
+
+  /** Returns how many bytes of an upload are stored. 0 if it does not exist, or is complete. */
+  async uploaded(uploadId: string, options: CallOptions = {}): Promise<number> {
+    return count((await this.read(rpc.uploaded, { uploadId }, options)).size);
+  }
+
+  /** Removes an incomplete upload. Returns whether it existed. */
+  async abortUpload(uploadId: string, options: CallOptions = {}): Promise<boolean> {
+    return (await this.write(rpc.abort, { uploadId }, options)).aborted;
   }
 
   /** Returns an object, if it exists. Its content is read on demand, with the same options. */
   async get(name: string, options: CallOptions = {}): Promise<StoredObject | undefined> {
-    const object = (await unless("NOT_FOUND", this.read(rpc.info, { name }, options)))?.object;
+    const object = (await this.optional(this.read(rpc.info, { name }, options)))?.object;
     if (!object) return undefined;
     const whole = async (): Promise<Uint8Array> => {
       const chunks = [];
@@ -148,22 +185,31 @@ export class Objects extends Configurable<CollectionOptions> {
   list(options: RangeOptions & { prefix?: string } = {}): AsyncGenerator<ObjectInfo, void> {
     const { prefix, start, end } = options;
     return pages("", async (after) => {
-      const { objects, more } = await this.read(rpc.list, { prefix, start, end, after }, options);
+      const { objects, more } = await this.read(rpc.list, { prefix, start, end, after }, options, {
+        start: true,
+        end: true,
+        prefix: true,
+      });
       return [objects.map(toInfo), more ? objects.at(-1)?.name : undefined];
     });
   }
 
   /** Removes an object. Returns whether it existed. */
   async remove(name: string, options: VersionOptions = {}): Promise<boolean> {
-    return (await this.write(rpc.delete, { name }, options)).deleted;
+    return (await this.write(rpc.delete, { name }, options, { ifVersion: true })).deleted;
   }
 
   /** Starts a watch. */
   watch(options: KeyWatchOptions = {}): Promise<Watch<ObjectsEvent>> {
-    return this.changes("objects", options, ({ event: { case: type, value } }): ObjectsEvent | undefined => {
-      if (type === "stored") return { type, ...toInfo(value.object) };
-      return type === "deleted" ? { type: "removed", name: value.name } : type && { type };
-    });
+    return this.changes(
+      "objects",
+      options,
+      ({ event: { case: type, value } }): ObjectsEvent | undefined => {
+        if (type === "stored") return { type, ...toInfo(value.object) };
+        return type === "deleted" ? { type: "removed", name: value.name } : type && { type };
+      },
+      { key: true, prefix: true },
+    );
   }
 
   async *#content(

@@ -1,18 +1,19 @@
 // What all types share.
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
-import { SynodError } from "../errors.js";
+import { isSynodError, SynodError, UnknownPrimitive } from "../errors.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { type Event, OptionsSchema, type Options } from "../gen/synod/primitive/v1/command_pb.js";
 import type { Kind } from "../gen/synod/types/v1/types_pb.js";
 import type { Method } from "../protocol/connection.js";
-import { type CallOptions, checkOptions, type Core, type Request } from "../protocol/core.js";
+import type { Core, Request } from "../protocol/core.js";
 import type { Holds } from "../protocol/holds.js";
 import { type Integer, invalid, present, readable } from "../protocol/messages.js";
+import { type CallOptions, checked, checkedWith, type Limits, type Names, type Own } from "../protocol/options.js";
 import type { Reference } from "../protocol/renewal.js";
-import { Watch, type WatchOptions } from "../protocol/watch.js";
+import { type Listing, Watch, type WatchOptions } from "../protocol/watch.js";
 
-/** A lock and its fencing token. A held lock is one. */
+/** A lock and its fencing token. A held lock is one, and so is a leadership. */
 export interface Fence {
   /** The name of the lock. */
   readonly lock: string;
@@ -44,6 +45,15 @@ export interface KeyWatchOptions extends WatchOptions {
   key?: string;
   /** Only those with this prefix. */
   prefix?: string;
+}
+
+/** Options for the watch of a map or set. */
+export interface InitialWatchOptions extends KeyWatchOptions {
+  /**
+   * Unless `after` has a cursor, start with an event for each existing entry. These events have `initial`, and an empty
+   * cursor.
+   */
+  initial?: boolean;
 }
 
 /** Limits a listing, which is in the order of the UTF-8 bytes. */
@@ -80,22 +90,92 @@ export interface DefaultTtlOptions {
 export interface Context {
   core: Core;
   holds: Holds;
+  /** Calls do not create the primitive. */
+  existing?: true;
 }
 
-type Case = NonNullable<Event["event"]["case"]>;
-type EventOf<C extends Case> = Extract<Event["event"], { case: C }>["value"];
+export type Case = NonNullable<Event["event"]["case"]>;
+export type EventOf<C extends Case> = Extract<Event["event"], { case: C }>["value"];
+
+const WRITE: Names<WriteOptions> = { signal: true, timeoutMs: true, ifFence: true };
+const WATCH: Names<WatchOptions> = { signal: true, timeoutMs: true, after: true };
+
+/** The calls of one primitive. `own` names the options of a method that not every read or write has. */
+export abstract class Caller {
+  readonly #context: Context;
+  readonly #name: string;
+
+  constructor(context: Context, name: string) {
+    if (typeof name !== "string" || name === "") throw invalid("name", name, "a string that is not empty");
+    this.#context = context;
+    this.#name = name;
+  }
+
+  protected get context(): Context {
+    return this.#context;
+  }
+
+  protected get reference(): Reference {
+    const { core, existing } = this.#context;
+    return { group: core.group, application: core.settings.application, name: this.#name, existing };
+  }
+
+  protected read<I extends DescMessage, O extends DescMessage, P extends CallOptions>(
+    method: Method<I, O>,
+    request: Request<I>,
+    options: P,
+    ...own: Own<P>
+  ): Promise<MessageShape<O>> {
+    return this.#context.core.call(method, { primitive: this.reference, ...request }, checked(options, ...own));
+  }
+
+  /** The condition `ifVersion` goes into the reference, unless the request has a field for it. */
+  protected write<I extends DescMessage, O extends DescMessage, P extends WriteOptions>(
+    method: Method<I, O>,
+    request: Request<I>,
+    options: P,
+    ...own: Own<P, WriteOptions>
+  ): Promise<MessageShape<O>>;
+  protected write(method: Method, request: object, options: VersionOptions, own?: object): Promise<unknown> {
+    const limits = checkedWith(options, WRITE, own);
+    const { core, existing } = this.#context;
+    const ifFence = options.ifFence && { lock: options.ifFence.lock, fence: options.ifFence.fence };
+    const ifVersion = "expectedVersion" in request ? undefined : options.ifVersion;
+    const { group, settings } = core;
+    const primitive = { group, application: settings.application, name: this.#name, existing, ifFence, ifVersion };
+    return core.call(method, { primitive, ...request } as object, limits, { write: core.sessions });
+  }
+
+  /** Resolves to `undefined` for missing data. For an `existing` handle, a missing primitive stays an error. */
+  protected async optional<T>(call: Promise<T>): Promise<T | undefined> {
+    try {
+      return await call;
+    } catch (error) {
+      const isRequired = this.#context.existing && error instanceof UnknownPrimitive;
+      if (isSynodError(error, "NOT_FOUND") && !error.mayHaveHappened && !isRequired) return undefined;
+      throw error;
+    }
+  }
+}
 
 /** A named primitive. The handle is cheap, and the first write creates the primitive. */
-export abstract class Primitive {
+export abstract class Primitive extends Caller {
   protected abstract readonly kind: Kind;
-  readonly #context: Context;
+  readonly #codec: unknown;
 
   constructor(
     context: Context,
     /** The name within the application. */ readonly name: string,
+    codec?: unknown,
   ) {
-    if (typeof name !== "string" || name === "") throw invalid("name", name, "a string that is not empty");
-    this.#context = context;
+    super(context, name);
+    this.#codec = codec;
+  }
+
+  /** Returns a handle whose operations fail with `NOT_FOUND` if the primitive does not exist, instead of creating it. */
+  existing<P extends Primitive>(this: P): P {
+    const Handle = this.constructor as new (context: Context, name: string, codec: unknown) => P;
+    return new Handle({ ...this.context, existing: true }, this.name, this.#codec);
   }
 
   /** Creates the primitive, which then exists until `destroy`, also without data. Returns whether it is new. */
@@ -108,48 +188,34 @@ export abstract class Primitive {
     return (await this.write(Group.method.delete, { kind: this.kind }, options)).deleted;
   }
 
-  protected get context(): Context {
-    return this.#context;
-  }
-
-  protected get reference(): Reference {
-    const { group, settings } = this.#context.core;
-    return { group, application: settings.application, name: this.name };
-  }
-
-  protected read<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
-    request: Request<I>,
-    options: CallOptions,
-  ): Promise<MessageShape<O>> {
-    return this.#context.core.call(method, { primitive: this.reference, ...request }, options);
-  }
-
-  /** The condition `ifVersion` goes into the reference, unless the request has a field for it. */
-  protected write<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
-    request: Request<I>,
-    options: VersionOptions,
-  ): Promise<MessageShape<O>> {
-    checkOptions(options);
-    const { core } = this.#context;
-    const ifFence = options.ifFence && { lock: options.ifFence.lock, fence: options.ifFence.fence };
-    const ifVersion = "expectedVersion" in request ? undefined : options.ifVersion;
-    return core.call(method, { primitive: { ...this.reference, ifFence, ifVersion }, ...request }, options, {
-      write: core.sessions,
-    });
-  }
-
-  protected async changes<C extends Case, E>(
+  /** Starts a watch. */
+  protected async changes<C extends Case, E, P extends WatchOptions>(
     type: C,
+    options: P,
+    convert: (event: EventOf<C>) => E | undefined,
+    ...own: Own<P, WatchOptions>
+  ): Promise<Watch<E>>;
+  protected async changes<E>(
+    type: Case,
     options: KeyWatchOptions,
+    convert: (event: EventOf<Case>) => E | undefined,
+    own?: object,
+  ): Promise<Watch<E>> {
+    const limits = checkedWith(options, WATCH, own);
+    return this.startWatch(type, options, options.after, limits, convert);
+  }
+
+  protected startWatch<C extends Case, E>(
+    type: C,
+    { key, prefix }: KeyWatchOptions,
+    start: string | Listing<E> | undefined,
+    limits: Limits,
     convert: (event: EventOf<C>) => E | undefined,
   ): Promise<Watch<E>> {
-    checkOptions(options);
-    const request = { primitive: this.reference, kind: this.kind, key: options.key, prefix: options.prefix };
+    const request = { primitive: this.reference, kind: this.kind, key, prefix };
     const select = (event: Event["event"]): E | undefined =>
       event.case === type ? convert(event.value as EventOf<C>) : undefined;
-    return Watch.started(new Watch(this.#context.core, request, options, select));
+    return Watch.started(new Watch(this.context.core, request, start, limits, select));
   }
 }
 

@@ -3,8 +3,8 @@
 import { type Codec, Values } from "../codecs.js";
 import { type Event, type Message, Queue as Service } from "../gen/synod/queue/v1/queue_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
-import { count, counts, bounded, type Flat, flat, type Integer } from "../protocol/messages.js";
+import { count, counts, bounded, type Flat, flat, type Integer, invalid } from "../protocol/messages.js";
+import { type CallOptions, checked } from "../protocol/options.js";
 import type { Subscription } from "../protocol/subscription.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import { encodeAll, type MoveOptions } from "./list.js";
@@ -17,7 +17,9 @@ import {
   type VersionOptions,
   type WriteOptions,
 } from "./primitive.js";
-import { consume, type PrefetchOptions, receive, type WaitOptions } from "./receiving.js";
+import { consume, type PrefetchOptions } from "./prefetch.js";
+import { type Inbox, receive, type Received, type WaitOptions } from "./receiving.js";
+import { type Job, WORK, work, type WorkOptions } from "./worker.js";
 
 const rpc = Service.method;
 
@@ -69,6 +71,36 @@ export interface QueueMessage<T> {
   extend(visibilityMs: number, options?: WriteOptions): Promise<void>;
 }
 
+/** A message that another process can settle. */
+export interface ReceivedMessage<T> extends QueueMessage<T> {
+  /** For `ack`, `reject` and `extend` of the queue. */
+  readonly receipt: string;
+}
+
+/** A message that is not delivered. */
+export interface PeekedMessage<T> {
+  /** The value. */
+  value: T;
+  /** How often it was delivered. */
+  deliveries: number;
+  /** As in `push`. */
+  priority: number;
+  /** Of a dead letter: its ID for `redriveOne`. */
+  deadLetterId?: bigint;
+}
+
+const DELIVERY = { visibilityMs: true, maxDeliveries: true, back: true } as const;
+
+function parseReceipt(receipt: string): bigint {
+  if (typeof receipt === "string" && /^\d{1,20}$/.test(receipt)) return BigInt(receipt);
+  throw invalid("a receipt", receipt, "the receipt of a message");
+}
+
+function parseReceipts(receipts: readonly string[]): bigint[] {
+  if (!(receipts instanceof Array)) throw invalid("receipts", receipts, "an array");
+  return receipts.map(parseReceipt);
+}
+
 /** Messages of which each goes to one receiver, at least once. */
 export class Queue<T> extends Configurable<QueueOptions> {
   protected readonly kind = Kind.QUEUE;
@@ -76,7 +108,7 @@ export class Queue<T> extends Configurable<QueueOptions> {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
@@ -89,7 +121,17 @@ export class Queue<T> extends Configurable<QueueOptions> {
   async pushMany(values: readonly T[], options: PushOptions = {}): Promise<number> {
     const { front, priority, delayMs, ttlMs } = options;
     const request = { values: encodeAll(values, this.#values), front, priority, delayMs, ttlMs };
-    return count((await this.write(rpc.push, request, options)).ready);
+    return count(
+      (
+        await this.write(rpc.push, request, options, {
+          front: true,
+          priority: true,
+          delayMs: true,
+          ifVersion: true,
+          ttlMs: true,
+        })
+      ).ready,
+    );
   }
 
   /** Removes a message and returns it, if there is one. It needs no acknowledgment. */
@@ -99,42 +141,73 @@ export class Queue<T> extends Configurable<QueueOptions> {
 
   /** Removes up to `count` messages, and returns them. */
   async popMany(count: number, options: VersionOptions & { back?: boolean } = {}): Promise<T[]> {
-    const { values } = await this.write(rpc.pop, { count: bounded("count", count, 1), back: options.back }, options);
+    const { values } = await this.write(rpc.pop, { count: bounded("count", count, 1), back: options.back }, options, {
+      ifVersion: true,
+      back: true,
+    });
     return values.map(this.#values.decodeWritten);
   }
 
   /** Returns a message, if there is one within `waitMs`. */
-  async receive(options: WaitOptions & DeliveryOptions = {}): Promise<QueueMessage<T> | undefined> {
+  async receive(options: WaitOptions & DeliveryOptions = {}): Promise<ReceivedMessage<T> | undefined> {
     return (await this.receiveMany(1, options))[0];
   }
 
   /** Returns up to `count` messages, as soon as there is one or `waitMs` has passed. */
-  async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<QueueMessage<T>[]> {
-    const request = this.#request(bounded("count", count, 1), options);
-    return receive(this.context.core, rpc.receive, request, options, ({ messages }) => messages.map(this.#message));
+  async receiveMany(count: number, options: WaitOptions & DeliveryOptions = {}): Promise<ReceivedMessage<T>[]> {
+    const limits = checked(options, { waitMs: true, ...DELIVERY });
+    const received = await receive(this.context.core, this.#inbox(options), count, options.waitMs, limits);
+    return received.map(({ message }) => message);
   }
 
   /** Starts a stream of the messages, which the server pushes. */
-  consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<QueueMessage<T>>> {
-    return consume(
-      this.context.core,
-      (count) => ({ case: "queue", value: this.#request(count, options) }),
-      options,
-      ({ messages }) => messages.map(this.#message),
-    );
+  async consume(options: PrefetchOptions & DeliveryOptions = {}): Promise<Subscription<ReceivedMessage<T>>> {
+    const limits = checked(options, { prefetch: true, ...DELIVERY });
+    return consume(this.context.core, this.#inbox(options), options.prefetch, limits);
+  }
+
+  /**
+   * Runs a function for each message, and extends the message meanwhile. It acknowledges the message if the function
+   * succeeds, and otherwise rejects it with a growing delay. After an abort of `signal`, it returns when the functions
+   * have ended.
+   */
+  async work(
+    handle: (job: Job<QueueMessage<T>>) => unknown,
+    options: WorkOptions & DeliveryOptions = {},
+  ): Promise<void> {
+    const limits = checked(options, { ...WORK, ...DELIVERY });
+    return work(this.context.core, this.#inbox(options), handle, options, limits);
+  }
+
+  /** Removes received messages by their receipts. Returns how many were still held. */
+  async ack(receipts: readonly string[], options: WriteOptions = {}): Promise<number> {
+    return count((await this.write(rpc.acknowledge, { receipts: parseReceipts(receipts) }, options)).acknowledged);
+  }
+
+  /** Returns received messages to the queue, at once or after `delayMs`. Returns how many were still held. */
+  async reject(receipts: readonly string[], options: WriteOptions & { delayMs?: number } = {}): Promise<number> {
+    const request = { receipts: parseReceipts(receipts), delayMs: options.delayMs };
+    return count((await this.write(rpc.reject, request, options, { delayMs: true })).rejected);
+  }
+
+  /** Restarts the visibility timeout of a received message. Fails with `NOT_HELD` if it is too late. */
+  async extend(receipt: string, visibilityMs: number, options: WriteOptions = {}): Promise<void> {
+    await this.write(rpc.extend, { receipt: parseReceipt(receipt), visibilityMs }, options);
   }
 
   /** Yields the messages that are ready, or the `dead` letters, without delivering them. */
-  peek(
-    options: CallOptions & { dead?: boolean } = {},
-  ): AsyncGenerator<{ value: T; deliveries: number; priority: number }, void> {
-    return pages<{ value: T; deliveries: number; priority: number }, Uint8Array>(new Uint8Array(), async (after) => {
-      const { messages, next } = await this.read(rpc.list, { dead: options.dead, after }, options);
-      const found = messages.map(({ value, deliveries, priority }) => ({
-        value: this.#values.decode(value),
-        deliveries,
-        priority,
-      }));
+  peek(options: CallOptions & { dead?: boolean } = {}): AsyncGenerator<PeekedMessage<T>, void> {
+    return pages<PeekedMessage<T>, Uint8Array>(new Uint8Array(), async (after) => {
+      const { messages, next } = await this.read(rpc.list, { dead: options.dead, after }, options, { dead: true });
+      // A dead letter often has a value that the codec rejects.
+      const found = messages.map(({ value, deliveries, priority, deadLetterId }) =>
+        this.#values.event(({ decode }) => ({
+          value: decode(value),
+          deliveries,
+          priority,
+          ...(options.dead && { deadLetterId }),
+        })),
+      );
       return [found, next.length > 0 ? next : undefined];
     });
   }
@@ -148,7 +221,7 @@ export class Queue<T> extends Configurable<QueueOptions> {
   async redrive(options: WriteOptions & { discard?: boolean } = {}): Promise<number> {
     let [total, present]: [bigint, Integer] = [0n, Infinity];
     while (total < present) {
-      const { moved, left } = await this.write(rpc.redrive, { discard: options.discard }, options);
+      const { moved, left } = await this.write(rpc.redrive, { discard: options.discard }, options, { discard: true });
       if (total === 0n) present = moved + left;
       total += moved;
       if (moved === 0n || left === 0n) break;
@@ -156,17 +229,29 @@ export class Queue<T> extends Configurable<QueueOptions> {
     return count(total);
   }
 
-  /** Removes all messages, and returns their number. */
-  async clear(options: VersionOptions = {}): Promise<number> {
-    return count((await this.write(rpc.clear, {}, options)).removed);
+  /** As `redrive`, for the dead letter with this `deadLetterId`. Returns whether it existed. */
+  async redriveOne(deadLetterId: Integer, options: WriteOptions & { discard?: boolean } = {}): Promise<boolean> {
+    return (
+      (await this.write(rpc.redriveOne, { deadLetterId, discard: options.discard }, options, { discard: true })).moved >
+      0n
+    );
   }
 
-  /** Moves a ready message to another queue atomically, and returns it, if there was one. */
+  /** Removes all messages, and returns their number. */
+  async clear(options: VersionOptions = {}): Promise<number> {
+    return count((await this.write(rpc.clear, {}, options, { ifVersion: true })).removed);
+  }
+
+  /**
+   * Moves a ready message to another queue, and returns it, if there was one. It is never lost, but between partitions it
+   * is in neither queue for a moment.
+   */
   async moveTo(destination: string, options: MoveOptions = {}): Promise<T | undefined> {
     const { value } = await this.write(
       rpc.move,
       { destination, fromBack: options.fromBack, toFront: options.toFront },
       options,
+      { fromBack: true, toFront: true, ifVersion: true },
     );
     return value && this.#values.decodeWritten(value);
   }
@@ -181,25 +266,40 @@ export class Queue<T> extends Configurable<QueueOptions> {
     return this.changes("queue", options, flat);
   }
 
-  #request(count: number, { visibilityMs = 30_000, maxDeliveries, back }: DeliveryOptions) {
-    return { primitive: this.reference, count, visibilityMs, maxDeliveries, back };
+  #inbox({ visibilityMs = 30_000, maxDeliveries, back }: DeliveryOptions): Inbox<ReceivedMessage<T>> {
+    const { core } = this.context;
+    const primitive = this.reference;
+    const request = { primitive, visibilityMs: bounded("visibilityMs", visibilityMs, 100), maxDeliveries, back };
+    const select = ({ messages }: { messages: Message[] }) =>
+      messages.map((each) => this.#received(each, visibilityMs));
+    return {
+      what: `queue "${this.name}"`,
+      timeoutMs: () => Promise.resolve(visibilityMs),
+      receive: async (count, limits, plan) => select(await core.call(rpc.receive, { ...request, count }, limits, plan)),
+      withdraw: (requestId, limits) =>
+        core.call(rpc.withdraw, { primitive: { ...primitive, existing: true }, requestId }, limits, { write: true }),
+      source: (count, requestId) => ({ case: "queue", value: { ...request, count, requestId } }),
+      select,
+    };
   }
 
-  readonly #message = ({ receipt, value, deliveries, priority }: Message): QueueMessage<T> => {
-    const { decode } = this.#values;
-    const receipts = [receipt];
+  #received(stored: Message, visibilityMs: number): Received<ReceivedMessage<T>> {
+    const decode = this.#values.lazy(stored.value);
+    const receipt = String(stored.receipt);
     return {
-      get value() {
-        return decode(value);
+      message: {
+        get value() {
+          return decode();
+        },
+        deliveries: stored.deliveries,
+        priority: stored.priority,
+        receipt,
+        ack: async (options) => (await this.ack([receipt], options)) > 0,
+        reject: async (options) => (await this.reject([receipt], options)) > 0,
+        extend: (visibilityMs, options) => this.extend(receipt, visibilityMs, options),
       },
-      deliveries,
-      priority,
-      ack: async (options = {}) => (await this.write(rpc.acknowledge, { receipts }, options)).acknowledged > 0n,
-      reject: async (options = {}) =>
-        (await this.write(rpc.reject, { receipts, delayMs: options.delayMs }, options)).rejected > 0n,
-      extend: async (visibilityMs, options = {}) => {
-        await this.write(rpc.extend, { receipt, visibilityMs }, options);
-      },
+      extend: (limits) => this.extend(receipt, visibilityMs, limits).then(() => true),
+      reject: (unstarted, limits) => this.write(rpc.reject, { receipts: [stored.receipt], unstarted }, limits),
     };
-  };
+  }
 }

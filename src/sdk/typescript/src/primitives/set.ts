@@ -2,11 +2,11 @@
 
 import { type Event, Set as Service } from "../gen/synod/set/v1/set_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import { type Flat, flat } from "../protocol/messages.js";
 import type { Watch } from "../protocol/watch.js";
 import { Keyed, type Snapshot } from "./keyed.js";
-import type { DefaultTtlOptions, KeyWatchOptions, ListOptions, TtlOption, VersionOptions } from "./primitive.js";
+import type { DefaultTtlOptions, InitialWatchOptions, ListOptions, TtlOption, VersionOptions } from "./primitive.js";
 
 const rpc = Service.method;
 
@@ -20,12 +20,13 @@ export class SynodSet extends Keyed<DefaultTtlOptions> {
 
   /** Adds an element, or replaces its TTL. Returns whether it is new. */
   async add(element: string, options: VersionOptions & TtlOption = {}): Promise<boolean> {
-    return (await this.write(rpc.add, { element, ttlMs: options.ttlMs }, options)).added;
+    return (await this.write(rpc.add, { element, ttlMs: options.ttlMs }, options, { ifVersion: true, ttlMs: true }))
+      .added;
   }
 
   /** Removes an element. Returns whether it existed. */
   async remove(element: string, options: VersionOptions = {}): Promise<boolean> {
-    return (await this.write(rpc.remove, { element }, options)).removed;
+    return (await this.write(rpc.remove, { element }, options, { ifVersion: true })).removed;
   }
 
   /** Returns whether an element exists. */
@@ -44,7 +45,7 @@ export class SynodSet extends Keyed<DefaultTtlOptions> {
   }
 
   /** Starts a watch. The events of one element are in order. */
-  watch(options: KeyWatchOptions = {}): Promise<Watch<SetEvent>> {
-    return this.changes("set", options, flat);
+  watch(options: InitialWatchOptions = {}): Promise<Watch<SetEvent & { initial?: true }>> {
+    return this.changesAfterEntries("set", options, flat, ({ key }): SetEvent => ({ type: "added", element: key }));
   }
 }

@@ -6,12 +6,14 @@ import { HyperLogLog as HyperLogLogService } from "../gen/synod/hyperloglog/v1/h
 import { TDigest as TDigestService } from "../gen/synod/t_digest/v1/t_digest_pb.js";
 import { TopK as TopKService } from "../gen/synod/top_k/v1/top_k_pb.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import { type Bytes, counts, type Integer, present } from "../protocol/messages.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import { Configurable, type VersionOptions } from "./primitive.js";
 
 const ITEMS_MAX = 1000;
+/** A merge has the options of a write, but starts with a read. */
+const MERGE = { ifVersion: true, ifFence: true } as const;
 
 /** What all sketches share. Their options cannot change after the first item. */
 export abstract class Sketch<O extends object> extends Configurable<O> {
@@ -20,7 +22,7 @@ export abstract class Sketch<O extends object> extends Configurable<O> {
 
   /** Removes all data after `ttlMs`. `null` cancels that. */
   async expire(ttlMs: number | null, options: VersionOptions = {}): Promise<void> {
-    await this.write(this.rpc.expire, { ttlMs: ttlMs ?? undefined }, options);
+    await this.write(this.rpc.expire, { ttlMs: ttlMs ?? undefined }, options, { ifVersion: true });
   }
 
   /** Removes all data. The options stay. */
@@ -55,7 +57,7 @@ export class Bloom extends Sketch<BloomOptions> {
 
   /** Adds items. Returns for each whether it is new. */
   async add(items: readonly Bytes[], options: VersionOptions = {}): Promise<boolean[]> {
-    return (await this.write(this.rpc.add, { items }, options)).added;
+    return (await this.write(this.rpc.add, { items }, options, { ifVersion: true })).added;
   }
 
   /** Returns whether an item is present. */
@@ -76,9 +78,9 @@ export class Bloom extends Sketch<BloomOptions> {
   /** Adds the items of a filter with the same options, page by page. After a failure, repeat it. */
   async merge(other: Bloom, options: VersionOptions = {}): Promise<void> {
     for (let firstBlock = 0n; ; options = { ...options, ifVersion: undefined }) {
-      const { page, nextBlock } = await other.read(this.rpc.export, { firstBlock }, options);
+      const { page, nextBlock } = await other.read(this.rpc.export, { firstBlock }, options, MERGE);
       if (!page) return;
-      await this.write(this.rpc.merge, { page }, options);
+      await this.write(this.rpc.merge, { page }, options, { ifVersion: true });
       firstBlock = nextBlock;
     }
   }
@@ -98,7 +100,7 @@ export class HyperLogLog extends Sketch<HyperLogLogOptions> {
 
   /** Adds items. Returns whether the estimate can have changed. */
   async add(items: readonly Bytes[], options: VersionOptions = {}): Promise<boolean> {
-    return (await this.write(this.rpc.add, { items }, options)).changed;
+    return (await this.write(this.rpc.add, { items }, options, { ifVersion: true })).changed;
   }
 
   /** Returns the estimate. */
@@ -108,8 +110,8 @@ export class HyperLogLog extends Sketch<HyperLogLogOptions> {
 
   /** Adds the items of one with the same precision. */
   async merge(other: HyperLogLog, options: VersionOptions = {}): Promise<void> {
-    const { registers } = await other.read(this.rpc.export, {}, options);
-    if (registers.some(Boolean)) await this.write(this.rpc.merge, { registers }, options);
+    const { registers } = await other.read(this.rpc.export, {}, options, MERGE);
+    if (registers.some(Boolean)) await this.write(this.rpc.merge, { registers }, options, { ifVersion: true });
   }
 }
 
@@ -136,7 +138,8 @@ export class CountMin extends Sketch<CountMinOptions> {
 
   /** Counts items, and returns their new estimates. */
   async add(items: readonly Counted<Bytes>[], options: VersionOptions = {}): Promise<number[]> {
-    return (await this.write(this.rpc.increment, { increments: items.map(split) }, options)).counts;
+    return (await this.write(this.rpc.increment, { increments: items.map(split) }, options, { ifVersion: true }))
+      .counts;
   }
 
   /** Returns the estimate of each item. */
@@ -151,8 +154,8 @@ export class CountMin extends Sketch<CountMinOptions> {
 
   /** Adds the counts of a sketch with the same options. */
   async merge(other: CountMin, options: VersionOptions = {}): Promise<void> {
-    const { sketch } = await other.read(this.rpc.export, {}, options);
-    if (sketch) await this.write(this.rpc.merge, { sketch }, options);
+    const { sketch } = await other.read(this.rpc.export, {}, options, MERGE);
+    if (sketch) await this.write(this.rpc.merge, { sketch }, options, { ifVersion: true });
   }
 }
 
@@ -178,7 +181,9 @@ export class TopK extends Sketch<TopKOptions> {
   async add(items: readonly Counted<string>[], options: VersionOptions = {}): Promise<string[]> {
     const all = items.map(split);
     const request = { items: all.map(({ item }) => item), counts: all.map(({ count }) => count) };
-    return (await this.write(this.rpc.add, request, options)).expelled.map((item) => Buffer.from(item).toString());
+    return (await this.write(this.rpc.add, request, options, { ifVersion: true })).expelled.map((item) =>
+      Buffer.from(item).toString(),
+    );
   }
 
   /** Returns the list, the highest count first. */
@@ -189,22 +194,22 @@ export class TopK extends Sketch<TopKOptions> {
 
   /** Returns the count of each item. It is 0 for an item that is not in the list, unless you set `unlisted`. */
   async counts(items: readonly string[], options: CallOptions & { unlisted?: boolean } = {}): Promise<number[]> {
-    return (await this.read(this.rpc.query, { items, unlisted: options.unlisted }, options)).counts;
+    return (await this.read(this.rpc.query, { items, unlisted: options.unlisted }, options, { unlisted: true })).counts;
   }
 
   /** Adds the counts of another list. */
   async merge(other: TopK, options: VersionOptions = {}): Promise<void> {
-    const listed = (await other.read(this.rpc.list, {}, options)).items;
+    const listed = (await other.read(this.rpc.list, {}, options, MERGE)).items;
     if (listed.length === 0) return;
     // The other list has also counted items that only this one lists.
-    const own = (await this.read(this.rpc.list, {}, options)).items
+    const own = (await this.read(this.rpc.list, {}, options, MERGE)).items
       .map(({ item }) => item)
       .filter((item) => listed.every((counted) => Buffer.compare(counted.item, item) !== 0))
       .slice(0, ITEMS_MAX - listed.length);
     const counts =
-      own.length > 0 ? (await other.read(this.rpc.query, { items: own, unlisted: true }, options)).counts : [];
+      own.length > 0 ? (await other.read(this.rpc.query, { items: own, unlisted: true }, options, MERGE)).counts : [];
     const rest = own.map((item, at) => ({ item, count: counts[at] })).filter(({ count }) => count);
-    await this.write(this.rpc.merge, { items: [...rest, ...listed] }, options);
+    await this.write(this.rpc.merge, { items: [...rest, ...listed] }, options, { ifVersion: true });
   }
 }
 
@@ -227,6 +232,7 @@ export class TDigest extends Sketch<TDigestOptions> {
       this.rpc.add,
       { values: all.map(({ item }) => item), counts: all.map(({ count }) => count) },
       options,
+      { ifVersion: true },
     );
   }
 
@@ -258,7 +264,7 @@ export class TDigest extends Sketch<TDigestOptions> {
 
   /** Adds the values of another digest. */
   async merge(other: TDigest, options: VersionOptions = {}): Promise<void> {
-    const { digest } = await other.read(this.rpc.export, {}, options);
-    if (digest?.means.length) await this.write(this.rpc.merge, { digest }, options);
+    const { digest } = await other.read(this.rpc.export, {}, options, MERGE);
+    if (digest?.means.length) await this.write(this.rpc.merge, { digest }, options, { ifVersion: true });
   }
 }

@@ -1,10 +1,9 @@
 // The type value.
 
 import { type Codec, Values } from "../codecs.js";
-import { unless } from "../errors.js";
 import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { Value as Service } from "../gen/synod/value/v1/value_pb.js";
-import type { CallOptions } from "../protocol/core.js";
+import type { CallOptions } from "../protocol/options.js";
 import type { Watch, WatchOptions } from "../protocol/watch.js";
 import {
   type Context,
@@ -28,13 +27,13 @@ export class Value<T> extends Primitive {
   readonly #values: Values<T>;
 
   constructor(context: Context, name: string, codec: Codec<T>) {
-    super(context, name);
+    super(context, name, codec);
     this.#values = new Values(codec, name);
   }
 
   /** Returns the value, if there is one. */
   async get(options: CallOptions = {}): Promise<Versioned<T> | undefined> {
-    const found = await unless("NOT_FOUND", this.read(rpc.get, {}, options));
+    const found = await this.optional(this.read(rpc.get, {}, options));
     return found && versioned(found, this.#values.decode);
   }
 
@@ -42,7 +41,10 @@ export class Value<T> extends Primitive {
   async set(value: T, options: VersionOptions & TtlOption = {}): Promise<Written<T>> {
     if (options.ifVersion !== undefined) return this.update(value, options);
     return new Written(
-      await this.write(rpc.set, { value: this.#values.encode(value), ttlMs: options.ttlMs }, options),
+      await this.write(rpc.set, { value: this.#values.encode(value), ttlMs: options.ttlMs }, options, {
+        ifVersion: true,
+        ttlMs: true,
+      }),
       this.#values,
     );
   }
@@ -50,7 +52,9 @@ export class Value<T> extends Primitive {
   /** Sets the value. Fails with `ALREADY_EXISTS` if there is one. */
   async insert(value: T, options: WriteOptions & TtlOption = {}): Promise<Written<T>> {
     return new Written(
-      await this.write(rpc.insert, { value: this.#values.encode(value), ttlMs: options.ttlMs }, options),
+      await this.write(rpc.insert, { value: this.#values.encode(value), ttlMs: options.ttlMs }, options, {
+        ttlMs: true,
+      }),
       this.#values,
     );
   }
@@ -58,24 +62,27 @@ export class Value<T> extends Primitive {
   /** Replaces the value. Fails with `NOT_FOUND` if there is none. */
   async update(value: T, options: VersionOptions & TtlOption = {}): Promise<Written<T>> {
     const request = { value: this.#values.encode(value), ttlMs: options.ttlMs, expectedVersion: expected(options) };
-    return new Written(await this.write(rpc.update, request, options), this.#values);
+    return new Written(await this.write(rpc.update, request, options, { ifVersion: true, ttlMs: true }), this.#values);
   }
 
   /** Removes the value and returns it, if there was one. */
   async remove(options: VersionOptions = {}): Promise<Versioned<T> | undefined> {
-    const found = await unless("NOT_FOUND", this.write(rpc.delete, { expectedVersion: expected(options) }, options));
+    const found = await this.optional(
+      this.write(rpc.delete, { expectedVersion: expected(options) }, options, { ifVersion: true }),
+    );
     return found && versioned(found.previous, this.#values.decodeWritten);
   }
 
   /** Starts a watch of the value. */
   watch(options: WatchOptions = {}): Promise<Watch<ValueEvent<T>>> {
-    const { decode } = this.#values;
-    return this.changes("value", options, ({ event }): ValueEvent<T> | undefined => {
-      if (!event.case) return undefined;
-      const value = versioned(event.value.value, decode);
-      if (event.case === "created") return { type: "inserted", ...value };
-      if (event.case === "deleted") return { type: "removed", ...value, expired: event.value.expired };
-      return { type: "updated", ...value, previous: versioned(event.value.previous, decode) };
-    });
+    return this.changes("value", options, ({ event }) =>
+      this.#values.event(({ decode }): ValueEvent<T> | undefined => {
+        if (!event.case) return undefined;
+        const value = versioned(event.value.value, decode);
+        if (event.case === "created") return { type: "inserted", ...value };
+        if (event.case === "deleted") return { type: "removed", ...value, expired: event.value.expired };
+        return { type: "updated", ...value, previous: versioned(event.value.previous, decode) };
+      }),
+    );
   }
 }

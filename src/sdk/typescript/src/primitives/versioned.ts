@@ -25,15 +25,17 @@ export class Written<T> {
   readonly version: bigint;
   readonly #previous: Versioned<Uint8Array> | undefined;
   readonly #values: Values<T>;
+  readonly #key: string | undefined;
 
-  constructor(response: { version: bigint; previous?: Versioned<Uint8Array> }, values: Values<T>) {
+  constructor(response: { version: bigint; previous?: Versioned<Uint8Array> }, values: Values<T>, key?: string) {
     this.version = response.version;
     this.#previous = response.previous;
     this.#values = values;
+    this.#key = key;
   }
 
   /** What was stored before. It is decoded on access, so a write can replace a value of another codec. */
   get previous(): Versioned<T> | undefined {
-    return this.#previous && versioned(this.#previous, this.#values.decodeWritten);
+    return this.#previous && versioned(this.#previous, this.#values.at(this.#key, true));
   }
 }

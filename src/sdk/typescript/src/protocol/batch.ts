@@ -133,9 +133,8 @@ export class Batch {
     this.#call.cancel();
     // Whatever has ended the stream, the calls on it might have been executed.
     for (const [tag, waiter] of this.#waiters) {
-      waiter.reject(
-        new Failure(end.code, end.message, { broken: end.facts.broken, ambiguous: !this.#unsent.has(tag) }),
-      );
+      const ambiguous = !end.facts.refused && !this.#unsent.has(tag);
+      waiter.reject(new Failure(end.code, end.message, { broken: end.facts.broken, ambiguous }));
     }
     this.#waiters.clear();
     this.#unsent.clear();

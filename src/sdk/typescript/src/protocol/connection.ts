@@ -38,6 +38,10 @@ export class Call<O extends DescMessage> {
     });
   }
 
+  get running(): boolean {
+    return !this.#end;
+  }
+
   write(message: Buffer): void {
     if (!this.#end) this.stream.write(message);
   }

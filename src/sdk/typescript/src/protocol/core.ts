@@ -1,24 +1,22 @@
 // Calls and streams with their retries.
 
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
-import { ignore } from "../errors.js";
+import { canPass, ignore, messageOf } from "../errors.js";
 import { Group } from "../gen/synod/group/v1/group_pb.js";
+import { Kind } from "../gen/synod/types/v1/types_pb.js";
 import { BATCH_BYTES } from "./batch.js";
+import { Cleanups } from "./cleanups.js";
 import { type Call, type Method, pathOf } from "./connection.js";
 import { Failure } from "./failure.js";
-import { bounded, encode, type Init, invalid } from "./messages.js";
+import { type Logger, safeLogger } from "./logging.js";
+import { encode, type Init } from "./messages.js";
 import { metadataOf, Nodes, type Route } from "./nodes.js";
+import { type Limits, limitsOf } from "./options.js";
 import { Sessions, type Ticket } from "./session.js";
 import type { Settings } from "./settings.js";
-import { canceled, now, onAbort, pause, type Pending, within } from "./waiting.js";
-
-/** Options of every operation. */
-export interface CallOptions {
-  /** Aborts the operation, which then fails with `CANCELLED`. */
-  signal?: AbortSignal;
-  /** Time limit with all retries, in addition to a wait time. Default: that of the client. */
-  timeoutMs?: number;
-}
+import { State } from "./state.js";
+import { checkTracer, Trace, type Tracer } from "./tracing.js";
+import { canceled, GRACE_MS, Linked, now, onAbort, pause, type Pending, throwIfAborted, within } from "./waiting.js";
 
 /** How a call is sent. */
 export interface Plan {
@@ -30,6 +28,28 @@ export interface Plan {
   waitUntil?: number;
   /** The first time limit of an attempt. */
   stallMs?: number;
+  /** Called just before each attempt is sent. Returns more fields of its request. */
+  attempt?: () => object;
+  /** Awaited between a failed attempt and the next one. */
+  recover?: () => Promise<void>;
+}
+
+/** Makes a stream endless: once it has started, it is reopened without a time limit. */
+export interface Endless {
+  /** Names the stream in log messages. */
+  what: string;
+  /** The stream sets this to a function that returns whether it is interrupted. */
+  isStale: () => boolean;
+  /** After this signal, the stream is not reopened. */
+  last?: AbortSignal;
+  /** Awaited before the stream is reopened. */
+  recover?: () => Promise<void>;
+}
+
+/** What the program provides to observe a client. */
+export interface Observers {
+  logger?: Logger;
+  tracer?: Tracer;
 }
 
 export type Request<I extends DescMessage> = Init<MessageShape<I>> & object;
@@ -40,23 +60,28 @@ const DELAY_MS = { first: 10, max: 500 };
 const REJECTIONS_MAX = 5;
 /** After an attempt this long, earlier failures no longer count: a long wait can outlast many grants. */
 const HEALTHY_MS = 1000;
-const CLOSE_MS = { session: 1000, all: 5000 };
-
-export function checkOptions(options: unknown): void {
-  if (typeof options !== "object" || options === null)
-    throw invalid("the last argument", options, "an object with options");
-  const { signal, timeoutMs } = options as CallOptions;
-  if (signal !== undefined && !(signal instanceof AbortSignal)) throw invalid("signal", signal, "an AbortSignal");
-  if (timeoutMs !== undefined) bounded("timeoutMs", timeoutMs, 1);
-}
+/** An attempt that ends this long after the deadline has met a blocked event loop. */
+const BLOCKED_MS = 250;
+const CLOSE_SESSION_MS = 1000;
 
 export class Core {
   readonly sessions = new Sessions();
+  readonly log: Logger;
+  readonly state: State;
+  readonly cleanups: Cleanups;
+  readonly #tracer: Tracer | undefined;
+  readonly #closing = new AbortController();
   readonly #closed = new AbortController();
   readonly #nodes: Nodes;
-  readonly #cleanups = new Set<Promise<unknown>>();
 
-  constructor(readonly settings: Settings) {
+  constructor(
+    readonly settings: Settings,
+    { logger, tracer }: Observers = {},
+  ) {
+    this.log = safeLogger(logger);
+    this.#tracer = checkTracer(tracer);
+    this.state = new State(this.log, this.#closed.signal, () => this.#probe());
+    this.cleanups = new Cleanups(this.log, settings.timeoutMs);
     this.#nodes = new Nodes(settings, this.#closed.signal);
   }
 
@@ -64,27 +89,161 @@ export class Core {
     return this.#nodes.group;
   }
 
-  get closed(): AbortSignal {
-    return this.#closed.signal;
+  /** The settings for another connection to the same group. */
+  get resolved(): Settings {
+    return this.#nodes.resolved;
+  }
+
+  /** Aborts when `close` begins. Cleanups can still make calls then. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
   }
 
   /** Returns when a node has responded. */
-  connect(options: CallOptions): Promise<void> {
-    return this.#retry(options, {}, () => ({ result: Promise.resolve() }));
+  connect(limits: Limits): Promise<void> {
+    return this.#retry(limits, {}, () => ({ result: Promise.resolve() }));
   }
 
-  /** Makes a unary call. A function as the request is called just before each attempt is sent. */
+  /** Makes a unary call. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: Method<I, O>,
-    request: Request<I> | (() => Request<I>),
-    options: CallOptions,
+    request: Request<I>,
+    limits: Limits,
     plan: Plan = {},
   ): Promise<MessageShape<O>> {
-    const fixed = typeof request === "function" ? undefined : encode(method.input, request);
-    return this.#retry(options, plan, (route, limitMs, ticket) => {
-      const bytes = fixed ?? encode(method.input, (request as () => object)());
+    if (!this.#tracer) return this.#unary(method, request, limits, plan);
+    const trace = new Trace(this.#tracer, method, primitiveOf(request));
+    try {
+      return await this.#unary(method, request, limits, plan, trace);
+    } catch (error) {
+      trace.end(error);
+      throw error;
+    } finally {
+      trace.end();
+    }
+  }
+
+  /**
+   * Yields the responses of a stream. After an interruption it calls `request` again, which must continue after the
+   * last response. The span of an endless stream covers only its start.
+   */
+  async *stream<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: () => Request<I>,
+    limits: Limits,
+    endless?: Endless,
+  ): AsyncGenerator<[MessageShape<O>, Call<O>], void> {
+    const { signal, timeoutMs = this.settings.timeoutMs } = limits;
+    const trace = this.#tracer && new Trace(this.#tracer, method, primitiveOf(request()));
+    const open = (route: Route) => {
+      const call = route.connection.start(method, metadataOf(route, trace), encode(method.input, request()));
+      return { result: call.read().then((first) => ({ route, call, first })), cancel: () => call.cancel() };
+    };
+    try {
+      for (let [resumed, level] = [false, "debug" as "debug" | "info"]; ; resumed = true) {
+        const { route, call, first } = await this.#retry(limits, {}, open, resumed && endless !== undefined);
+        if (endless) {
+          trace?.end();
+          endless.isStale = () => !call.running;
+          if (resumed) this.log[level](`${endless.what} continues`);
+        }
+        const forget = onAbort(signal, () => call.cancel(canceled(signal)));
+        let failure: Failure | undefined;
+        try {
+          for (let response = first; response;) {
+            yield [response, call];
+            const result = call.read();
+            response = await (endless ? result : within({ result }, timeoutMs, undefined, route.connection.peer));
+          }
+        } catch (error) {
+          if (!(error instanceof Failure)) throw error;
+          failure = error;
+        } finally {
+          forget();
+          call.cancel();
+        }
+        if (endless ? endless.last?.aborted : !failure) return;
+        const newGrant = failure !== undefined && this.#failed(route, failure);
+        if (failure && !newGrant && !failure.transient) {
+          const overload = failure.code === "RESOURCE_EXHAUSTED" && !failure.facts.final;
+          if (!overload) throw failure.toError(false, signal);
+        }
+        // A stream ends with each grant, which is no problem.
+        level = newGrant ? "debug" : "info";
+        const reason = failure?.message ?? "the node has ended it";
+        if (endless) this.log[newGrant ? "debug" : "warn"](`${endless.what} is stale, will retry: ${reason}`);
+        await pause(DELAY_MS.first * (1 + 9 * Math.random()), signal);
+        await endless?.recover?.();
+      }
+    } catch (error) {
+      trace?.end(error);
+      throw error;
+    } finally {
+      trace?.end();
+    }
+  }
+
+  /** Runs an operation that can leave something held. `close` aborts it, and lets it start its cleanups. */
+  async guard<T>(limits: Limits, operation: (limits: Limits & { signal: AbortSignal }) => Promise<T>): Promise<T> {
+    const linked = new Linked(limits.signal, this.closing);
+    try {
+      throwIfAborted(linked.signal);
+      const result = operation({ ...limits, signal: linked.signal });
+      this.cleanups.track(result);
+      return await result;
+    } finally {
+      linked.unlink();
+    }
+  }
+
+  /** Repeats an operation through outages of any length. `what` follows "cannot" in a warning. */
+  async persist<T>(what: string, signal: AbortSignal | undefined, operation: () => Promise<T>): Promise<T> {
+    for (let failed = false; ; failed = true) {
+      try {
+        const result = await operation();
+        if (failed) this.log.info(`can ${what} again`);
+        return result;
+      } catch (error) {
+        if (!canPass(error)) throw error;
+        this.log[failed ? "debug" : "warn"](`cannot ${what}, will retry: ${messageOf(error)}`);
+      }
+      await pause(DELAY_MS.max / 2, signal);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort(closedFailure());
+    await this.cleanups.settled();
+    const session = this.sessions.current?.id;
+    if (session) {
+      const request = { primitive: { group: this.group }, session };
+      await this.#unary(Group.method.closeSession, request, limitsOf(undefined, CLOSE_SESSION_MS), {
+        write: true,
+      }).catch(ignore);
+    }
+    this.#closed.abort();
+    this.#nodes.close(closedFailure());
+  }
+
+  /** Only a leader knows that a primitive does not exist. */
+  #probe(): Promise<unknown> {
+    const primitive = { group: this.group, application: this.settings.application, name: "synod-probe" };
+    const limits = limitsOf(undefined, 2 * STALL_MS);
+    return this.#unary(Group.method.getOptions, { primitive, kind: Kind.COUNTER }, limits, { alone: true });
+  }
+
+  #unary<I extends DescMessage, O extends DescMessage>(
+    method: Method<I, O>,
+    request: Request<I>,
+    limits: Limits,
+    plan: Plan,
+    trace?: Trace,
+  ): Promise<MessageShape<O>> {
+    const fixed = plan.attempt ? undefined : encode(method.input, request);
+    return this.#retry(limits, plan, (route, limitMs, ticket) => {
+      const bytes = fixed ?? encode(method.input, { ...request, ...plan.attempt?.() });
       if (plan.alone || plan.waitUntil !== undefined || bytes.length > BATCH_BYTES) {
-        const metadata = metadataOf(route);
+        const metadata = metadataOf(route, trace);
         if (ticket) {
           metadata.set("synod-session", ticket.session.text);
           metadata.set("synod-sequence", String(ticket.sequence));
@@ -102,99 +261,55 @@ export class Core {
         sequence: ticket?.sequence,
         acknowledged: ticket?.session.acknowledged,
         sessionTimeoutMs: ticket && BigInt(ticket.session.timeoutMs),
+        traceId: trace?.id,
       });
       return { result: result.then((response) => fromBinary(method.output, response)), cancel };
     });
   }
 
-  /**
-   * Yields the responses of a stream. After an interruption it calls `request` again, which must continue after the
-   * last response. An endless stream is reopened without a time limit, once it has started.
-   */
-  async *stream<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
-    request: () => Request<I>,
-    options: CallOptions,
-    endless = false,
-  ): AsyncGenerator<[MessageShape<O>, Call<O>], void> {
-    const timeoutMs = options.timeoutMs ?? this.settings.timeoutMs;
-    for (let resumed = false; ; resumed = true) {
-      const { route, call, first } = await this.#retry(
-        options,
-        {},
-        (route) => {
-          const call = route.connection.start(method, metadataOf(route), encode(method.input, request()));
-          return { result: call.read().then((first) => ({ route, call, first })), cancel: () => call.cancel() };
-        },
-        resumed && endless,
-      );
-      const forget = onAbort(options.signal, () => call.cancel());
-      try {
-        for (let response = first; response;) {
-          yield [response, call];
-          const result = call.read();
-          response = await (endless ? result : within({ result }, timeoutMs, undefined, route.connection.peer));
-        }
-        if (!endless) return;
-      } catch (error) {
-        if (!(error instanceof Failure)) throw error;
-        const overload = error.code === "RESOURCE_EXHAUSTED" && !error.facts.final;
-        if (!this.#nodes.failed(route, error) && !error.transient && !overload)
-          throw error.toError(false, options.signal?.reason);
-      } finally {
-        forget();
-        call.cancel();
-      }
-      await pause(DELAY_MS.first * (1 + 9 * Math.random()), options.signal);
+  /** Learns from a failed attempt or stream. Returns whether a new grant can correct it. */
+  #failed(route: Route | undefined, failure: Failure): boolean {
+    const { code, facts } = failure;
+    if (code === "UNAVAILABLE" || facts.stalled) {
+      if (!route || !this.#nodes.hasLeft(route)) this.state.failed(failure);
+    } else if (route && code !== "CANCELLED" && code !== "TIMEOUT") {
+      this.state.responded();
     }
-  }
-
-  /** Lets work continue after its caller is gone. `close` waits for it, briefly. */
-  cleanUp(work: Promise<unknown>): void {
-    const done = work.catch(ignore).finally(() => this.#cleanups.delete(done));
-    this.#cleanups.add(done);
-  }
-
-  async close(): Promise<void> {
-    const session = this.sessions.current?.id;
-    if (session) {
-      const request = { primitive: { group: this.group }, session };
-      this.cleanUp(this.call(Group.method.closeSession, request, { timeoutMs: CLOSE_MS.session }, { write: true }));
-    }
-    await within({ result: Promise.all(this.#cleanups) }, CLOSE_MS.all, undefined, "the group").catch(ignore);
-    this.#closed.abort();
-    this.#nodes.close(closedFailure());
+    return route !== undefined && this.#nodes.failed(route, failure);
   }
 
   async #retry<T>(
-    options: CallOptions,
+    { signal, timeoutMs = this.settings.timeoutMs }: Limits,
     plan: Plan,
     send: (route: Route, limitMs: number, ticket?: Ticket) => Pending<T>,
     forever = false,
   ): Promise<T> {
-    checkOptions(options);
-    const { signal, timeoutMs = this.settings.timeoutMs } = options;
     const { write, waitUntil = 0 } = plan;
     const sessions = write === true ? undefined : write;
-    const deadline = forever ? Infinity : Math.max(now(), waitUntil) + timeoutMs;
+    let startedAt = now();
+    let deadline = forever ? Infinity : Math.max(startedAt, waitUntil) + timeoutMs;
     let stallMs = plan.stallMs ?? STALL_MS;
-    let [delayMs, rejections, ambiguous] = [DELAY_MS.first, 0, false];
+    let [delayMs, rejections, ambiguous, prolonged] = [DELAY_MS.first, 0, false, false];
     let ticket: Ticket | undefined;
     let cause: Failure | undefined;
     try {
-      for (;;) {
-        const startedAt = now();
+      for (; ; startedAt = now()) {
         let route: Route | undefined;
         let failure: Failure;
         try {
-          if (this.closed.aborted) throw closedFailure();
-          if (signal?.aborted) throw canceled();
-          route =
-            this.#nodes.ready() ??
-            (await within({ result: this.#nodes.open(stallMs) }, deadline - now(), signal, "the group"));
-          ticket ??= sessions?.begin();
-          const limitMs = Math.max(1, Math.min(Math.max(0, waitUntil - now()) + stallMs, deadline - now()));
-          return await within(send(route, limitMs, ticket), limitMs, signal, route.connection.peer);
+          if (this.#closed.signal.aborted) throw closedFailure();
+          if (signal?.aborted) throw canceled(signal);
+          let sentAt = startedAt;
+          route = this.#nodes.ready();
+          if (!route) {
+            route = await within({ result: this.#nodes.open(stallMs) }, deadline - now(), signal, "the group");
+            sentAt = now();
+          }
+          ticket ??= sessions?.begin(sentAt);
+          const limitMs = Math.max(1, Math.min(Math.max(0, waitUntil - sentAt) + stallMs, deadline - sentAt));
+          const response = await within(send(route, limitMs, ticket), limitMs, signal, route.connection.peer);
+          this.state.responded();
+          return response;
         } catch (error) {
           if (!(error instanceof Failure)) throw error;
           failure = error;
@@ -204,34 +319,44 @@ export class Core {
         if (now() - startedAt > HEALTHY_MS) [delayMs, rejections] = [DELAY_MS.first, 0];
         // A short limit of the caller says nothing about the node.
         const blameless = facts.stalled && now() >= deadline - 1 && timeoutMs < stallMs;
-        const newGrant = route && !blameless && this.#nodes.failed(route, failure);
+        const newGrant = !blameless && this.#failed(route, failure);
         let again = failure.transient;
         if (ticket && code === "SESSION_NOT_FOUND") {
           sessions?.replace(ticket.session, facts.minSessionTimeMs);
-          [again, ticket] = [!ambiguous && !facts.ambiguous, undefined];
+          [again, ticket] = [(facts.final || !ambiguous) && !facts.ambiguous, undefined];
           ambiguous = !again;
-        } else if (route && facts.final) {
+        } else if (ticket && route && facts.final) {
           ambiguous = facts.ambiguous ?? false;
-          again = code === "TIMEOUT" && ticket !== undefined && !ambiguous;
-          ticket?.session.end(ticket.sequence);
+          again = code === "TIMEOUT" && !ambiguous;
+          ticket.session.end(ticket.sequence);
           ticket = undefined;
         } else if (route) {
           ambiguous ||= write !== undefined && (facts.ambiguous ?? false);
-          if (newGrant || code === "RESOURCE_EXHAUSTED") again = ++rejections < REJECTIONS_MAX;
+          if (forever && code === "RESOURCE_EXHAUSTED") again = true;
+          else if (newGrant || (code === "RESOURCE_EXHAUSTED" && !facts.final)) again = ++rejections < REJECTIONS_MAX;
         }
-        if (!again) throw failure.toError(ambiguous, code === "CANCELLED" ? signal?.reason : undefined);
+        if (!again) throw failure.toError(ambiguous, signal);
 
         if (facts.stalled || code === "TIMEOUT") stallMs = Math.min(stallMs * 1.5, Math.max(stallMs, timeoutMs));
         if (!cause || !facts.stalled) cause = failure;
+        if (!prolonged && now() > deadline + BLOCKED_MS)
+          [deadline, prolonged] = [now() + Math.min(timeoutMs, GRACE_MS), true];
         const pauseMs = delayMs * (0.5 + Math.random() / 2);
         if (now() + pauseMs >= deadline) throw cause.toError(ambiguous);
+        this.log.debug(`an attempt failed, will retry: ${failure.message}`);
         await pause(pauseMs, signal);
+        await plan.recover?.();
         delayMs = Math.min(delayMs * 2, DELAY_MS.max);
       }
     } finally {
       ticket?.session.end(ticket.sequence);
     }
   }
+}
+
+function primitiveOf(request: object): string | undefined {
+  const { primitive, source } = request as { primitive?: { name?: string }; source?: { value: object } };
+  return source ? primitiveOf(source.value) : primitive?.name;
 }
 
 function closedFailure(): Failure {

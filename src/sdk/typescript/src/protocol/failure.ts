@@ -2,7 +2,7 @@
 
 import { fromBinary } from "@bufbuild/protobuf";
 import { status, type StatusObject } from "@grpc/grpc-js";
-import { type ErrorCode, SynodError } from "../errors.js";
+import { type ErrorCode, SynodError, UnknownPrimitive } from "../errors.js";
 import * as wire from "../gen/synod/types/v1/types_pb.js";
 
 interface Facts {
@@ -12,8 +12,12 @@ interface Facts {
   final?: boolean;
   /** The connection is unusable. */
   broken?: boolean;
+  /** There was no connection, so nothing was sent. */
+  refused?: boolean;
   /** No response has arrived in time. */
   stalled?: boolean;
+  /** The whole primitive does not exist. */
+  unknownPrimitive?: boolean;
   minSessionTimeMs?: number;
 }
 
@@ -32,8 +36,14 @@ export class Failure extends Error {
     return !this.facts.final && (this.code === "UNAVAILABLE" || this.code === "TIMEOUT" || this.code === "LOCKED");
   }
 
-  toError(mayHaveHappened = false, cause?: unknown): SynodError {
-    return new SynodError(this.code, this.message, { mayHaveHappened, cause });
+  /** The reason of `signal` becomes the cause of an abort. */
+  toError(mayHaveHappened = false, signal?: AbortSignal): SynodError {
+    const cause: unknown =
+      this.code === "CANCELLED" && !(signal?.reason instanceof Failure) ? signal?.reason : undefined;
+    return new (this.facts.unknownPrimitive ? UnknownPrimitive : SynodError)(this.code, this.message, {
+      mayHaveHappened,
+      cause,
+    });
   }
 }
 
@@ -48,6 +58,7 @@ export function fromWire(error: wire.Error): Failure {
   return new Failure(RENAMED[name] ?? (name as ErrorCode), error.message, {
     ambiguous: error.mayHaveHappened,
     final: error.isFinal,
+    unknownPrimitive: name === "UNKNOWN_PRIMITIVE",
     minSessionTimeMs: Number(error.minSessionTimeMs),
   });
 }
@@ -71,5 +82,11 @@ export function fromStatus({ code, details, metadata }: StatusObject, peer: stri
   const rejection = REJECTIONS[code];
   if (rejection) return new Failure(rejection, `${peer} rejected the call: ${details}`);
   const cause = details.replace(/\.? Resolution note: *$/, "");
-  return new Failure("UNAVAILABLE", `no connection to ${peer}: ${cause}`, { ambiguous: true, broken: true });
+  // grpc-js reports only in words that a call has never got a connection.
+  const refused = /^(No connection established|Name resolution failed)/.test(details);
+  return new Failure("UNAVAILABLE", `no connection to ${peer}: ${cause}`, {
+    ambiguous: !refused,
+    broken: true,
+    refused,
+  });
 }

@@ -2,23 +2,27 @@
 
 import { Worker } from "node:worker_threads";
 import { messageOf, SynodError } from "../errors.js";
-import type { CallOptions, Core } from "./core.js";
-import { Failure } from "./failure.js";
+import type { Core } from "./core.js";
+import { type CallOptions, checked, type Limits } from "./options.js";
+import { source } from "./renewal-source.js";
 import type { Order, Report } from "./renewal-thread.js";
-import { type Claim, Deadline, release, renew, SAFE } from "./renewal.js";
-import { now, within } from "./waiting.js";
+import { Deadline, type Ownership, release, renew, SAFE } from "./renewal.js";
+import { now, waitFor } from "./waiting.js";
 
 /** The state behind a {@link Hold}. */
 export class Tenure {
   readonly ended = new AbortController();
   readonly lost: Promise<SynodError>;
+  /** Set after a loss. */
+  loss: SynodError | undefined;
+  /** Whether the program has called `release`, and so knows of a loss. */
+  isSettled = false;
   #reportLoss: (error: SynodError) => void = () => undefined;
-  #wasLost = false;
+  #released: Promise<void> | undefined;
 
   constructor(
     private readonly core: Core,
-    private readonly what: string,
-    private readonly claims: Claim[],
+    readonly ownership: Ownership,
     private readonly deadline: Deadline,
     private readonly stop: () => void,
   ) {
@@ -33,26 +37,36 @@ export class Tenure {
 
   lose(reason: string): void {
     if (this.ended.signal.aborted) return;
-    const error = new SynodError("NOT_HELD", `${this.what} is lost: ${reason}`);
-    this.#wasLost = true;
-    this.#end(error);
-    this.#reportLoss(error);
-    this.core.cleanUp(release(this.core, this.claims, true));
+    const loss = (this.loss = new SynodError("NOT_HELD", `${this.ownership.what} is lost: ${reason}`));
+    this.#end(loss);
+    this.#reportLoss(loss);
+    this.core.log.warn(loss.message);
   }
 
-  async release(options?: CallOptions): Promise<boolean> {
-    if (this.left() > 0) {
-      this.#end(new SynodError("CANCELLED", `${this.what} was released`));
-      await release(this.core, this.claims, false, options);
-    }
-    return !this.#wasLost;
+  /** Starts the release, which nothing can cancel. */
+  giveUp(): void {
+    if (this.left() > 0) this.#end(new SynodError("CANCELLED", `${this.ownership.what} was released`));
+  }
+
+  async release({ signal, timeoutMs = this.core.settings.timeoutMs }: Limits): Promise<boolean> {
+    const wasHeld = this.left() > 0;
+    this.isSettled = true;
+    this.giveUp();
+    if (wasHeld && this.#released) await waitFor(this.#released, signal, true, timeoutMs);
+    return !this.loss;
   }
 
   #end(reason: SynodError): void {
     this.stop();
     this.deadline.end();
     this.ended.abort(reason);
+    this.#released = release(this.core, this.ownership, this.loss !== undefined);
   }
+}
+
+/** The error for work that has relied on something that has ended. The work might have had effects. */
+export function endedEarly({ signal }: Hold): SynodError {
+  return new SynodError("NOT_HELD", (signal.reason as SynodError).message, { mayHaveHappened: true });
 }
 
 /**
@@ -87,14 +101,14 @@ export class Hold implements AsyncDisposable {
     return this.#tenure.lost;
   }
 
-  /** Gives it up. Returns `false` if it was lost before. After an error, it ends with its lease. */
-  release(options?: CallOptions): Promise<boolean> {
-    return this.#tenure.release(options);
+  /** Gives it up. Returns `false` if it was lost before. After an abort or an error, the release continues. */
+  async release(options: CallOptions = {}): Promise<boolean> {
+    return this.#tenure.release(checked(options));
   }
 
-  /** Releases it at the end of `await using`. */
+  /** Releases it at the end of `await using`. Throws `NOT_HELD` if it was lost, unless `release` has reported that. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release();
+    if (!this.#tenure.isSettled && !(await this.release())) throw endedEarly(this);
   }
 }
 
@@ -109,25 +123,24 @@ export class Holds {
   constructor(private readonly core: Core) {}
 
   /** Starts the thread. Call it before an acquisition, because the start can take longer than a lease. */
-  async prepare({ signal }: CallOptions): Promise<void> {
+  async prepare({ signal }: Limits): Promise<void> {
     const { ready } = this.#start();
     this.#use(1);
     try {
-      await within({ result: ready }, Infinity, signal, "the renewal thread");
-    } catch (error) {
-      throw error instanceof Failure ? error.toError(false, signal?.reason) : error;
+      await waitFor(ready, signal);
     } finally {
       this.#use(-1);
     }
   }
 
   /** Keeps claims that are safe until `safeUntil`. Renews them first if that is due. */
-  async keep(what: string, claims: Claim[], leaseMs: number, safeUntil: number, options: CallOptions): Promise<Tenure> {
+  async keep(ownership: Ownership, safeUntil: number, limits: Limits): Promise<Tenure> {
+    const { claims, leaseMs } = ownership;
     const due = safeUntil - now() < (SAFE - 1 / 3) * leaseMs;
-    const deadline = Deadline.at(due ? await renew(this.core, claims, leaseMs, options) : safeUntil);
+    const deadline = Deadline.at(due ? await renew(this.core, claims, leaseMs, limits) : safeUntil);
     const { worker } = this.#start();
     const id = ++this.#last;
-    const tenure = new Tenure(this.core, what, claims, deadline, () => {
+    const tenure = new Tenure(this.core, ownership, deadline, () => {
       worker.postMessage({ id } satisfies Order);
       this.#tenures.delete(id);
       this.#use(-1);
@@ -141,7 +154,7 @@ export class Holds {
   /** Starts to release all holds, and stops the thread. */
   async close(): Promise<void> {
     this.closed = true;
-    for (const tenure of this.#tenures.values()) this.core.cleanUp(tenure.release());
+    for (const tenure of this.#tenures.values()) tenure.giveUp();
     await this.#thread?.worker.terminate();
   }
 
@@ -155,12 +168,8 @@ export class Holds {
     const closed = (): SynodError => new SynodError("CANCELLED", "the client is closed");
     if (this.closed) throw closed();
     if (this.#thread) return this.#thread;
-    const [namespace, group] = this.core.group.split("/");
     // Options of the program, such as --input-type, can be invalid for a worker.
-    const worker = new Worker(new URL("./renewal-thread.js", import.meta.url), {
-      workerData: { ...this.core.settings, namespace, group },
-      execArgv: [],
-    });
+    const worker = new Worker(source, { eval: true, workerData: this.core.resolved, execArgv: [] });
     const ready = new Promise<void>((resolve, reject) => {
       let problem = "the renewal thread has stopped";
       worker.on("message", (report: Report) => {

@@ -10,6 +10,7 @@ import { Controller } from "./controller.js";
 import { Failure } from "./failure.js";
 import { encode } from "./messages.js";
 import { endpoint, identity, type Endpoint, type Settings } from "./settings.js";
+import type { Trace } from "./tracing.js";
 import { now, within } from "./waiting.js";
 
 /** A node that responds with errors is used at least this long, so that they cause no flood of connections. */
@@ -32,16 +33,37 @@ export interface Route {
   grant: Grant | undefined;
 }
 
-export function metadataOf({ grant }: { grant: Grant | undefined }): Metadata {
+export function metadataOf({ grant }: { grant: Grant | undefined }, trace?: Trace): Metadata {
   const metadata = new Metadata();
+  if (trace?.parent) metadata.set("traceparent", trace.parent);
   if (grant?.bytes.length) metadata.set("synod-grant-bin", grant.bytes);
   return metadata;
+}
+
+/** The controller's group, unless it has none for this client, or its only group is not the one at the addresses. */
+async function groupAt(
+  addresses: Endpoint[],
+  answer: Promise<controller.Group>,
+  isNamed: boolean,
+): Promise<controller.Group | undefined> {
+  try {
+    const group = await answer;
+    const members = group.partitions.flatMap(({ members }) => members.map((member) => member.endpoint));
+    // The Services and pods of a group have names that start with its own.
+    const isItsNode = ({ host, target }: Endpoint): boolean =>
+      members.includes(target) || (host.startsWith(group.name) && /^(-\d+)*(\.|$)/.test(host.slice(group.name.length)));
+    return isNamed || addresses.some(isItsNode) ? group : undefined;
+  } catch (error) {
+    const answers = ["NOT_FOUND", "FORBIDDEN", "UNAUTHENTICATED", "INVALID"];
+    if (error instanceof Failure && answers.includes(error.code)) return undefined;
+    throw error;
+  }
 }
 
 export class Nodes {
   /** `namespace/name` after the first connection. */
   group: string;
-  readonly #controller: Controller | undefined;
+  #controller: Controller | undefined;
   readonly #connections = new Set<Connection>();
   readonly #batches = new WeakMap<Connection, Batch>();
   #endpoints: Endpoint[];
@@ -66,6 +88,18 @@ export class Nodes {
     this.#controller = settings.controller && new Controller(settings.controller, closed);
     this.#endpoints = settings.addresses;
     this.#ca = settings.ca;
+  }
+
+  get resolved(): Settings {
+    const { controller } = this.settings;
+    const named = this.#named;
+    const decided = this.#controller && controller && { ...controller, tentative: undefined };
+    return { ...this.settings, controller: decided, ...(named && { namespace: named.namespace, group: named.name }) };
+  }
+
+  /** Whether the client has moved on to another connection. */
+  hasLeft({ connection }: Route): boolean {
+    return this.#current !== undefined && this.#current !== connection;
   }
 
   /** The route, if it needs no waiting. */
@@ -142,11 +176,19 @@ export class Nodes {
   async #discover(stallMs: number): Promise<void> {
     if (this.#controller) {
       const { namespace, group: name } = this.settings;
-      const result = this.#controller.call(controller.Controller.method.getGroup, this.#named ?? { namespace, name });
-      // Known nodes stay usable without the controller.
-      const group = await (this.#discovered
-        ? within({ result }, stallMs, this.closed, "the controller").catch(() => undefined)
-        : result);
+      const tentative = this.#discovered ? undefined : this.settings.controller?.tentative;
+      const request = this.#named ?? { namespace, name, ...tentative };
+      const result = this.#controller.call(controller.Controller.method.getGroup, request);
+      let group: controller.Group | undefined;
+      if (this.#discovered) {
+        // Known nodes stay usable without the controller.
+        group = await within({ result }, stallMs, this.closed, "the controller").catch(() => undefined);
+      } else if (tentative) {
+        group = await groupAt(this.settings.addresses, result, name !== "");
+        if (!group) this.#controller = undefined;
+      } else {
+        group = await result;
+      }
       if (group) this.#learn(group);
     }
     const last = this.#last;

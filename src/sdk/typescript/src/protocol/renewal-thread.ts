@@ -1,11 +1,14 @@
 // The worker thread that renews claims. It has its own connection, so the program's event loop can block.
+// The build bundles this file into the string of renewal-source.js.
 
 import { parentPort, workerData } from "node:worker_threads";
 import { ignore, messageOf } from "../errors.js";
 import { Core } from "./core.js";
+import { Failure } from "./failure.js";
+import { limitsOf } from "./options.js";
 import { type Claim, Deadline, hasEnded, renew, SAFE } from "./renewal.js";
 import type { Settings } from "./settings.js";
-import { pause } from "./waiting.js";
+import { Linked, pause } from "./waiting.js";
 
 export interface Job {
   claims: Claim[];
@@ -23,7 +26,7 @@ export type Report = "ready" | { id: number; lost: string };
 
 const RETRY_MS = 100;
 
-const core = new Core(workerData as Settings);
+const core = new Core(workerData as Settings, { logger: { debug: ignore, info: ignore, warn: ignore } });
 const jobs = new Map<number, AbortController>();
 
 function report(message: Report): void {
@@ -37,7 +40,14 @@ async function keep(id: number, { claims, leaseMs, deadline: memory }: Job, sign
   await pause(untilDue(), signal);
   for (let left; (left = deadline.left()) > 0 && !signal.aborted;) {
     try {
-      deadline.left(await renew(core, claims, leaseMs, { signal, timeoutMs: Math.min(Math.ceil(left), 86_400_000) }));
+      // A call outlasts its time limit after a pause of the process. The report of the loss must not wait for that.
+      const late = new Linked(signal);
+      const timer = setTimeout(() => late.abort(new Failure("CANCELLED", problem)), left);
+      const renewed = renew(core, claims, leaseMs, limitsOf(late.signal, Math.ceil(left))).finally(() => {
+        clearTimeout(timer);
+        late.unlink();
+      });
+      deadline.left(await renewed);
       await pause(untilDue(), signal);
     } catch (error) {
       problem = messageOf(error);
@@ -60,5 +70,7 @@ parentPort?.on("message", ({ id, job }: Order) => {
 });
 
 // A failure is not final: each renewal connects again.
-await core.connect({}).catch(ignore);
-report("ready");
+void core
+  .connect(limitsOf())
+  .catch(ignore)
+  .then(() => report("ready"));

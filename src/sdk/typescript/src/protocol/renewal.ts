@@ -5,7 +5,8 @@ import { Group } from "../gen/synod/group/v1/group_pb.js";
 import { Keyspace } from "../gen/synod/keyspace/v1/keyspace_pb.js";
 import { Lock } from "../gen/synod/lock/v1/lock_pb.js";
 import { Semaphore } from "../gen/synod/semaphore/v1/semaphore_pb.js";
-import type { CallOptions, Core } from "./core.js";
+import type { Core } from "./core.js";
+import type { Limits } from "./options.js";
 import { now } from "./waiting.js";
 
 /** The share of a lease during which its holder is safe, from the time of sending. */
@@ -15,6 +16,7 @@ export interface Reference {
   group: string;
   application: string;
   name: string;
+  existing?: true;
 }
 
 /** Something that the server ends unless it is renewed. */
@@ -23,6 +25,14 @@ export type Claim = { primitive: Reference } & (
   | { kind: "lease"; id: bigint }
   | { kind: "session"; session: Uint8Array }
 );
+
+/** Claims that are held together. */
+export interface Ownership {
+  /** Their name in errors and log messages. */
+  what: string;
+  claims: Claim[];
+  leaseMs: number;
+}
 
 /** The time until which claims are safe, shared between threads. Once it has passed, it never moves again. */
 export class Deadline {
@@ -56,47 +66,44 @@ export class Deadline {
 }
 
 /** Renews all claims, and returns their new deadline. */
-export async function renew(core: Core, claims: Claim[], leaseMs: number, options: CallOptions): Promise<number> {
+export async function renew(core: Core, claims: Claim[], leaseMs: number, limits: Limits): Promise<number> {
   // An attempt ends early enough to try another node.
-  const plan = { alone: true, stallMs: Math.min(Math.max(leaseMs / 5, 250), 3000) };
+  const stallMs = Math.min(Math.max(leaseMs / 5, 250), 3000);
   const renewals = claims.map(async (claim) => {
     const { primitive } = claim;
     let sentAt = 0;
-    const timed =
-      <T>(request: T) =>
-      () => ((sentAt = now()), request);
+    const plan = { alone: true, stallMs, attempt: () => ((sentAt = now()), {}) };
     if (claim.kind === "session") {
-      await core.call(Group.method.keepAlive, timed({ primitive, session: claim.session }), options, plan);
+      await core.call(Group.method.keepAlive, { primitive, session: claim.session }, limits, plan);
     } else if (claim.kind === "lease") {
-      const { ttlsMs } = await core.call(
-        Keyspace.method.renewLeases,
-        timed({ primitive, ids: [claim.id] }),
-        options,
-        plan,
-      );
+      const { ttlsMs } = await core.call(Keyspace.method.renewLeases, { primitive, ids: [claim.id] }, limits, plan);
       if (!ttlsMs[0]) throw new SynodError("NOT_HELD", `lease ${claim.id} has ended`);
     } else {
       const { requestId, fence } = claim;
-      await core.call(serviceOf(claim.kind).renew, timed({ primitive, requestId, fence, leaseMs }), options, plan);
+      await core.call(serviceOf(claim.kind).renew, { primitive, requestId, fence, leaseMs }, limits, plan);
     }
     return sentAt + SAFE * leaseMs;
   });
   return Math.min(...(await Promise.all(renewals)));
 }
 
-/** Ends all claims. With `lost`, the lock delay applies. */
-export async function release(core: Core, claims: Claim[], lost: boolean, options: CallOptions = {}): Promise<void> {
+/** Ends all claims, as a cleanup: the caller need not wait. With `lost`, the lock delay applies. */
+export function release(core: Core, { what, claims, leaseMs }: Ownership, lost = false): Promise<void> {
+  return core.cleanups.run(`release ${what}`, leaseMs, (limits) => releaseOnce(core, claims, lost, limits));
+}
+
+async function releaseOnce(core: Core, claims: Claim[], lost: boolean, limits: Limits): Promise<void> {
   const plan = { write: true } as const;
   const releases = claims.map(async (claim) => {
     const { primitive } = claim;
     try {
       if (claim.kind === "session") {
-        await core.call(Group.method.closeSession, { primitive, session: claim.session }, options, plan);
+        await core.call(Group.method.closeSession, { primitive, session: claim.session }, limits, plan);
       } else if (claim.kind === "lease") {
-        await core.call(Keyspace.method.revokeLease, { primitive, id: claim.id }, options, plan);
+        await core.call(Keyspace.method.revokeLease, { primitive, id: claim.id }, limits, plan);
       } else {
         const { requestId, fence } = claim;
-        await core.call(serviceOf(claim.kind).release, { primitive, requestId, fence, lost }, options, plan);
+        await core.call(serviceOf(claim.kind).release, { primitive, requestId, fence, lost }, limits, plan);
       }
     } catch (error) {
       if (!hasEnded(error)) throw error;

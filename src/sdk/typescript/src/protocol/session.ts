@@ -48,11 +48,16 @@ export class Session {
 export class Sessions {
   /** Not set before the first write. */
   current: Session | undefined;
+  #usedAt = 0;
 
   constructor(private readonly timeoutMs = 60_000) {}
 
-  begin(): Ticket {
-    return (this.current ??= new Session(Date.now(), this.timeoutMs)).begin();
+  /** `time` is the present one. A session that might end during the retries of the write is replaced first. */
+  begin(time: number): Ticket {
+    if (!this.current || time - this.#usedAt > this.timeoutMs / 2)
+      this.current = new Session(Math.max(Date.now(), (this.current?.timeMs ?? 0) + 1), this.timeoutMs);
+    this.#usedAt = time;
+    return this.current.begin();
   }
 
   replace(ended: Session, minTimeMs = 0): void {

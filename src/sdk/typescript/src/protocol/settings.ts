@@ -4,22 +4,26 @@ import { X509Certificate } from "node:crypto";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { messageOf, SynodError } from "../errors.js";
+import type { Logger } from "./logging.js";
 import { bounded, invalid } from "./messages.js";
+import { checkNames } from "./options.js";
+import type { Tracer } from "./tracing.js";
 
 /** Options of `connect`. An option overrides its environment variable. */
 export interface ConnectOptions {
   /**
-   * `host:port` of one node or several. The client then asks a controller for the CA and for grants only if
-   * `controller`, `token` or `tokenFile` is set. Default: the nodes that the controller names.
+   * `host:port` of one node or several. The port is 5678 by default. The client then asks a controller for the CA and for
+   * grants only in a pod with a token, or if `controller`, `token` or `tokenFile` is set. Default: `SYNOD_ADDRESSES` if
+   * no controller is set, or the nodes that the controller names.
    */
   addresses?: string | readonly string[];
   /** `https://host:port` or `http://host:port`. Default: `SYNOD_CONTROLLER`, the operator in a pod, or `synod dev`. */
   controller?: string;
   /** CA certificates of the controller, in PEM. Default: the file `SYNOD_CONTROLLER_CA`, or those of the operator. */
   controllerCa?: string;
-  /** CA certificates of the nodes, in PEM. Default: those that the controller provides. */
+  /** CA certificates of the nodes, in PEM. Default: the file `SYNOD_CA`, or those that the controller provides. */
   ca?: string;
-  /** A directory with `ca.crt`, `tls.crt` and `tls.key`, for the nodes of a group on plain machines. */
+  /** A directory with `ca.crt`, `tls.crt` and `tls.key`, for a group on plain machines. Default: `SYNOD_TLS_DIR`. */
   tlsDir?: string;
   /** The token for the controller. Default: `SYNOD_TOKEN`. */
   token?: string;
@@ -31,10 +35,14 @@ export interface ConnectOptions {
   group?: string;
   /** A separate set of names within the group. Default: `SYNOD_APPLICATION`, or `default`. */
   application?: string;
-  /** Time limit of an operation, with its retries. Default: 10,000. */
+  /** Time limit of an operation, with its retries. Default: `SYNOD_TIMEOUT`, or 10,000. */
   timeoutMs?: number;
   /** Aborts `connect`. It has no effect on the client afterward. */
   signal?: AbortSignal;
+  /** Default: warnings go to `console.warn`, and the rest to standard error with `NODE_DEBUG=synod`. */
+  logger?: Logger;
+  /** A tracer of OpenTelemetry, which gets a span for each operation. */
+  tracer?: Tracer;
 }
 
 export interface Endpoint {
@@ -52,6 +60,8 @@ export interface ControllerSettings extends Endpoint {
   tokenFile?: string;
   /** Used if it exists. */
   podTokenFile: string;
+  /** The program has named only nodes, which the controller might not know. Has the group that their address names. */
+  tentative?: { namespace?: string; name?: string };
 }
 
 export interface PublishedCa {
@@ -72,13 +82,17 @@ export interface Settings {
   group: string;
   application: string;
   timeoutMs: number;
+  /** A problem to log. */
+  warning?: string;
 }
 
-const OPTIONS =
-  "addresses controller controllerCa ca tlsDir token tokenFile namespace group application timeoutMs signal".split(" ");
+const NODE_PORT = "5678";
+const UNITS_MS: Partial<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
-export function endpoint(name: string, address: string): Endpoint {
-  const [, scheme, host, port] = /^(?:(https?):\/\/)?([\w.-]+|\[[\da-f:.]+\]):(\d{1,5})\/?$/i.exec(address) ?? [];
+export function endpoint(name: string, address: string, defaultPort?: string): Endpoint {
+  const [, scheme, host, port = defaultPort] =
+    (typeof address === "string" && /^(?:(https?):\/\/)?([\w.-]+|\[[\da-f:.]+\])(?::(\d{1,5}))?\/?$/i.exec(address)) ||
+    [];
   if (!host || !port || Number(port) < 1 || Number(port) > 65_535)
     throw invalid(name, address, "host:port, optionally after https://");
   return { target: `${host}:${port}`, host: host.replace(/^\[|\]$/g, ""), tls: scheme?.toLowerCase() === "https" };
@@ -95,32 +109,83 @@ export function certificates(name: string, pem: string): string {
 
 /** `secrets` is the directory below which Kubernetes mounts tokens. */
 export function resolveSettings(options: ConnectOptions, env = process.env, secrets = "/var/run/secrets"): Settings {
-  const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
-  if (unknown) throw new SynodError("INVALID", `unknown option "${unknown}": use ${OPTIONS.join(", ")}`);
+  checkNames(options, {
+    addresses: true,
+    controller: true,
+    controllerCa: true,
+    ca: true,
+    tlsDir: true,
+    token: true,
+    tokenFile: true,
+    namespace: true,
+    group: true,
+    application: true,
+    timeoutMs: true,
+    signal: true,
+    logger: true,
+    tracer: true,
+  });
   const variables = Object.fromEntries(Object.entries(env).filter(([, value]) => value));
-  const addresses = [options.addresses ?? []].flat().map((address) => endpoint("address", address));
-  if (options.addresses !== undefined && addresses.length === 0)
-    throw invalid("addresses", [], "at least one host:port");
-  const direct = addresses.length > 0 && (options.controller ?? options.token ?? options.tokenFile) === undefined;
+  const hasController = (options.controller ?? variables.SYNOD_CONTROLLER) !== undefined;
+  const addresses = nodes(options.addresses, hasController ? undefined : variables.SYNOD_ADDRESSES);
   const account = join(secrets, "kubernetes.io/serviceaccount");
   const namespaceFile = join(account, "namespace");
-  const pod = existsSync(namespaceFile) ? readFileSync(namespaceFile, "utf8").trim() : undefined;
-  const podTokenFile = join(secrets, "synod.dev/token");
-  const { tlsDir } = options;
+  const namespace = existsSync(namespaceFile) ? readFileSync(namespaceFile, "utf8").trim() : undefined;
+  const pod = { account, podTokenFile: join(secrets, "synod.dev/token"), inPod: namespace !== undefined };
+  const tlsDir = options.tlsDir ?? (addresses.length > 0 ? variables.SYNOD_TLS_DIR : undefined);
   identity(tlsDir);
-  const ca = options.ca ?? (tlsDir === undefined ? undefined : readTlsFile(tlsDir, "ca.crt").toString());
+  const ca = nodeCa(options, variables, tlsDir);
+  const named = options.group ?? variables.SYNOD_GROUP ?? "";
+  const [, groupNamespace, group = named] = /^([^/]+)\/(.+)$/.exec(named) ?? [];
+
+  let found: ControllerSettings | undefined;
+  const hasToken = (variables.SYNOD_TOKEN ?? variables.SYNOD_TOKEN_FILE) !== undefined || existsSync(pod.podTokenFile);
+  if (addresses.length === 0 || (options.controller ?? options.token ?? options.tokenFile) !== undefined) {
+    found = controller(options, variables, pod);
+  } else if (pod.inPod && hasToken && ca === undefined) {
+    const [, name, space] = /^([^.]+)\.([^.]+)\.svc(\.|$)/.exec(addresses[0]?.host ?? "") ?? [];
+    found = { ...controller(options, variables, pod), tentative: name && !group ? { namespace: space, name } : {} };
+  }
+  const ignoresConfig = variables.SYNOD_CONFIG !== undefined && addresses.length === 0 && !hasController && !group;
   return {
     addresses,
-    controller: direct
-      ? undefined
-      : controller(options, variables, { account, podTokenFile, inPod: pod !== undefined }),
+    controller: found,
     ca: ca === undefined ? undefined : certificates("ca", ca),
     tlsDir,
-    namespace: options.namespace ?? variables.SYNOD_NAMESPACE ?? pod,
-    group: options.group ?? variables.SYNOD_GROUP ?? "",
+    namespace: groupNamespace ?? options.namespace ?? variables.SYNOD_NAMESPACE ?? namespace,
+    group,
     application: options.application ?? variables.SYNOD_APPLICATION ?? "default",
-    timeoutMs: bounded("timeoutMs", options.timeoutMs ?? 10_000, 1),
+    timeoutMs: bounded("timeoutMs", options.timeoutMs ?? timeout(variables.SYNOD_TIMEOUT), 1),
+    warning: ignoresConfig
+      ? "only the command line reads SYNOD_CONFIG: set SYNOD_ADDRESSES and SYNOD_TLS_DIR"
+      : undefined,
   };
+}
+
+function nodes(given: ConnectOptions["addresses"], variable: string | undefined): Endpoint[] {
+  if (given === undefined)
+    return (
+      variable?.split(",").map((address) => endpoint("an address in SYNOD_ADDRESSES", address.trim(), NODE_PORT)) ?? []
+    );
+  const addresses = [given].flat().map((address) => endpoint("address", address, NODE_PORT));
+  if (addresses.length === 0) throw invalid("addresses", [], "at least one host:port");
+  return addresses;
+}
+
+function nodeCa(options: ConnectOptions, env: NodeJS.ProcessEnv, tlsDir: string | undefined): string | undefined {
+  if (options.ca !== undefined) return options.ca;
+  if (options.tlsDir === undefined && env.SYNOD_CA) return readCa("SYNOD_CA", env.SYNOD_CA);
+  return tlsDir === undefined ? undefined : readTlsFile(tlsDir, "ca.crt").toString();
+}
+
+function timeout(text = "10s"): number {
+  let ms = 0;
+  const rest = text.replace(/(\d+(?:\.\d+)?) *(ms|[smhd]) */g, (_, number: string, unit: string) => {
+    ms += Number(number) * (UNITS_MS[unit] ?? NaN);
+    return "";
+  });
+  if (rest === "" && ms >= 1 && ms <= 86_400_000) return Math.round(ms);
+  throw invalid("SYNOD_TIMEOUT", text, 'a duration from 1ms to 24h, such as "10s" or "1m30s"');
 }
 
 function controller(
@@ -145,7 +210,8 @@ function controller(
       : options;
   const settings = { ...found, token, tokenFile, podTokenFile };
 
-  const pem = options.controllerCa ?? (env.SYNOD_CONTROLLER_CA && readCa(env.SYNOD_CONTROLLER_CA));
+  const pem =
+    options.controllerCa ?? (env.SYNOD_CONTROLLER_CA && readCa("SYNOD_CONTROLLER_CA", env.SYNOD_CONTROLLER_CA));
   if (pem !== undefined) {
     if (!found.tls) throw invalid("controller", address, "an https:// address, because it has a CA certificate");
     return { ...settings, ca: certificates("the CA of the controller", pem) };
@@ -178,11 +244,11 @@ function readTlsFile(directory: string, name: string): Buffer {
   }
 }
 
-function readCa(path: string): string {
+function readCa(variable: string, path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch (cause) {
-    throw new SynodError("INVALID", `cannot read "${path}" (set by SYNOD_CONTROLLER_CA): ${messageOf(cause)}`, {
+    throw new SynodError("INVALID", `cannot read "${path}" (set by ${variable}): ${messageOf(cause)}`, {
       cause,
     });
   }

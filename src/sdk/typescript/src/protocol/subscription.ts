@@ -1,34 +1,41 @@
 // Endless streams as async iterators.
 
 import { ignore } from "../errors.js";
-import { type CallOptions, checkOptions } from "./core.js";
-import { onAbort } from "./waiting.js";
+import type { Endless } from "./core.js";
+import { type Limits, limitsOf } from "./options.js";
+import { Linked, throwIfAborted } from "./waiting.js";
 
 /** A source yields this first, when the server has acknowledged the stream. */
 export const STARTED = Symbol("started");
 
-export type Source<T> = (options: CallOptions) => AsyncGenerator<T | typeof STARTED, void>;
+export type Source<T> = (limits: Limits, endless: Endless) => AsyncGenerator<T | typeof STARTED, void>;
 
 /**
  * An endless stream, which reconnects by itself. It ends when you leave its loop, or call `close`. After an abort of
  * its signal, it throws `CANCELLED`.
  */
 export class Subscription<T> implements AsyncIterableIterator<T>, AsyncDisposable {
-  readonly #stop = new AbortController();
+  readonly #stop: Linked;
+  readonly #endless: Endless;
   readonly #items: AsyncGenerator<T | typeof STARTED, void>;
-  readonly #forget: () => void;
   #closed = false;
 
-  constructor(source: Source<T>, options: CallOptions) {
-    checkOptions(options);
-    this.#forget = onAbort(options.signal, () => this.#stop.abort(options.signal?.reason));
-    this.#items = source({ signal: this.#stop.signal, timeoutMs: options.timeoutMs });
+  /** `what` names it in log messages. */
+  constructor(what: string, limits: Limits, source: Source<T>) {
+    this.#stop = new Linked(limits.signal);
+    this.#endless = { what, isStale: () => false };
+    this.#items = source(limitsOf(this.#stop.signal, limits.timeoutMs), this.#endless);
   }
 
   /** Waits until the server has acknowledged a subscription. */
   static async started<S extends Subscription<unknown>>(subscription: S): Promise<S> {
     await subscription.#step();
     return subscription;
+  }
+
+  /** Whether it is interrupted or has ended, so that newer items might exist. It reconnects while a loop reads it. */
+  get stale(): boolean {
+    return this.#stop.signal.aborted || this.#endless.isStale();
   }
 
   /** Waits for the next item. */
@@ -43,9 +50,7 @@ export class Subscription<T> implements AsyncIterableIterator<T>, AsyncDisposabl
   /** Ends the stream, also while a loop waits for an item. */
   async close(): Promise<void> {
     this.#closed = true;
-    this.#forget();
-    this.#stop.abort();
-    await this.#items.return().catch(ignore);
+    await this.#end();
   }
 
   /** Closes the stream when a loop is left. */
@@ -64,12 +69,21 @@ export class Subscription<T> implements AsyncIterableIterator<T>, AsyncDisposabl
     return this.close();
   }
 
+  async #end(): Promise<void> {
+    this.#stop.unlink();
+    this.#stop.abort();
+    await this.#items.return().catch(ignore);
+  }
+
   async #step(): Promise<IteratorResult<T | typeof STARTED, void>> {
     try {
+      throwIfAborted(this.#stop.signal);
       return await this.#items.next();
     } catch (error) {
-      this.#forget();
-      if (this.#closed) return { done: true, value: undefined };
+      const isExpected = this.#closed;
+      this.#closed = true;
+      await this.#end();
+      if (isExpected) return { done: true, value: undefined };
       throw error;
     }
   }

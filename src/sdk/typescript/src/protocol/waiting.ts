@@ -53,24 +53,63 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
   return () => all.delete(listener);
 }
 
-export function canceled(): Failure {
+/** A controller that also aborts with other signals, until `unlink`. */
+export class Linked extends AbortController {
+  readonly #links: (() => void)[];
+
+  constructor(...signals: (AbortSignal | undefined)[]) {
+    super();
+    this.#links = signals.map((signal) => onAbort(signal, () => this.abort(signal?.reason)));
+  }
+
+  unlink(): void {
+    for (const forget of this.#links) forget();
+  }
+}
+
+/** Lets one task wait until another has changed something. */
+export class Wakeup {
+  #resolve: (() => void) | undefined;
+
+  wait(): Promise<void> {
+    return new Promise((resolve) => (this.#resolve = resolve));
+  }
+
+  readonly notify = (): void => this.#resolve?.();
+}
+
+export function canceled(signal?: AbortSignal): Failure {
+  if (signal?.reason instanceof Failure) return signal.reason;
   return new Failure("CANCELLED", "the operation was aborted", { ambiguous: true });
+}
+
+export function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal?.aborted) throw canceled(signal).toError(false, signal);
 }
 
 /** The longest delay of a timer. */
 const TIMER_MAX_MS = 2 ** 31 - 1;
+/** The most time that a call gets in addition, after the event loop was blocked beyond its time limit. */
+export const GRACE_MS = 3000;
 
 /** Waits for work, and cancels it after `ms` or on abort. */
 export function within<T>(work: Pending<T>, ms: number, signal: AbortSignal | undefined, peer: string): Promise<T> {
   return new Promise((resolve, reject) => {
-    const stall = (): void => {
-      reject(new Failure("TIMEOUT", `no response from ${peer} in time`, { ambiguous: true, stalled: true }));
-      forget();
-      work.cancel?.(true);
+    const dueAt = performance.now() + ms;
+    const expire = (): void => {
+      // Timers run before sockets are read. After a blocked event loop, the response can be there already.
+      timer = setTimeout(
+        () => {
+          reject(new Failure("TIMEOUT", `no response from ${peer} in time`, { ambiguous: true, stalled: true }));
+          forget();
+          work.cancel?.(true);
+        },
+        Math.min(Math.max(performance.now() - dueAt, 2), GRACE_MS),
+      );
     };
-    const timer = ms < TIMER_MAX_MS ? setTimeout(stall, Math.ceil(ms)) : undefined;
+    let timer = ms < TIMER_MAX_MS ? setTimeout(expire, Math.max(Math.ceil(ms), 0)) : undefined;
     const forget = onAbort(signal, () => {
-      reject(canceled());
+      reject(canceled(signal));
       clearTimeout(timer);
       work.cancel?.(false);
     });
@@ -81,6 +120,20 @@ export function within<T>(work: Pending<T>, ms: number, signal: AbortSignal | un
     work.result.then(settled, settled);
     work.result.then(resolve, reject);
   });
+}
+
+/** Waits for work that continues after an abort or after `ms`. `isWrite` makes such an outcome unknown. */
+export async function waitFor<T>(
+  result: Promise<T>,
+  signal: AbortSignal | undefined,
+  isWrite = false,
+  ms = Infinity,
+): Promise<T> {
+  try {
+    return await within({ result }, ms, signal, "the group");
+  } catch (error) {
+    throw error instanceof Failure ? error.toError(isWrite, signal) : error;
+  }
 }
 
 /** Resolves after `ms`, or on abort. */

@@ -1,0 +1,64 @@
+// The options of operations. A call takes only `Limits`, so a method that does not list its options does not compile.
+
+import { SynodError } from "../errors.js";
+import { bounded, invalid } from "./messages.js";
+
+/** Options of every operation. */
+export interface CallOptions {
+  /** Aborts the operation, which then fails with `CANCELLED`. */
+  signal?: AbortSignal;
+  /** Time limit with all retries, in addition to a wait time. Default: that of the client. */
+  timeoutMs?: number;
+}
+
+declare const CHECKED: unique symbol;
+
+/** What remains of checked options for the call itself. */
+export type Limits = CallOptions & { readonly [CHECKED]: true };
+
+/** The names of the options in `O` that are not in `Base`. */
+export type Names<O, Base = object> = Record<Exclude<keyof O, keyof Base | symbol>, true>;
+
+/** An argument with these names, which is required if there are any. */
+export type Own<O, Base = CallOptions> = [keyof Names<O, Base>] extends [never] ? [] : [Names<O, Base>];
+
+const CALL: Names<CallOptions> = { signal: true, timeoutMs: true };
+
+/** The limits of a call that the client makes by itself. */
+export function limitsOf(signal?: AbortSignal, timeoutMs?: number): Limits {
+  return { signal, timeoutMs } as Limits;
+}
+
+/** Throws `INVALID` for a property that is not among the names. */
+export function checkNames<O>(given: O, names: Names<O>): void {
+  rejectUnknown(given, names, names);
+}
+
+/** Checks the options of an operation. `own` names those that not every operation has. */
+export function checked<O extends CallOptions>(options: O, ...own: Own<O>): Limits;
+export function checked(options: CallOptions, own: object = CALL): Limits {
+  return checkedWith(options, CALL, own);
+}
+
+/** As `checked`, for a kind of operations that share the names in `base`. */
+export function checkedWith(options: CallOptions, base: Names<CallOptions>, own: object = base): Limits {
+  rejectUnknown(options, own, base);
+  const { signal, timeoutMs } = options;
+  if (signal !== undefined && !(signal instanceof AbortSignal)) throw invalid("signal", signal, "an AbortSignal");
+  if (timeoutMs !== undefined) bounded("timeoutMs", timeoutMs, 1);
+  return limitsOf(signal, timeoutMs);
+}
+
+function rejectUnknown(given: unknown, own: object, base: object): void {
+  if (typeof given !== "object" || given === null) throw invalid("the last argument", given, "an object with options");
+  for (const name in given) {
+    if (Object.hasOwn(own, name) || Object.hasOwn(base, name) || (given as Record<string, unknown>)[name] === undefined)
+      continue;
+    throw new SynodError("INVALID", `unknown option "${name}": use ${Object.keys({ ...own, ...base }).join(", ")}`);
+  }
+}
+
+/** Throws `INVALID` unless the argument is a function. */
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== "function") throw invalid(name, value, "a function");
+}

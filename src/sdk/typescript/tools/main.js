@@ -1,0 +1,3 @@
+// The program for CommonJS and for the bundles.
+
+require("./use.js").main().then(console.log);
