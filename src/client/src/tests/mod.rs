@@ -11,6 +11,7 @@ mod keyspace;
 mod lock_all;
 mod lock_recovery;
 mod locks;
+mod loops;
 mod objects;
 mod partitions;
 mod programs;
