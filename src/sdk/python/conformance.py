@@ -109,7 +109,9 @@ class Driver:
             del self._jobs[fails]
 
     def _work(self, request: Json, source: aio.Queue | aio.Consumer) -> None:
-        times = {"visibility": "visibilityMs", "retry_delay": "retryDelayMs", "grace": "graceMs"}
+        times = {"retry_delay": "retryDelayMs", "grace": "graceMs"}
+        if isinstance(source, aio.Queue):
+            times["visibility"] = "visibilityMs"
         options = {option: request[field] / 1000 for option, field in times.items() if field in request}
         options |= {option: request[option] for option in ("concurrency", "prefetch") if option in request}
         number = request["id"]

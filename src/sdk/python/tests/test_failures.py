@@ -180,3 +180,14 @@ def test_too_many_watches_cost_no_lock(synod_client: Client) -> None:
     users.put("a", "")
     assert {take(changes).key for changes in watches} == {"a"}
     asyncio.run_coroutine_threadsafe(held._owned._renew(math.inf), current().mailbox.loop).result(PATIENCE)
+
+
+def test_many_watches_resume_a_few_at_a_time(proxy: Proxy, synod_client: Client) -> None:
+    with through(proxy.address, synod_client) as client:
+        watches = [client.map("users").watch("a") for _ in range(100)]
+        proxy.refuses = True
+        proxy.reset()
+        eventually(lambda: all(changes.stale for changes in watches) and client._link.resumptions.locked())
+        synod_client.map("users").put("a", "")
+        proxy.refuses = False
+        assert {take(changes).key for changes in watches} == {"a"}

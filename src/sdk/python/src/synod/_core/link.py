@@ -34,6 +34,7 @@ NEXT_NODE = frozenset({Code.UNAVAILABLE, Code.NOT_LEADER, Code.TIMEOUT})
 """The errors after which a call moves to the next node."""
 
 _CALLS_MAX = 512
+_RESUMPTIONS_MAX = 32
 _CLOSE_SECONDS = 5
 _PROBE_SECONDS = 0.25
 
@@ -162,6 +163,7 @@ class Link:
         self.directory = Directory(settings, self.background)
         self.health = Health()
         self.admission = asyncio.Semaphore(_CALLS_MAX)
+        self.resumptions = asyncio.Semaphore(_RESUMPTIONS_MAX)
         self.writer = Writer(self, int(min(max(60, 2 * settings.timeout), 86_400) * 1000))
         self.closed = self._ended = self._has_connected = False
         self._closing: asyncio.Task[None] | None = None

@@ -124,6 +124,29 @@ class Source(Generic[T]):
         await self._chunks.aclose()
 
 
+class _Turns(Retry):
+    """Lets only a few streams resume at a time. Thousands of them would delay the renewals, and time out."""
+
+    def __init__(self, deadline: float, turns: asyncio.Semaphore) -> None:
+        super().__init__(deadline)
+        self._turns, self._has_turn = turns, False
+
+    async def enter(self) -> None:
+        await self._turns.acquire()
+        self._has_turn = True
+
+    def leave(self) -> None:
+        if self._has_turn:
+            self._has_turn = False
+            self._turns.release()
+
+    async def pause(self) -> None:
+        await super().pause()
+        if self._has_turn:
+            self.leave()
+            await self.enter()
+
+
 async def responses(
     link: Link, request: Request[R], position: Position | None = None, *, writes: bool = False
 ) -> AsyncGenerator[R, None]:
@@ -133,9 +156,9 @@ async def responses(
     caller sends more requests.
     """
     endless, at = position is not None, position or Position()
-    retry = Retry(math.inf if at.has_started else now() + link.timeout(request))
+    retry = _Turns(math.inf if at.has_started else now() + link.timeout(request), link.resumptions)
     retry.outlasts_limits = at.has_started
-    what, reported = f'{request.path.rpartition("/")[2].lower()} of "{request.primitive()}"', False
+    what, reported = f'{"consumer" if writes else "watch"} of "{request.primitive()}"', False
 
     async def start(node: Node, limit: float) -> tuple[Node, Call, bytes | None]:
         if at.is_last:
@@ -154,7 +177,12 @@ async def responses(
 
     while True:
         with contextlib.ExitStack() as scope:
-            node, call, encoded = await link.attempt(retry, start)
+            try:
+                if endless and at.has_started:
+                    await retry.enter()
+                node, call, encoded = await link.attempt(retry, start)
+            finally:
+                retry.leave()
             started, late = now(), functools.partial(Failure.silence, node.name)
             at.has_started = at.is_live = True
             retry.outlasts_limits = endless

@@ -42,6 +42,15 @@ for _name in ("hpack.hpack", "hpack.table"):
 
 
 class _Http2(h2.connection.H2Connection):
+    _open = 0
+
+    @property
+    def open_outbound_streams(self) -> int:
+        """Visits all streams only now and then, because h2 asks for each new one. `Channel` enforces the limit."""
+        if len(self.streams) > 2 * self._open:
+            self._open = super().open_outbound_streams
+        return 0
+
     def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[h2.events.Event]]:
         """Lets the calls in progress finish, which h2 would not."""
         event = h2.events.ConnectionTerminated()
