@@ -13,24 +13,29 @@ import (
 // defaultMessageTimeout is the default of a queue's visibility, and of a consumer's wait for an acknowledgment.
 const defaultMessageTimeout = 30 * time.Second
 
-// source converts the messages of an inbox from their form W on the wire to the form M for the program.
-type source[W, M any] struct {
+// arrival is a message as the group has delivered it.
+type arrival struct {
+	claim *claim
+	// decode returns the message for the program.
+	decode func() any
+}
+
+// source delivers the messages of an inbox.
+type source struct {
 	inbox inbox
 	// timeout is the shortest time for which a message stays with the client.
 	timeout time.Duration
-	claim   func(W) *claim
-	message func(*operation, W, *claim) M
 	// start and unpack are for subscriptions.
 	start  func(requestID string, responseCount uint64) *grouppb.ConsumeRequest
-	unpack func(*grouppb.ConsumeResponse) []W
+	unpack func(*grouppb.ConsumeResponse) []arrival
 }
 
 // receive takes messages with one call. Without a wait, it counts once. With one, each attempt is a request of its own
 // for the rest of the time.
-func (s source[W, M]) receive(o *operation, c call, id *string, maxWait **uint64, received func() []W) ([]M, error) {
+func (s source) receive(o *operation, c call, id *string, maxWait **uint64, received func() []arrival) []arrival {
 	defer o.asTask()()
 	c.writes, c.undo = true, &undo{giveBack: func() {
-		giveBack(convert(received(), func(wire W) *keeper { return s.claim(wire).keeper(s.timeout) }))
+		giveBack(convert(received(), func(a arrival) *keeper { return a.claim.keeper(s.timeout) }))
 	}}
 	if o.wait == 0 {
 		*id, c.sessions = rand.Text(), o.client.sessions
@@ -40,13 +45,18 @@ func (s source[W, M]) receive(o *operation, c call, id *string, maxWait **uint64
 		c.undo.withdraw = s.withdrawal(id)
 	}
 	if o.execute(c); o.err != nil {
-		return nil, o.err
+		return nil
 	}
-	return result(o, decodeEach(o, received(), func(wire W) M { return s.message(o, wire, s.claim(wire)) }))
+	return received()
+}
+
+// decodeArrivals returns the messages that the codec accepts.
+func decodeArrivals[M any](o *operation, arrivals []arrival) ([]M, error) {
+	return result(o, decodeEach(o, arrivals, func(a arrival) M { return a.decode().(M) }))
 }
 
 // withdrawal returns the function that ends the wait of the latest request.
-func (s source[W, M]) withdrawal(id *string) func(context.Context) error {
+func (s source) withdrawal(id *string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		o := s.inbox.base().plain(ctx)
 		s.inbox.withdraw(o, *id)
@@ -55,8 +65,8 @@ func (s source[W, M]) withdrawal(id *string) func(context.Context) error {
 }
 
 // intake is the call that fills a subscription with messages.
-type intake[M any] struct {
-	*Subscription[M]
+type intake struct {
+	*subscription
 	// started has the result of the first response.
 	started chan error
 	// returned is closed after the end, when the waiting messages are back in the group.
@@ -65,7 +75,7 @@ type intake[M any] struct {
 
 // consume returns after the group has acknowledged the subscription. The credit for a message is returned when the
 // program asks for another, so no more than Count messages are with the client at a time.
-func (s source[W, M]) consume(o *operation) (*Subscription[M], error) {
+func (s source) consume(o *operation) (*subscription, error) {
 	if o.err != nil {
 		return nil, o.err
 	}
@@ -76,15 +86,15 @@ func (s source[W, M]) consume(o *operation) (*Subscription[M], error) {
 		if err != nil {
 			return nil, err
 		}
-		return in.Subscription, nil
+		return in.subscription, nil
 	case <-caller.Done():
 		return nil, contextError(caller)
 	}
 }
 
 // open starts to receive up to a number of messages. A patient intake also waits for its first response without a limit.
-func (s source[W, M]) open(o *operation, credit int, patient bool) *intake[M] {
-	in := &intake[M]{Subscription: subscribe[M](o), started: make(chan error, 1)}
+func (s source) open(o *operation, credit int, patient bool) *intake {
+	in := &intake{subscription: subscribe(o), started: make(chan error, 1)}
 	var requestID string
 	responseCount := uint64(min(credit, responseCountMax))
 	// The lock of the feed protects the credit. A new stream gets the credit that the last one has not used.
@@ -110,7 +120,7 @@ func (s source[W, M]) open(o *operation, credit int, patient bool) *intake[M] {
 			f.mu.Lock()
 			credit -= len(messages)
 			f.mu.Unlock()
-			in.push(convert(messages, func(wire W) element[M] { return s.element(o, wire) }))
+			in.push(convert(messages, s.element))
 		}
 		in.end(err)
 		var unread []*keeper
@@ -129,11 +139,10 @@ func (s source[W, M]) open(o *operation, credit int, patient bool) *intake[M] {
 	return in
 }
 
-func (s source[W, M]) element(o *operation, wire W) element[M] {
-	c := s.claim(wire)
-	e := element[M]{decode: func() (M, error) { return item(o, s.message(o, wire, c)) }}
-	if !c.receipt.empty() {
-		e.keeper = c.keeper(s.timeout)
+func (s source) element(a arrival) element {
+	e := element{decode: a.decode}
+	if !a.claim.receipt.empty() {
+		e.keeper = a.claim.keeper(s.timeout)
 		go e.keeper.run()
 	}
 	return e

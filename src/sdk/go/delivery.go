@@ -20,18 +20,21 @@ type Delivery[V any] struct {
 	claim    *claim
 }
 
-func (c *Consumer[V]) source(o *operation, config ConsumerConfig) source[*streampb.Delivery, *Delivery[V]] {
-	return source[*streampb.Delivery, *Delivery[V]]{
+func (c *Consumer[V]) arrivals(o *operation, deliveries []*streampb.Delivery) []arrival {
+	return convert(deliveries, func(d *streampb.Delivery) arrival {
+		held := newClaim(c, bytesReceipt(d.Receipt), d.Deliveries)
+		return arrival{held, func() any { return &Delivery[V]{c.stream.message(o, d.Message), int(d.Deliveries), c, held} }}
+	})
+}
+
+func (c *Consumer[V]) source(o *operation, config ConsumerConfig) source {
+	return source{
 		inbox: c, timeout: config.timeout(),
-		claim: func(d *streampb.Delivery) *claim { return newClaim(c, bytesReceipt(d.Receipt), d.Deliveries) },
-		message: func(o *operation, d *streampb.Delivery, held *claim) *Delivery[V] {
-			return &Delivery[V]{c.stream.message(o, d.Message), int(d.Deliveries), c, held}
-		},
 		start: func(id string, count uint64) *grouppb.ConsumeRequest {
 			request := &streampb.FetchRequest{Primitive: o.ref, RequestId: id, Consumer: c.name, Count: count}
 			return &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Stream{Stream: request}}
 		},
-		unpack: (*grouppb.ConsumeResponse).GetDeliveries,
+		unpack: func(response *grouppb.ConsumeResponse) []arrival { return c.arrivals(o, response.Deliveries) },
 	}
 }
 
@@ -40,7 +43,9 @@ func (c *Consumer[V]) Fetch(ctx context.Context, options ...Option) ([]*Delivery
 	o := c.stream.beginWrite(ctx, options, optWait|optCount)
 	request, response := &streampb.FetchRequest{Primitive: o.ref, Consumer: c.name, Count: uint64(o.count)}, &streampb.FetchResponse{}
 	fetch := call{method: "Fetch", request: request, response: response}
-	return c.source(o, ConsumerConfig{}).receive(o, fetch, &request.RequestId, &request.MaxWaitMs, response.GetDeliveries)
+	received := func() []arrival { return c.arrivals(o, response.Deliveries) }
+	arrivals := c.source(o, ConsumerConfig{}).receive(o, fetch, &request.RequestId, &request.MaxWaitMs, received)
+	return decodeArrivals[*Delivery[V]](o, arrivals)
 }
 
 // Consume delivers messages as they arrive, as [Queue.Consume] does. If the consumer does not exist, the subscription
@@ -54,7 +59,7 @@ func (c *Consumer[V]) Consume(ctx context.Context, options ...Option) (*Subscrip
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return nil, err
 	}
-	return c.source(o, info.Config).consume(o)
+	return typed[*Delivery[V]](c.source(o, info.Config).consume(o))
 }
 
 // Work runs a function for each message, as [Queue.Work] does. The consumer must have [AckEach].
@@ -74,7 +79,7 @@ func (c *Consumer[V]) Work(ctx context.Context, f func(context.Context, *Deliver
 	if info.Config.Acknowledgment != AckEach {
 		o.invalid("consumer %q does not acknowledge each message: create a consumer with AckEach for the worker", c.name)
 	}
-	return c.source(o, info.Config).work(o, f)
+	return work(o, c.source(o, info.Config), f)
 }
 
 // Receipt identifies this delivery, until the next Extend. With it, any process can call [Consumer.Ack], [Consumer.Fail],

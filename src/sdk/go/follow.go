@@ -12,7 +12,11 @@ import (
 // stored message is skipped or repeated. It ends with [ErrCompacted] if the stream is deleted.
 func (s *Stream[V]) Follow(ctx context.Context, from uint64, filter string) (*Subscription[StreamMessage[V]], error) {
 	o := s.plain(ctx)
-	f := &follower[V]{Subscription: subscribe[StreamMessage[V]](o), stream: s, appended: make(chan struct{}, 1)}
+	return typed[StreamMessage[V]](o.followMessages(from, filter, func(m *streampb.Message) any { return s.message(o, m) }))
+}
+
+func (o *operation) followMessages(from uint64, filter string, message func(*streampb.Message) any) (*subscription, error) {
+	f := &follower{subscription: subscribe(o), stream: &Stream[[]byte]{*o.handle, Bytes}, appended: make(chan struct{}, 1)}
 	f.stale = func() bool { return f.events.Load().Stale() }
 	request := &streampb.ListRequest{Primitive: o.ref, Sequence: from, Filter: filter}
 	err := f.watch(o.ctx)
@@ -27,21 +31,21 @@ func (s *Stream[V]) Follow(ctx context.Context, from uint64, filter string) (*Su
 	}
 	patient, cancel := context.WithTimeout(unobserved(o.ctx), forever)
 	go func() { defer cancel(); f.end(f.listen(patient)) }()
-	go func() { f.end(f.read(s.plain(patient), o, request)) }()
-	return f.Subscription, nil
+	go func() { f.end(f.read(o.plain(patient), request, message)) }()
+	return f.subscription, nil
 }
 
 // follower lists the messages of a stream whenever a watch reports new ones.
-type follower[V any] struct {
-	*Subscription[StreamMessage[V]]
-	stream   *Stream[V]
+type follower struct {
+	*subscription
+	stream   *Stream[[]byte]
 	events   atomic.Pointer[Watcher[StreamEvent]]
 	last     atomic.Uint64 // The stream has reached this sequence number.
 	appended chan struct{}
 }
 
 // watch starts a watch from now on.
-func (f *follower[V]) watch(ctx context.Context) error {
+func (f *follower) watch(ctx context.Context) error {
 	events, err := f.stream.Watch(ctx)
 	if err != nil {
 		return err
@@ -54,11 +58,11 @@ func (f *follower[V]) watch(ctx context.Context) error {
 	return err
 }
 
-func (f *follower[V]) deleted() error {
+func (f *follower) deleted() error {
 	return errorf(ErrCompacted, "stream %q was deleted, so its sequence numbers start again", f.stream.Name())
 }
 
-func (f *follower[V]) listen(ctx context.Context) error {
+func (f *follower) listen(ctx context.Context) error {
 	for {
 		switch event, err := f.events.Load().Next(); {
 		case errors.Is(err, ErrCompacted):
@@ -78,16 +82,15 @@ func (f *follower[V]) listen(ctx context.Context) error {
 	}
 }
 
-// read has one operation for its calls, and one for the reader.
-func (f *follower[V]) read(o, reader *operation, request *streampb.ListRequest) error {
+func (f *follower) read(o *operation, request *streampb.ListRequest, message func(*streampb.Message) any) error {
 	for {
 		reached := f.last.Load()
 		page := read[streampb.ListResponse](o, "List", request)
 		if o.err != nil {
 			return o.err
 		}
-		f.deliver(convert(page.Messages, func(m *streampb.Message) element[StreamMessage[V]] {
-			return element[StreamMessage[V]]{decode: func() (StreamMessage[V], error) { return item(reader, f.stream.message(reader, m)) }}
+		f.deliver(convert(page.Messages, func(m *streampb.Message) element {
+			return element{decode: func() any { return message(m) }}
 		}), func() {})
 		if page.NextSequence != 0 {
 			request.Sequence = page.NextSequence

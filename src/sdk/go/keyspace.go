@@ -243,11 +243,15 @@ type KeyChange[V any] struct {
 // keyspace from a later one of the same name. Options: [Key], [Prefix], [From], [Before], [After], [AfterRevision].
 func (k *Keyspace[V]) Watch(ctx context.Context, options ...Option) (*Subscription[KeyspaceEvent[V]], error) {
 	o := k.begin(ctx, options, optKeys|optAfter|optAfterRevision)
+	return typed[KeyspaceEvent[V]](o.followRevisions(func(r *keyspacepb.Revision) any { return k.event(o, r) }))
+}
+
+func (o *operation) followRevisions(event func(*keyspacepb.Revision) any) (*subscription, error) {
 	request := o.followRequest()
 	if o.err != nil {
 		return nil, o.err
 	}
-	s := subscribe[KeyspaceEvent[V]](o)
+	s := subscribe(o)
 	f := o.feed("Follow", func() proto.Message { return proto.Clone(request) })
 	f.endless, s.stale = true, f.stale
 	s.cursor = func() Cursor {
@@ -269,9 +273,8 @@ func (k *Keyspace[V]) Watch(ctx context.Context, options ...Option) (*Subscripti
 	}
 	go func() {
 		for ; err == nil; err = f.receive(&response) {
-			s.deliver(convert(response.Changes, func(r *keyspacepb.Revision) element[KeyspaceEvent[V]] {
-				decode := func() (KeyspaceEvent[V], error) { return item(o, k.event(o, r)) }
-				return element[KeyspaceEvent[V]]{decode: decode, advance: func() { passed(r.Revision) }}
+			s.deliver(convert(response.Changes, func(r *keyspacepb.Revision) element {
+				return element{decode: func() any { return event(r) }, advance: func() { passed(r.Revision) }}
 			}), func() { passed(response.ThroughRevision) })
 		}
 		s.end(err)

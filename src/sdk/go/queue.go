@@ -103,16 +103,21 @@ func (q *Queue[V]) queued(o *operation, m *queuepb.Message) QueuedMessage[V] {
 	return QueuedMessage[V]{decode(o, q.codec, m.Value), int(m.Deliveries), int(m.Priority), m.DeadLetterId}
 }
 
-func (q *Queue[V]) source(request *queuepb.ReceiveRequest) source[*queuepb.Message, *Message[V]] {
-	return source[*queuepb.Message, *Message[V]]{
+func (q *Queue[V]) arrivals(o *operation, messages []*queuepb.Message) []arrival {
+	return convert(messages, func(m *queuepb.Message) arrival {
+		c := newClaim(q, numberReceipt(m.Receipt), m.Deliveries)
+		return arrival{c, func() any { return &Message[V]{q.queued(o, m), c} }}
+	})
+}
+
+func (q *Queue[V]) source(o *operation, request *queuepb.ReceiveRequest) source {
+	return source{
 		inbox: q, timeout: duration(request.VisibilityMs),
-		claim:   func(m *queuepb.Message) *claim { return newClaim(q, receipt{number: m.Receipt}, m.Deliveries) },
-		message: func(o *operation, m *queuepb.Message, c *claim) *Message[V] { return &Message[V]{q.queued(o, m), c} },
 		start: func(id string, count uint64) *grouppb.ConsumeRequest {
 			request.RequestId, request.Count = id, count
 			return &grouppb.ConsumeRequest{Source: &grouppb.ConsumeRequest_Queue{Queue: request}}
 		},
-		unpack: (*grouppb.ConsumeResponse).GetMessages,
+		unpack: func(response *grouppb.ConsumeResponse) []arrival { return q.arrivals(o, response.Messages) },
 	}
 }
 
@@ -124,7 +129,8 @@ func (q *Queue[V]) Receive(ctx context.Context, options ...Option) ([]*Message[V
 	o := q.beginWrite(ctx, options, optReceive|optWait)
 	request, response := o.receiveRequest(), &queuepb.ReceiveResponse{}
 	c := call{method: "Receive", request: request, response: response}
-	return q.source(request).receive(o, c, &request.RequestId, &request.MaxWaitMs, response.GetMessages)
+	received := func() []arrival { return q.arrivals(o, response.Messages) }
+	return decodeArrivals[*Message[V]](o, q.source(o, request).receive(o, c, &request.RequestId, &request.MaxWaitMs, received))
 }
 
 // Consume delivers messages as they arrive. [Count] is the number of messages that the client holds at a time, including
@@ -133,7 +139,7 @@ func (q *Queue[V]) Receive(ctx context.Context, options ...Option) ([]*Message[V
 // Options: [Count], [Visibility], [MaxDeliveries], [FromBack].
 func (q *Queue[V]) Consume(ctx context.Context, options ...Option) (*Subscription[*Message[V]], error) {
 	o := q.beginWrite(ctx, options, optReceive)
-	return q.source(o.receiveRequest()).consume(o)
+	return typed[*Message[V]](q.source(o, o.receiveRequest()).consume(o))
 }
 
 // Work runs a function for each message, and extends the message meanwhile. It acknowledges the message after a success,
@@ -149,7 +155,7 @@ func (q *Queue[V]) Work(ctx context.Context, f func(context.Context, *Message[V]
 	if o.has(optVisibility) && (o.visible < 100*time.Millisecond || o.visible > day) {
 		o.invalid("the option Visibility is %v: use 100ms to %v", o.visible, day)
 	}
-	return q.source(o.receiveRequest()).work(o, f)
+	return work(o, q.source(o, o.receiveRequest()), f)
 }
 
 // Receipt identifies this delivery. With it, any process can call [Queue.Ack], [Queue.Reject] and [Queue.Extend].

@@ -8,7 +8,12 @@ import (
 
 // Subscription delivers events or messages until it is closed, or the context of the call that started it is done. It
 // continues across lost connections. Only one goroutine at a time can read it.
-type Subscription[T any] struct {
+type Subscription[T any] struct{ *subscription }
+
+// subscription has no type parameter, so that programs compile it only once.
+type subscription struct {
+	// reader has the errors of the codec. Only the goroutine of the reader changes it.
+	reader *operation
 	ctx    context.Context
 	cancel context.CancelFunc
 	stale  func() bool
@@ -20,25 +25,33 @@ type Subscription[T any] struct {
 	err    error // The end, after the reader has got it.
 
 	mu      sync.Mutex
-	waiting []element[T]
+	waiting []element
 	ended   error
 	ready   chan struct{} // Closed while there is an element, and after the end.
 	drained chan struct{}
 }
 
 // element waits for the reader.
-type element[T any] struct {
+type element struct {
 	// decode runs in the goroutine of the reader.
-	decode func() (T, error)
+	decode func() any
 	// advance is optional. It moves the cursor, and has the lock.
 	advance func()
 	// keeper extends a message.
 	keeper *keeper
 }
 
+// typed gives the result of a start its type of elements.
+func typed[T any](s *subscription, err error) (*Subscription[T], error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Subscription[T]{s}, nil
+}
+
 // subscribe gives the operation a context that ends with the subscription.
-func subscribe[T any](o *operation) *Subscription[T] {
-	s := &Subscription[T]{ready: make(chan struct{}), drained: make(chan struct{}, 1)}
+func subscribe(o *operation) *subscription {
+	s := &subscription{reader: o, ready: make(chan struct{}), drained: make(chan struct{}, 1)}
 	s.ctx, s.cancel = o.client.untilClose(o.ctx)
 	o.ctx = s.ctx
 	context.AfterFunc(s.ctx, func() { s.end(nil) })
@@ -46,7 +59,7 @@ func subscribe[T any](o *operation) *Subscription[T] {
 }
 
 // update changes the state, and wakes the goroutines that wait for it.
-func (s *Subscription[T]) update(change func()) (ready <-chan struct{}) {
+func (s *subscription) update(change func()) (ready <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wasReady := len(s.waiting) > 0 || s.ended != nil
@@ -63,12 +76,12 @@ func (s *Subscription[T]) update(change func()) (ready <-chan struct{}) {
 	return s.ready
 }
 
-func (s *Subscription[T]) push(elements []element[T]) {
+func (s *subscription) push(elements []element) {
 	s.update(func() { s.waiting = append(s.waiting, elements...) })
 }
 
 // deliver waits until the reader has taken the elements, and then moves the cursor. It returns early at the end.
-func (s *Subscription[T]) deliver(elements []element[T], advance func()) {
+func (s *subscription) deliver(elements []element, advance func()) {
 	if len(elements) > 0 {
 		s.push(elements)
 		select {
@@ -85,7 +98,7 @@ func (s *Subscription[T]) deliver(elements []element[T], advance func()) {
 }
 
 // end records the first reason for the end.
-func (s *Subscription[T]) end(err error) {
+func (s *subscription) end(err error) {
 	s.update(func() {
 		if s.ended == nil && s.ctx.Err() == nil {
 			s.ended = err
@@ -95,7 +108,7 @@ func (s *Subscription[T]) end(err error) {
 }
 
 // take waits for an element. It returns ErrCancelled or ErrTimeout without ending the subscription if ctx is done first.
-func (s *Subscription[T]) take(ctx context.Context) (next element[T], err error) {
+func (s *subscription) take(ctx context.Context) (next element, err error) {
 	for s.err == nil && next.decode == nil {
 		if ctx.Err() != nil {
 			return next, contextError(ctx)
@@ -119,7 +132,7 @@ func (s *Subscription[T]) take(ctx context.Context) (next element[T], err error)
 
 // Ready returns a channel for a select statement. It is closed when Next has a result, unless a waiting message is lost
 // at that moment. Call it again for each element. As with Next, the group then sends a message in place of the last one.
-func (s *Subscription[T]) Ready() <-chan struct{} {
+func (s *subscription) Ready() <-chan struct{} {
 	free := 0
 	if s.taken {
 		s.taken, free = false, 1
@@ -143,14 +156,20 @@ func (s *Subscription[T]) Next() (element T, err error) { return s.NextContext(c
 // NextContext is like Next, but returns the error of the context if that is done first. The subscription then continues,
 // and loses nothing.
 func (s *Subscription[T]) NextContext(ctx context.Context) (element T, err error) {
+	value, err := s.next(ctx)
+	element, _ = value.(T)
+	return element, err
+}
+
+func (s *subscription) next(ctx context.Context) (any, error) {
 	next, err := s.take(ctx)
 	if err != nil {
-		return element, err
+		return nil, err
 	}
 	if s.taken = true; next.keeper != nil {
 		next.keeper.stop()
 	}
-	return next.decode()
+	return item(s.reader, next.decode())
 }
 
 // All yields the results of Next, up to the error that ends the subscription. Leaving the loop closes it.
@@ -164,11 +183,11 @@ func (s *Subscription[T]) All() iter.Seq2[T, error] {
 
 // Stale reports whether the subscription is cut off from the group, or has ended. Changes that it has not delivered can
 // then be of any age. Any goroutine can call it.
-func (s *Subscription[T]) Stale() bool { return s.ctx.Err() != nil || s.stale() }
+func (s *subscription) Stale() bool { return s.ctx.Err() != nil || s.stale() }
 
 // Cursor returns the position of a watch after the last event that was read. With [Initial], it is empty before [Synced].
 // A subscription to messages has none.
-func (s *Subscription[T]) Cursor() (cursor Cursor) {
+func (s *subscription) Cursor() (cursor Cursor) {
 	if s.cursor != nil {
 		s.update(func() { cursor = s.cursor() })
 	}
@@ -177,4 +196,4 @@ func (s *Subscription[T]) Cursor() (cursor Cursor) {
 
 // Close ends the subscription, and returns the messages that wait in the client. Any goroutine can call it, also more
 // than once.
-func (s *Subscription[T]) Close() { s.cancel() }
+func (s *subscription) Close() { s.cancel() }

@@ -113,10 +113,11 @@ func TestSubscriptionsAreStaleDuringOutage(t *testing.T) {
 	expect.Eventually(func() bool { return logs.has("subscription resumed") })
 }
 
+// It is not parallel, because a node that other tests keep busy can be silent for too long.
 func TestNormalOperationLogsNothing(t *testing.T) {
 	defer expect.Run(t)
 	logs := &logs{}
-	ctx, client := start(t, logs.option())
+	ctx, client := t.Context(), group.Client(t, logs.option())
 	expect.OK(expect.Must(client.Lock("a").Acquire(ctx)).Release(ctx))
 	expect.OK(expect.Must(client.Election("a2").Campaign(ctx, "a")).Resign(ctx))
 	guard := expect.Must(client.Lock("b").Acquire(ctx))

@@ -120,6 +120,14 @@ func watch[E any](o *operation, event func(*commandpb.Event) E) (*Watcher[E], er
 
 // watchListed also supports Initial. It converts an entry to a Present event, and nil to the Synced event.
 func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed func(*mappb.Entry) E) (*Watcher[E], error) {
+	s, err := o.watch(func(e *commandpb.Event) any { return event(e) }, func(e *mappb.Entry) any { return listed(e) })
+	if err != nil {
+		return nil, err
+	}
+	return &Watcher[E]{&Subscription[E]{s}}, nil
+}
+
+func (o *operation) watch(event func(*commandpb.Event) any, listed func(*mappb.Entry) any) (*subscription, error) {
 	positions, listing := o.parseCursor(), o.has(optInitial)
 	if listing && o.has(optAfter) {
 		o.invalid("the options Initial and After exclude each other")
@@ -127,7 +135,7 @@ func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed fun
 	if o.err != nil {
 		return nil, o.err
 	}
-	s := subscribe[E](o)
+	s := subscribe(o)
 	// A feed reads only after the program has taken all events, so the cursor is also its position.
 	changes := o.feed("Watch", func() proto.Message {
 		request := &grouppb.WatchRequest{Primitive: o.ref, Kind: o.kind, Key: o.key, Prefix: o.prefix}
@@ -147,8 +155,8 @@ func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed fun
 	follow := func(err error) {
 		for ; err == nil; err = changes.receive(&response) {
 			partition := response.Partition
-			s.deliver(convert(response.Events, func(e *commandpb.Event) element[E] {
-				return element[E]{decode: func() (E, error) { return item(o, event(e)) }, advance: func() { positions[partition] = e.Position }}
+			s.deliver(convert(response.Events, func(e *commandpb.Event) element {
+				return element{decode: func() any { return event(e) }, advance: func() { positions[partition] = e.Position }}
 			}), func() {
 				if response.Position != 0 {
 					positions[partition] = response.Position
@@ -167,7 +175,7 @@ func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed fun
 			positions = response.Cursor.GetPositions()
 		}
 		go follow(nil)
-		return &Watcher[E]{s}, nil
+		return s, nil
 	}
 	initial, advance := o.listFeed()
 	var chunk grouppb.ListResponse
@@ -176,8 +184,8 @@ func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed fun
 		return nil, err
 	}
 	positions, changes.started = chunk.Cursor.GetPositions(), true
-	present := func(entry *mappb.Entry) element[E] {
-		return element[E]{decode: func() (E, error) { return item(o, listed(entry)) }}
+	present := func(entry *mappb.Entry) element {
+		return element{decode: func() any { return listed(entry) }}
 	}
 	// The listing counts as the stream of the watch, until that has responded.
 	changes.live.Store(initial.used.node)
@@ -189,9 +197,9 @@ func watchListed[E any](o *operation, event func(*commandpb.Event) E, listed fun
 		if err == io.EOF {
 			synced := present(nil)
 			synced.advance, err = func() { listing = false }, nil
-			s.deliver([]element[E]{synced}, func() {})
+			s.deliver([]element{synced}, func() {})
 		}
 		follow(err)
 	}()
-	return &Watcher[E]{s}, nil
+	return s, nil
 }

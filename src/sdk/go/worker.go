@@ -45,11 +45,16 @@ func (s workerSettings) delayAfter(deliveries int) time.Duration {
 	return min(delay, limit)
 }
 
-// work runs a function for each message, until the context of the operation is done or the subscription fails.
-func (s source[W, M]) work(o *operation, process func(context.Context, M) error) error {
+// work is [source.work] for messages of a type.
+func work[M any](o *operation, s source, process func(context.Context, M) error) error {
 	if process == nil {
 		o.invalid("the function of the worker is nil")
 	}
+	return s.work(o, func(ctx context.Context, message any) error { return process(ctx, message.(M)) })
+}
+
+// work runs a function for each message, until the context of the operation is done or the subscription fails.
+func (s source) work(o *operation, process func(context.Context, any) error) error {
 	if o.err != nil {
 		return o.err
 	}
@@ -69,7 +74,7 @@ func (s source[W, M]) work(o *operation, process func(context.Context, M) error)
 		case slots <- struct{}{}:
 		case <-in.ctx.Done():
 		}
-		var next element[M]
+		var next element
 		if next, err = in.take(context.Background()); err != nil {
 			break
 		}
@@ -77,7 +82,7 @@ func (s source[W, M]) work(o *operation, process func(context.Context, M) error)
 			in.end(errorf(ErrInvalid, "the consumer of %q was replaced by one without acknowledgments", o.Name()))
 			continue
 		}
-		message, undecodable := next.decode()
+		message, undecodable := item(o, next.decode())
 		running.Add(1)
 		settling.begin()
 		c.spawn(func() {

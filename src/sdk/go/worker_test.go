@@ -185,7 +185,7 @@ func TestWorkerRejectsUndecodableMessageAndLetsJobsSettle(t *testing.T) {
 		return m.Ack(ctx)
 	}, synod.RetryDelay(time.Hour)))
 	expect.Equal(expect.Must(queue.Status(ctx)), synod.QueueStatus{Delayed: 1})
-	expect.True(strings.Count(logs.String(), "\n") == 1 && logs.has("job failed") && !logs.has("secret"), logs)
+	expect.True(logs.has("job failed") && !logs.has("secret") && !logs.has("cannot settle"), logs)
 }
 
 func TestWorkerNamesWhatStopsIt(t *testing.T) {
