@@ -25,7 +25,9 @@ fn rust_client_uses_every_operation() {
     let commands =
         std::fs::read_to_string(root.join("proto/proto/synod/primitive/v1/command.proto")).unwrap();
     // The operations of the types have the numbers from 100.
-    let fields = commands.lines().filter_map(|line| line.split_once(" = ")).filter(|it| it.1.len() > 3);
+    let fields = commands.lines().filter_map(|line| line.split_once(" = "));
+    let fields =
+        fields.filter(|it| it.1.trim_end_matches(';').parse().is_ok_and(|number: u32| number >= 100));
     let capitalized = |word: &str| word[..1].to_uppercase() + &word[1..];
     let names = fields.filter_map(|(field, _)| field.rsplit(' ').next());
     let operations =

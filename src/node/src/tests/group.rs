@@ -441,9 +441,9 @@ async fn call_beyond_the_waiting_ones_of_a_connection_gets_the_limit_and_others_
             source: Some(consume_request::Source::Queue(receive)),
             ..Default::default()
         };
-        GroupClient::new(channel)
-            .consume(futures::StreamExt::chain(stream::iter([first]), stream::pending()))
-            .await
+        let (requests, sent) = mpsc::unbounded_channel();
+        requests.send(first).unwrap();
+        GroupClient::new(channel).consume(UnboundedReceiverStream::new(sent)).await.map(|it| (requests, it))
     };
     let mut calls = Vec::new();
     for _ in 0..100 {
