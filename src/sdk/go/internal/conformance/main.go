@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,26 +31,28 @@ type request struct {
 	Fail                                                   bool
 }
 
-// options returns the options of the fields that are set.
+// options returns the options of the fields that are set and apply to the operation.
 func (r request) options() (options []synod.Option) {
-	addTime := func(field *int64, option func(time.Duration) synod.Option) {
-		if field != nil {
+	appliesTo := func(ops string) bool { return slices.Contains(strings.Fields(ops), r.Op) }
+	addTime := func(field *int64, option func(time.Duration) synod.Option, ops string) {
+		if field != nil && appliesTo(ops) {
 			options = append(options, option(millis(*field)))
 		}
 	}
-	addNumber := func(field *int, option func(int) synod.Option) {
-		if field != nil {
+	addNumber := func(field *int, option func(int) synod.Option, ops string) {
+		if field != nil && appliesTo(ops) {
 			options = append(options, option(*field))
 		}
 	}
-	addTime(r.WaitMs, synod.Wait)
-	addTime(r.LeaseMs, synod.LeaseTime)
-	addTime(r.VisibilityMs, synod.Visibility)
-	addTime(r.RetryDelayMs, synod.RetryDelay)
-	addTime(r.GraceMs, synod.GracePeriod)
-	addNumber(r.Limit, synod.PermitLimit)
-	addNumber(r.Concurrency, synod.Concurrency)
-	addNumber(r.Prefetch, synod.Prefetch)
+	const acquisitions, workers = "lock.acquire lock.acquireAll semaphore.acquire", "queue.work stream.work"
+	addTime(r.WaitMs, synod.Wait, acquisitions+" queue.take stream.take")
+	addTime(r.LeaseMs, synod.LeaseTime, acquisitions)
+	addTime(r.VisibilityMs, synod.Visibility, "queue.take queue.work")
+	addTime(r.RetryDelayMs, synod.RetryDelay, workers)
+	addTime(r.GraceMs, synod.GracePeriod, workers)
+	addNumber(r.Limit, synod.PermitLimit, "semaphore.acquire")
+	addNumber(r.Concurrency, synod.Concurrency, workers)
+	addNumber(r.Prefetch, synod.Prefetch, workers)
 	if r.IfVersion != nil {
 		options = append(options, synod.IfVersion(*r.IfVersion))
 	}
