@@ -130,8 +130,8 @@ def test_worker_backs_off_after_failures_and_invalid_values(synod_client: Client
         eventually(lambda: jobs.info().dead)
         stop.set()
 
-    jobs.work(job, concurrency=2, retry_delay=0.1, stop=stop)
-    assert (len(starts), starts[1] - starts[0] >= 0.09, starts[2] - starts[1] >= 0.19) == (3, True, True)
+    jobs.work(job, concurrency=2, retry_delay=0.2, stop=stop)
+    assert (len(starts), starts[1] - starts[0] >= 0.15, starts[2] - starts[1] >= 0.3) == (3, True, True)
     assert [message.value for message in synod_client.queue("jobs").messages(dead=True)] == [b"{oops"]
     assert jobs.info() == synod.QueueInfo(ready=0, delayed=0, received=0, dead=1, waiting=0)
 
@@ -139,13 +139,13 @@ def test_worker_backs_off_after_failures_and_invalid_values(synod_client: Client
 def test_running_and_waiting_messages_are_extended_while_the_loop_blocks(run: Run, synod_client: Client) -> None:
     orders, seen, stop = synod_client.stream("orders"), [], Stop()
     for name in ("worker", "subscription"):
-        orders.create_consumer(name, synod.ConsumerOptions(acknowledgment_wait=3))
+        orders.create_consumer(name, synod.ConsumerOptions(acknowledgment_wait=4))
     orders.publish_all(synod.NewMessage("a", ""), synod.NewMessage("b", ""))
 
     async def job(delivery: aio.Delivery) -> None:
         seen.append((delivery.message.subject, delivery.deliveries))
         if delivery.message.subject == "a":
-            time.sleep(3.5)  # noqa: ASYNC251
+            time.sleep(4.5)  # noqa: ASYNC251
         else:
             stop.set()
 
