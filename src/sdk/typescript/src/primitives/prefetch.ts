@@ -63,7 +63,10 @@ class Prefetcher<M> {
 
   async *items(): AsyncGenerator<M | typeof STARTED, void> {
     try {
-      for (this.#check(); !this.#call; this.#check()) await this.#changed.wait();
+      while (!this.#call) {
+        this.#check();
+        await this.#changed.wait();
+      }
       yield STARTED;
       for (;;) {
         this.#check();
