@@ -122,7 +122,11 @@ type undo struct {
 // afterFailure withdraws the request of an attempt, which can outlive its node and take a message. It returns nil if there
 // is nothing to withdraw.
 func (u *undo) afterFailure(c *Client, e *Error, wait time.Duration) <-chan struct{} {
-	if u.withdraw == nil || e == nil || !e.MayHaveHappened && !(e.wire && e.transient()) {
+	if u.withdraw == nil || e == nil {
+		return nil
+	}
+	// A node that ends a call also withdraws its request, but can stop before that has succeeded.
+	if ended := !e.transport && (e.transient() || e.Code == ErrUnauthenticated); !ended && !e.MayHaveHappened {
 		return nil
 	}
 	return c.cleanUp("a request for messages", wait, u.withdraw)

@@ -21,6 +21,8 @@ type proxy struct {
 	address string
 	// muted discards the replies of the node.
 	muted atomic.Bool
+	// lingers keeps the connection to the node after the client has left.
+	lingers atomic.Bool
 
 	mu    sync.Mutex
 	conns []net.Conn
@@ -40,15 +42,21 @@ func newProxy(t *testing.T) *proxy {
 			p.mu.Lock()
 			p.conns = append(p.conns, client, node)
 			p.mu.Unlock()
-			go forward(node, client, &atomic.Bool{})
-			go forward(client, node, &p.muted)
+			go func() {
+				if forward(node, client, &atomic.Bool{}); !p.lingers.Load() {
+					node.Close()
+				}
+			}()
+			go func() {
+				forward(client, node, &p.muted)
+				client.Close()
+			}()
 		}
 	}()
 	return p
 }
 
 func forward(to, from net.Conn, muted *atomic.Bool) {
-	defer to.Close()
 	buffer := make([]byte, 32<<10)
 	for n, err := from.Read(buffer); err == nil; n, err = from.Read(buffer) {
 		if !muted.Load() {
@@ -285,4 +293,28 @@ func TestThousandsOfWatchesCostNoLock(t *testing.T) {
 	}
 	openers.Wait()
 	expect.OK(guard.Renew(ctx))
+}
+
+func TestRequestsOnFailedNodeTakeNoMessage(t *testing.T) {
+	defer expect.Run(t)
+	first, second := newProxy(t), newProxy(t)
+	first.lingers.Store(true)
+	ctx, client, direct := behind(t, first, second)
+	hour := synod.Visibility(time.Hour)
+	pushed := expect.Must(client.Queue("pushed").Consume(ctx, hour))
+	pulled := inBackground(t, func() ([]*synod.Message[[]byte], error) {
+		return client.Queue("pulled").Receive(ctx, hour, synod.Wait(time.Hour))
+	})
+	var events []*synod.Watcher[synod.QueueEvent]
+	for _, name := range []string{"pushed", "pulled"} {
+		expect.Eventually(func() bool { return expect.Must(direct.Queue(name).Status(ctx)).Waiting == 1 })
+		events = append(events, expect.Must(direct.Queue(name).Watch(ctx)))
+	}
+	first.muted.Store(true)
+	for i, name := range []string{"pushed", "pulled"} {
+		expect.Equal(expect.Must(events[i].Next()).Change, synod.GaveUp)
+		expect.OK(direct.Queue(name).Push(ctx, nil))
+	}
+	expect.Equal(expect.Must(pushed.Next()).Deliveries, 1)
+	expect.Equal(expect.Receive(pulled)[0].Deliveries, 1)
 }

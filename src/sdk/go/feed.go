@@ -145,6 +145,8 @@ func (f *feed) attempt(response proto.Message, retry *retry) (e *Error, done boo
 		return nil, false
 	case err != io.EOF:
 		return statusError(err, f.stream.Trailer(), f.used.address), false
+	case f.endless && f.ctx.Err() != nil:
+		return contextError(f.ctx), false
 	case f.endless:
 		return errorf(ErrUnavailable, "%q has ended the stream", f.used.address), false
 	}
