@@ -191,3 +191,10 @@ def test_many_watches_resume_a_few_at_a_time(proxy: Proxy, synod_client: Client)
         synod_client.map("users").put("a", "")
         proxy.refuses = False
         assert {take(changes).key for changes in watches} == {"a"}
+
+
+def test_name_is_resolved(synod_group: Group) -> None:
+    port = synod_group.addresses[0].rpartition(":")[2]
+    # This form of 127.0.0.1 needs the resolver, and has no other address.
+    with synod.connect(f"127.1:{port}", timeout=PATIENCE) as client:
+        assert client.group == "default/test"

@@ -6,6 +6,7 @@ import contextlib
 import logging
 import math
 import os
+import random
 import selectors
 import sys
 import threading
@@ -56,6 +57,11 @@ class Mailbox:
 
 
 class _Loop(asyncio.SelectorEventLoop):
+    async def getaddrinfo(self, *args: Any, **options: Any) -> Any:
+        """Returns the addresses in a random order, so that one that never responds does not block every connection."""
+        addresses = await super().getaddrinfo(*args, **options)
+        return random.sample(addresses, len(addresses))
+
     def run_in_executor(self, executor: object, function: Any, *args: Any) -> Any:  # type: ignore[override]
         """Runs a function on a new thread. An executor would refuse it after the end of the main thread."""
         future: concurrent.futures.Future[Any] = concurrent.futures.Future()

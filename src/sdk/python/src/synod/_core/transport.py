@@ -340,8 +340,6 @@ async def open_channel(
             int(port),
             ssl=None if ca is None else _tls(ca, identity),
             server_hostname=None if ca is None else host.rstrip("."),
-            # A name can have several addresses.
-            happy_eyeballs_delay=None if ":" in host or host.replace(".", "").isdigit() else 0.25,
         )
     except (OSError, UnicodeError) as error:
         failure = Failure(Code.UNAVAILABLE, f"connection to {name} failed: {str(error) or repr(error)}")
