@@ -295,26 +295,20 @@ func TestThousandsOfWatchesCostNoLock(t *testing.T) {
 	expect.OK(guard.Renew(ctx))
 }
 
-func TestRequestsOnFailedNodeTakeNoMessage(t *testing.T) {
+// The conformance suite covers Consume, whose loop ends only with its node.
+func TestReceiveOnFailedNodeTakesNoMessage(t *testing.T) {
 	defer expect.Run(t)
 	first, second := newProxy(t), newProxy(t)
 	first.lingers.Store(true)
 	ctx, client, direct := behind(t, first, second)
-	hour := synod.Visibility(time.Hour)
-	pushed := expect.Must(client.Queue("pushed").Consume(ctx, hour))
-	pulled := inBackground(t, func() ([]*synod.Message[[]byte], error) {
-		return client.Queue("pulled").Receive(ctx, hour, synod.Wait(time.Hour))
+	received := inBackground(t, func() ([]*synod.Message[[]byte], error) {
+		return client.Queue("q").Receive(ctx, synod.Visibility(time.Hour), synod.Wait(time.Hour))
 	})
-	var events []*synod.Watcher[synod.QueueEvent]
-	for _, name := range []string{"pushed", "pulled"} {
-		expect.Eventually(func() bool { return expect.Must(direct.Queue(name).Status(ctx)).Waiting == 1 })
-		events = append(events, expect.Must(direct.Queue(name).Watch(ctx)))
-	}
+	queue := direct.Queue("q")
+	expect.Eventually(func() bool { return expect.Must(queue.Status(ctx)).Waiting == 1 })
+	events := expect.Must(queue.Watch(ctx))
 	first.muted.Store(true)
-	for i, name := range []string{"pushed", "pulled"} {
-		expect.Equal(expect.Must(events[i].Next()).Change, synod.GaveUp)
-		expect.OK(direct.Queue(name).Push(ctx, nil))
-	}
-	expect.Equal(expect.Must(pushed.Next()).Deliveries, 1)
-	expect.Equal(expect.Receive(pulled)[0].Deliveries, 1)
+	expect.Equal(expect.Must(events.Next()).Change, synod.GaveUp)
+	expect.OK(queue.Push(ctx, nil))
+	expect.Equal(expect.Receive(received)[0].Deliveries, 1)
 }
