@@ -23,6 +23,8 @@ pub(crate) enum Set {
     Streams,
     /// The types of primitives, compared with the map. Synod only.
     Types,
+    /// The puts of each SDK, compared with the client of etcd in its language. Needs Python and Node.
+    Sdks,
     /// Protocol Log with two replicas, compared with Raft with three.
     Protocols,
     /// The cost of a write depending on the number of clients, value sizes, keys, watchers and sessions. Synod only.
@@ -44,6 +46,7 @@ impl Set {
             Self::Memory => MEMORY,
             Self::Streams => STREAMS,
             Self::Types => TYPES,
+            Self::Sdks => SDKS,
             Self::Protocols => PROTOCOLS,
             Self::Growth => GROWTH,
             Self::Bad => BAD,
@@ -51,15 +54,15 @@ impl Set {
         };
         let is_selected = |case: &&Case| case.name.contains(only);
         let any = all.iter().any(|case| is_selected(&case));
-        // The rates of the types are compared with that of the map.
-        let is_needed = |case: &&Case| any && case.name == MAP_PUT;
+        // The rates of the types are compared with that of the map, and those of the SDKs with that of Rust.
+        let is_needed = |case: &&Case| any && [MAP_PUT, RUST_PUT].contains(&case.name);
         all.iter().filter(|case| is_selected(case) || is_needed(case)).collect()
     }
 
     /// The systems that the set measures.
     pub(crate) const fn systems(self) -> &'static [System] {
         match self {
-            Self::Compare | Self::Etcd | Self::Kubernetes | Self::Memory => {
+            Self::Compare | Self::Etcd | Self::Kubernetes | Self::Memory | Self::Sdks => {
                 &[System::Synod, System::Baseline, System::Etcd]
             }
             Self::Streams => &[System::Synod, System::Baseline, System::Nats, System::NatsNoSync],
@@ -131,6 +134,8 @@ pub(crate) struct Case {
     pub(crate) disturbance: Disturbance,
     /// Further options of the load generator for etcd.
     etcd: &'static [&'static str],
+    /// The language of the load generator, for the script `sdk`.
+    pub(crate) language: Option<&'static str>,
 }
 
 const fn case(name: &'static str, operation: &'static str, clients: u32) -> Case {
@@ -147,6 +152,7 @@ const fn case(name: &'static str, operation: &'static str, clients: u32) -> Case
         rate: 0,
         disturbance: Disturbance::Nothing,
         etcd: &[],
+        language: None,
     }
 }
 
@@ -222,6 +228,16 @@ const TYPES: &[Case] = &[
     case("type: queue, receive and acknowledge", "queue", 64),
     case("type: stream, publish and acknowledge", "stream", 64),
     case("type: lock, acquire and release", "lock", 64),
+];
+
+/// The load that the SDKs are compared with. Like them, it has one connection.
+pub(crate) const RUST_PUT: &str = "sdk: put, Rust";
+
+const SDKS: &[Case] = &[
+    Case { language: Some("rust"), ..case(RUST_PUT, "put", 64) },
+    Case { language: Some("go"), ..case("sdk: put, Go", "put", 64) },
+    Case { language: Some("typescript"), ..case("sdk: put, TypeScript", "put", 64) },
+    Case { language: Some("python"), ..case("sdk: put, Python", "put", 64) },
 ];
 
 const PROTOCOLS: &[Case] =
@@ -303,7 +319,16 @@ impl<'a> Load<'a> {
     }
 
     /// The command that generates the load.
-    pub(crate) fn command(&self, binaries: &Binaries<'_>, servers: &Servers) -> Command {
+    pub(crate) fn command(&self, binaries: &Binaries<'_>, servers: &Servers) -> anyhow::Result<Command> {
+        let Some(language) = self.case.language else { return Ok(self.generator(binaries, servers)) };
+        let mut command = Command::new("tests/bench/sdk");
+        let system = if servers.system.is_synod() { "synod" } else { "etcd" };
+        command.args([system, language, &servers.leader()?, &self.seconds.to_string()]);
+        command.env("SYNOD", binaries.load(servers.system));
+        Ok(command)
+    }
+
+    fn generator(&self, binaries: &Binaries<'_>, servers: &Servers) -> Command {
         let Case { clients, watchers, watch_prefix, value_bytes, rate, .. } = *self.case;
         let system = if servers.client == Client::Own { servers.system } else { System::Etcd };
         let mut command = Command::new(binaries.load(system));

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use cases::{Case, Client, Set, Turn};
+use cases::{Case, Client, RUST_PUT, Set, Turn};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -101,8 +101,16 @@ struct Arguments {
 }
 
 /// The sets of loads of `make bench`.
-const DEFAULT_SETS: [Set; 7] =
-    [Set::Compare, Set::Etcd, Set::Kubernetes, Set::Memory, Set::Streams, Set::Types, Set::Protocols];
+const DEFAULT_SETS: [Set; 8] = [
+    Set::Compare,
+    Set::Etcd,
+    Set::Kubernetes,
+    Set::Memory,
+    Set::Streams,
+    Set::Types,
+    Set::Sdks,
+    Set::Protocols,
+];
 
 /// The compared figures, and where to find them in the output of a load generator.
 const FIGURES: [(&str, &str); 4] = [
@@ -156,7 +164,7 @@ fn main() -> anyhow::Result<()> {
     ensure!(!turns.is_empty(), "no load matches \"{}\"", arguments.only);
     turns.insert(0, Turn::floor());
     let binaries = Binaries::new(&arguments, &turns)?;
-    turns.retain(|turn| binaries.has_go || turn.client == Client::Own);
+    turns.retain(|turn| binaries.has_go || turn.client == Client::Own && turn.set != Set::Sdks);
 
     let mut results = Results {
         version: VERSION,
@@ -182,6 +190,7 @@ fn main() -> anyhow::Result<()> {
     }
     print!("{}", summary::comparisons(&results.measurements));
     print!("{}", summary::types(&results.measurements));
+    print!("{}", summary::sdks(&results.measurements));
     print!("{}", summary::baseline(&results.measurements));
     print!("{}", summary::floor(&results.probes, &results.measurements));
     if !arguments.no_file {
@@ -206,13 +215,14 @@ fn measure(
     println!("round {round}: {system:?}, set {set:?}");
     let servers = Servers::start(binaries, system, &arguments.dir, arguments.partitions, turn.client)?;
     let mut measurements = Vec::new();
-    for load in turn.loads.iter().filter(|load| load.case.sessions == 0 || system.is_synod()) {
+    let is_for_all = |case: &Case| case.sessions == 0 && case.name != RUST_PUT;
+    for load in turn.loads.iter().filter(|load| is_for_all(load.case) || system.is_synod()) {
         let case = load.case;
         let running = case.disturbance.begin(binaries, &servers)?;
         let before = servers.syncs();
         let incomplete_polls = || servers.register.as_ref().map(|register| register.incomplete_polls());
         let incomplete_before = incomplete_polls();
-        let result = generate(load.command(binaries, &servers))?;
+        let result = generate(load.command(binaries, &servers)?)?;
         drop(running);
         if incomplete_polls() != incomplete_before {
             println!("  warning: the backup was excluded during the next load, so its figures are too good");

@@ -343,11 +343,13 @@ impl Servers {
         self.sum(name).map(|syncs| syncs as u64)
     }
 
-    /// The address of the Synod member that is leader.
+    /// The address of the member of Synod or etcd that is leader.
     pub(crate) fn leader(&self) -> anyhow::Result<String> {
         let leads = |member: &&MemberConfig| {
             let metrics = get(member.metrics, "/metrics").map(|it| it.body).unwrap_or_default();
-            metrics.lines().any(|line| line.starts_with("synod_replica_leader{") && line.ends_with(" 1"))
+            let name =
+                if self.system.is_synod() { "synod_replica_leader{" } else { "etcd_server_is_leader " };
+            metrics.lines().any(|line| line.starts_with(name) && line.ends_with(" 1"))
         };
         let leader = self.members.iter().find(leads).context("there is no leader")?;
         Ok(format!("127.0.0.1:{}", leader.client))

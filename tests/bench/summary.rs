@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::cases::{Case, MAP_PUT, TYPE};
+use crate::cases::{Case, MAP_PUT, RUST_PUT, TYPE};
 use crate::probe::Probe;
 use crate::servers::System;
 use crate::{FIGURES, Measurement};
@@ -194,6 +194,18 @@ pub(crate) fn types(measurements: &[Measurement]) -> String {
         let _ = writeln!(table, "{name:30}{rate:>24}{relative:>24}{p99:>24}{cpu:>24}");
     }
     table
+}
+
+/// The puts of each SDK, relative to those of Rust in the same round.
+pub(crate) fn sdks(measurements: &[Measurement]) -> String {
+    let [(_, per_second), ..] = FIGURES;
+    let of = |case| figures(measurements, case, System::Synod, |result| result.pointer(per_second)?.as_f64());
+    let mut table = String::new();
+    for case in cases(measurements).into_iter().filter(|case| case.starts_with("sdk: ") && *case != RUST_PUT)
+    {
+        let _ = write!(table, "\n{case:42}relative to Rust: {}", shown(ratios(&of(case), &of(RUST_PUT)), 2));
+    }
+    if table.is_empty() { table } else { table + "\n" }
 }
 
 /// The number of events that all watchers received per second.

@@ -8,7 +8,7 @@ export default defineConfig(
   { ignores: ["build", "dist", "src/gen"] },
   js.configs.recommended,
   {
-    files: ["tools/**/*.{js,mjs}"],
+    files: ["{bench,tools}/**/*.{js,mjs}"],
     languageOptions: { globals: Object.fromEntries(TOOL_GLOBALS.map((name) => [name, "readonly"])) },
   },
   // Only `check tools` installs its imports, and then checks its types.
