@@ -22,8 +22,9 @@ async fn main() -> Result<()> {
 
 /// Adds a job every second, while this process leads.
 pub(crate) async fn lead(group: &Group, name: &str) -> Result<()> {
-    let (election, jobs) = (group.election("scheduler"), &group.queue("jobs"));
+    let election = &group.election("scheduler");
     let schedule = |term| async move {
+        let jobs = group.queue("jobs").if_term(election, term);
         loop {
             jobs.push([format!("report of term {term}")]).await?;
             tokio::time::sleep(Duration::from_secs(1)).await;

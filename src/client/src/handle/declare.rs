@@ -47,6 +47,12 @@ macro_rules! handle {
                 self
             }
 
+            /// As [`if_fence`](Self::if_fence), for the term of a leader.
+            #[must_use]
+            pub fn if_term(self, election: &$crate::Election, term: synod_types::Fence) -> Self {
+                self.if_fence_of(&election.handle.group.lock(election.name()), term)
+            }
+
             /// Sets the consistency of reads through this handle [default: linearizable].
             #[must_use]
             pub const fn consistency(mut self, consistency: $crate::Consistency) -> Self {

@@ -31,7 +31,8 @@ async fn example_works_off_the_jobs_of_its_leader() {
 #[tokio::test]
 async fn leader_loop_drops_its_work_at_an_eviction_and_returns_the_output_of_a_later_term() {
     let client = Client::embedded().await.unwrap();
-    let election = client.default_group().await.unwrap().election("e");
+    let group = client.default_group().await.unwrap();
+    let election = group.election("e");
     let (started, mut terms) = mpsc::unbounded_channel();
     let work = |term| {
         let (finish, finished) = oneshot::channel::<&str>();
@@ -43,7 +44,9 @@ async fn leader_loop_drops_its_work_at_an_eviction_and_returns_the_output_of_a_l
         election.evict("a").await.unwrap();
         finish.closed().await;
         let (second, finish) = terms.recv().await.unwrap();
-        assert!(second > first);
+        let fenced = |term| group.value("v").if_term(&election, term);
+        fenced(second).set("new").await.unwrap();
+        assert_eq!(fenced(first).set("old").await.unwrap_err().code(), ErrorCode::NotHeld);
         finish.send("done").unwrap();
     };
     let (output, ()) =
