@@ -19,7 +19,7 @@ jobs:
       matrix:
         stages:
         - format scripts dependencies package clippy minimal rustdoc compat console
-        - hosts upgrade
+        - hosts upgrade sdk_tools
         - apiserver crashes e2e
         root: [true]
         include:

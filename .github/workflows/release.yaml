@@ -34,8 +34,8 @@ jobs:
           docker push "$image-$architecture"
         done
         docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
-    - name: Tag the Go module
-      run: git push origin "HEAD:refs/tags/src/sdk/go/$GITHUB_REF_NAME"
+    - name: Tag the Go modules
+      run: git push origin HEAD:refs/tags/src/sdk/go{,/leaderlock,/otelsynod}/"$GITHUB_REF_NAME"
     - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/release-artifacts/*
       env:
         GH_TOKEN: ${{ github.token }}

@@ -18,7 +18,12 @@ fn readme_has_one_block_for_kubernetes() {
 fn rust_and_go_blocks_are_parts_of_the_examples() {
     let rust =
         std::fs::read_dir(root().join("src/client/examples")).unwrap().map(|file| file.unwrap().path());
-    let go = ["example_test.go", "examples/readme/main.go", "examples/readme/main_test.go"];
+    let go = [
+        "example_test.go",
+        "examples/readme/main.go",
+        "examples/readme/main_test.go",
+        "leaderlock/leaderlock_test.go",
+    ];
     for (language, files) in
         [("rust", rust.collect()), ("go", Vec::from(go.map(|file| root().join("src/sdk/go").join(file))))]
     {

@@ -412,23 +412,41 @@ async fn enter_has_no_effect_after_the_close_of_its_session() {
 }
 
 #[tokio::test]
-async fn stopped_consumer_withdraws_its_request_and_ends() {
+async fn consumer_ends_after_its_stop_and_after_the_withdrawal_of_its_request() {
     let (_cluster, nodes) = start().await;
-    let receive =
-        queue::v1::ReceiveRequest { primitive: named("foo"), visibility_ms: 600_000, ..Default::default() };
-    let (requests, sent) = mpsc::unbounded_channel();
-    let source = Some(consume_request::Source::Queue(receive));
-    requests.send(group::ConsumeRequest { source, credit: 5, stop: false }).unwrap();
-    let pushed =
-        GroupClient::new(nodes[0].clone()).consume(UnboundedReceiverStream::new(sent)).await.unwrap();
+    let (primitive, request_id) = (named("foo"), "chosen".to_owned());
     let waiting = async || {
         let len = queue::v1::LenRequest { primitive: named("foo") };
         QueueClient::new(nodes[0].clone()).len(len).await.unwrap().into_inner().waiting
     };
-    eventually("the request waits", async || waiting().await == 1).await;
-    requests.send(group::ConsumeRequest { stop: true, ..Default::default() }).unwrap();
-    let responses: Vec<_> = pushed.into_inner().try_collect().await.unwrap();
-    assert_eq!((responses, waiting().await), (vec![group::ConsumeResponse::default()], 0));
+    for is_stopped in [true, false] {
+        let (primitive, request_id) = (primitive.clone(), request_id.clone());
+        let withdraw = queue::v1::WithdrawRequest {
+            primitive: primitive.clone(),
+            request_id: request_id.clone(),
+            session_id: 0,
+        };
+        let receive =
+            queue::v1::ReceiveRequest { primitive, request_id, visibility_ms: 600_000, ..Default::default() };
+        let ((requests, sent), source) =
+            (mpsc::unbounded_channel(), Some(consume_request::Source::Queue(receive)));
+        requests.send(group::ConsumeRequest { source, credit: 5, stop: false }).unwrap();
+        let pushed =
+            GroupClient::new(nodes[0].clone()).consume(UnboundedReceiverStream::new(sent)).await.unwrap();
+        eventually("the request waits", async || waiting().await == 1).await;
+        if is_stopped {
+            requests.send(group::ConsumeRequest { stop: true, ..Default::default() }).unwrap();
+        } else {
+            QueueClient::new(nodes[1].clone()).withdraw(withdraw).await.unwrap();
+        }
+        let responses = timeout(DEADLINE, pushed.into_inner().try_collect::<Vec<_>>()).await.unwrap();
+        let expected = if is_stopped {
+            Ok(vec![group::ConsumeResponse::default()])
+        } else {
+            Err(ErrorCode::Unavailable)
+        };
+        assert_eq!((responses.map_err(|status| code(&status)), waiting().await), (expected, 0));
+    }
 }
 
 #[tokio::test]

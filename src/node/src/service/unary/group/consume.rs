@@ -1,21 +1,27 @@
 //! Pushes messages to a consumer: the node waits for them in its place, as far as the consumer has given credit.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use synod_proto::group::v1::consume_request::Source;
 use synod_proto::group::v1::{ConsumeRequest, ConsumeResponse};
 use synod_proto::queue::v1::ReceiveRequest;
 use synod_proto::stream::v1::FetchRequest;
-use synod_types::PrimitiveKind;
+use synod_types::{Error, ErrorCode, PrimitiveKind};
+use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
 
 use super::{Answers, Whole as _, invalid, until_interrupted};
+use crate::service::status;
 use crate::service::unary::waiting::{Waits, new_request_id};
 use crate::service::unary::{Target, UnaryService};
 
 /// How long one request waits. So a request that cannot be withdrawn ends soon.
 const WAIT_MS: u64 = 20_000;
+
+/// A request without messages that ends before this time was withdrawn.
+const WITHDRAWN_BEFORE: Duration = Duration::from_millis(WAIT_MS - 500);
 
 struct Consumer {
     service: UnaryService,
@@ -60,7 +66,7 @@ impl Consumer {
             if self.credit == 0 || self.is_stopped {
                 return Ok(None);
             }
-            let (max_wait_ms, credit) = (Some(WAIT_MS), self.credit);
+            let (max_wait_ms, credit, started) = (Some(WAIT_MS), self.credit, Instant::now());
             let id = |chosen: String| if chosen.is_empty() { new_request_id() } else { chosen };
             let mut response = ConsumeResponse::default();
             match self.source.clone() {
@@ -79,6 +85,13 @@ impl Consumer {
             if count > 0 {
                 self.credit = self.credit.saturating_sub(count);
                 return Ok(Some(response));
+            }
+            // The caller has left a connection that still looks open here.
+            let (Source::Queue(ReceiveRequest { request_id, .. })
+            | Source::Stream(FetchRequest { request_id, .. })) = &self.source;
+            if !request_id.is_empty() && !self.is_stopped && started.elapsed() < WITHDRAWN_BEFORE {
+                let message = "the request of the consumer was withdrawn: start another one";
+                return Err(status(Error::new(ErrorCode::Unavailable, message)));
             }
         }
     }
