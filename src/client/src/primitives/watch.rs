@@ -92,7 +92,7 @@ struct Watcher<T, C> {
 enum Stage<T> {
     Begin,
     Listing(PartitionListing<T>),
-    Following(ChangeFeed),
+    Following(Box<ChangeFeed>),
 }
 
 impl<T: Listed, C> Watcher<T, C> {
@@ -109,7 +109,7 @@ impl<T: Listed, C> Watcher<T, C> {
                     Ok(Some(item)) => return Ok(Watched::Present(item)),
                     Ok(None) => {
                         let position = listing.position();
-                        self.stage = Stage::Following(self.feed(Start::After(position))?);
+                        self.stage = Stage::Following(Box::new(self.feed(Start::After(position))?));
                         return Ok(Watched::Complete { partition });
                     }
                     Err(error) if error.is_retryable() => {
