@@ -161,9 +161,10 @@ impl Attempt<'_> {
         }
         self.inspector.until(self.kind, name, |usage| *usage == Usage::default()).await;
         if self.has_messages() {
-            let is_taken = |value: &u64| last["ok"]["value"] == value.to_string();
-            let starts =
-                |value: u64| lines.iter().filter(|line| line["started"] == value.to_string()).count() as u32;
+            let is_taken = |value: &u64| last["ok"]["value"] == json!(value.to_string());
+            let starts = |value: u64| {
+                lines.iter().filter(|line| line["started"] == json!(value.to_string())).count() as u32
+            };
             let expected =
                 Vec::from_iter((0..MESSAGES).filter(|it| !is_taken(it)).map(|it| (it, starts(it))));
             assert_eq!(

@@ -439,7 +439,7 @@ async fn consumer_ends_after_its_stop_and_after_the_withdrawal_of_its_request() 
         } else {
             QueueClient::new(nodes[1].clone()).withdraw(withdraw).await.unwrap();
         }
-        let responses = timeout(DEADLINE, pushed.into_inner().try_collect::<Vec<_>>()).await.unwrap();
+        let responses = synod_harness::soon("the end", pushed.into_inner().try_collect::<Vec<_>>()).await;
         let expected = if is_stopped {
             Ok(vec![group::ConsumeResponse::default()])
         } else {
