@@ -95,7 +95,7 @@ impl Attempt<'_> {
         match kind {
             _ if !self.waits => {}
             Lock | Semaphore => inspector.release(*kind, name).await,
-            Election => inspector.evict(name).await,
+            Election => inspector.evict(name, "inspector").await,
             _ => inspector.add(*kind, name, 0..MESSAGES).await,
         }
     }

@@ -50,6 +50,11 @@ impl Running<'_> {
         line
     }
 
+    /// The next line, if it has arrived.
+    pub(crate) fn received(&mut self) -> Option<Value> {
+        self.lines.try_recv().ok()
+    }
+
     pub(crate) async fn cancel(&self) {
         self.driver.ok("cancel", json!({"of": self.id})).await;
     }
@@ -57,7 +62,12 @@ impl Running<'_> {
 
 /// Starts all drivers, which must connect.
 pub(crate) async fn connect(cluster: &Cluster) -> Vec<Driver> {
-    let started = start(cluster, TOKEN).await.into_iter();
+    connect_with(cluster, &[]).await
+}
+
+/// As [`connect`], with other environment variables.
+pub(crate) async fn connect_with(cluster: &Cluster, variables: &[(&str, &str)]) -> Vec<Driver> {
+    let started = start(cluster, variables).await.into_iter();
     started
         .map(
             |(driver, first)| {
@@ -68,18 +78,23 @@ pub(crate) async fn connect(cluster: &Cluster) -> Vec<Driver> {
 }
 
 /// Starts all drivers, and returns each with its first line.
-pub(crate) async fn start(cluster: &Cluster, token: &str) -> Vec<(Driver, Value)> {
+pub(crate) async fn start(cluster: &Cluster, variables: &[(&str, &str)]) -> Vec<(Driver, Value)> {
     let others = std::env::var(DRIVERS).unwrap_or_default();
     let others = others.lines().map(|line| line.split_once('=').unwrap());
     let rust = format!("{:?}", rust_driver());
     let all = [("rust", rust.as_str())].into_iter().chain(others);
-    join_all(all.map(|(name, command)| Driver::start(cluster, token, name, command))).await
+    join_all(all.map(|(name, command)| Driver::start(cluster, variables, name, command))).await
 }
 
 impl Driver {
-    async fn start(cluster: &Cluster, token: &str, name: &str, command: &str) -> (Self, Value) {
+    async fn start(
+        cluster: &Cluster,
+        variables: &[(&str, &str)],
+        name: &str,
+        command: &str,
+    ) -> (Self, Value) {
         let ((input, requests), (lines, mut output)) = (unbounded_channel(), unbounded_channel());
-        let process = spawn(cluster, token, command, requests, lines);
+        let process = spawn(cluster, variables, command, requests, lines);
         let first = soon(name, output.recv()).await.unwrap_or_else(|| panic!("{name} has printed nothing"));
         let driver = Self {
             name: name.into(),
@@ -142,7 +157,7 @@ impl Driver {
 
 fn spawn(
     cluster: &Cluster,
-    token: &str,
+    variables: &[(&str, &str)],
     command: &str,
     mut requests: UnboundedReceiver<Value>,
     lines: UnboundedSender<Value>,
@@ -152,9 +167,10 @@ fn spawn(
     shell
         .env("SYNOD_CONTROLLER", cluster.controller())
         .env("SYNOD_CONTROLLER_CA", cluster.ca_file())
-        .env("SYNOD_TOKEN", token)
+        .env("SYNOD_TOKEN", TOKEN)
         // A call that takes longer on a busy host has not failed.
-        .env("SYNOD_TIMEOUT", "60s");
+        .env("SYNOD_TIMEOUT", "60s")
+        .envs(variables.iter().copied());
     let mut process = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let (mut input, mut output) =
         (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()).lines());

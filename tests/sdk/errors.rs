@@ -9,7 +9,7 @@ use super::drivers;
 #[tokio::test]
 async fn clients_agree_on_errors_and_cursors() {
     let cluster = Cluster::start().await;
-    for (driver, first) in drivers::start(&cluster, "wrong").await {
+    for (driver, first) in drivers::start(&cluster, &[("SYNOD_TOKEN", "wrong")]).await {
         assert_eq!(
             (&first["error"]["code"], &first["error"]["retryable"]),
             (&json!("UNAUTHENTICATED"), &json!(false)),

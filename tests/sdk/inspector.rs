@@ -156,8 +156,8 @@ impl Inspector {
         ElectionClient::new(self.channel(name)).enter(enter).await.unwrap();
     }
 
-    pub(crate) async fn evict(&self, name: &str) {
-        let evict = election::v1::EvictRequest { primitive: named(name), candidate: "inspector".into() };
+    pub(crate) async fn evict(&self, name: &str, candidate: &str) {
+        let evict = election::v1::EvictRequest { primitive: named(name), candidate: candidate.into() };
         ElectionClient::new(self.channel(name)).evict(evict).await.unwrap();
     }
 

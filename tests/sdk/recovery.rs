@@ -50,6 +50,24 @@ async fn restart_under_the_same_name(cluster: &mut Cluster) {
     assert!(before.iter().zip(&after).all(|(before, after)| before < after), "{before:?} {after:?}");
 }
 
+/// A leader loop is evicted while it waits, and while it leads.
+async fn evict_a_leader_loop(cluster: &Cluster, drivers: &[Driver]) {
+    let inspector = Inspector::new(cluster).await;
+    for (session, driver) in (200..).zip(drivers) {
+        let name = format!("{}-evicted", driver.name);
+        inspector.enter(&name, session).await;
+        let mut leader = driver.run("election.lead", candidacy(&name, "c", LONG_MS)).await;
+        for candidate in ["c", "inspector"] {
+            inspector.until(Election, &name, |usage| usage.waiting == 1).await;
+            inspector.evict(&name, candidate).await;
+        }
+        leader.next("leading").await;
+        inspector.evict(&name, "c").await;
+        leader.next("stopped").await;
+        leader.next("leading").await;
+    }
+}
+
 /// Clients wait for a lock and for a leadership, while each replica in turn is cut off from the others, but not from them.
 async fn wait_on_an_isolated_node(cluster: &mut Cluster, drivers: &[Driver]) {
     for node in nodes_of(0) {
@@ -79,7 +97,7 @@ async fn wait_on_an_isolated_node(cluster: &mut Cluster, drivers: &[Driver]) {
             cluster.isolate(node, true);
             let inspector = Inspector::without(cluster, node).await;
             inspector.release(Lock, &lock).await;
-            inspector.evict(&election).await;
+            inspector.evict(&election, "inspector").await;
         };
         tokio::join!(waiters, fault);
         cluster.isolate(node, false);
@@ -164,7 +182,7 @@ async fn outlast_an_outage(cluster: &mut Cluster, drivers: &[Driver]) {
         }
         inspector.until(Election, "waited", |usage| usage.waiting == 0).await;
         cluster.proxies.send_replace(Mode::Pass);
-        inspector.evict("waited").await;
+        inspector.evict("waited", "inspector").await;
     };
     tokio::join!(candidates, fault);
     for mut program in programs {
@@ -206,10 +224,11 @@ async fn roll(cluster: &mut Cluster, drivers: &[Driver], choices: &mut Choices) 
 async fn clients_recover_from_one_fault_after_another() {
     let (mut cluster, mut choices) = (Cluster::start().await, Choices::new());
     let drivers = drivers::connect(&cluster).await;
-    for fault in choices.shuffled(["restart", "isolation", "outage", "update"]) {
+    for fault in choices.shuffled(["restart", "eviction", "isolation", "outage", "update"]) {
         println!("{fault}");
         match fault {
             "restart" => restart_under_the_same_name(&mut cluster).await,
+            "eviction" => evict_a_leader_loop(&cluster, &drivers).await,
             "isolation" => wait_on_an_isolated_node(&mut cluster, &drivers).await,
             "outage" => outlast_an_outage(&mut cluster, &drivers).await,
             _ => roll(&mut cluster, &drivers, &mut choices).await,

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use synod_types::PrimitiveKind::{self, Queue, Stream};
 use tokio::time::sleep;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, name_on, nodes_of};
 use super::drivers::{self, Driver, Running};
 use super::inspector::{CONSUMER, Inspector, LONG_MS};
 
@@ -89,6 +89,58 @@ async fn failed_jobs_back_off_and_the_grace_period_ends(
     worker.next("aborted").await;
     worker.next("ended").await;
     assert_eq!(inspector.drain(kind, &name, 1).await, [(0, 4)], "{name}");
+}
+
+/// A new leader restarts the timeouts of the messages, so a worker still has them after an outage that was longer.
+#[tokio::test]
+async fn jobs_run_once_and_only_within_their_timeout_through_an_outage() {
+    const TIMEOUT: Duration = Duration::from_secs(15);
+    let mut cluster = Cluster::start().await;
+    let drivers = drivers::connect_with(&cluster, &[("SYNOD_TIMEOUT", "15s")]).await;
+    let (inspector, name) = (Inspector::new(&cluster).await, |driver: &Driver| name_on(0, &driver.name));
+    let mut workers = join_all(drivers.iter().map(async |driver| {
+        inspector.add(Queue, &name(driver), 0..5).await;
+        let mut worker = start(driver, Queue, &name(driver), TIMEOUT.as_millis() as u64, LONG_MS).await;
+        let jobs = vec![started(&mut worker).await.0, started(&mut worker).await.0];
+        inspector.until(Queue, &name(driver), |usage| usage.held == 5).await;
+        (worker, jobs)
+    }))
+    .await;
+    for node in nodes_of(0) {
+        cluster.group.stop(node).await;
+    }
+    for (worker, jobs) in &workers {
+        finish(worker, &jobs[0], false).await;
+    }
+    // The length of the outage.
+    sleep(TIMEOUT + Duration::from_secs(1)).await;
+    for (worker, jobs) in &mut workers {
+        // A client can start the next job at once, or after the acknowledgment.
+        jobs.extend(worker.received().map(|line| line["started"].clone()));
+        finish(worker, &jobs[1], false).await;
+    }
+    sleep(Duration::from_secs(1)).await;
+    for (worker, _) in &mut workers {
+        assert_eq!(worker.received(), None, "{}", worker.driver.name);
+    }
+    for node in nodes_of(0) {
+        cluster.run(node).await;
+    }
+    let inspector = Inspector::new(&cluster).await;
+    join_all(workers.into_iter().map(async |(mut worker, mut jobs)| {
+        let name = name(worker.driver);
+        finish(&worker, jobs.last().unwrap(), false).await;
+        while jobs.len() < 5 {
+            let (value, deliveries) = started(&mut worker).await;
+            assert!(deliveries == 1 && !jobs.contains(&value), "{name}: {value}, delivery {deliveries}");
+            finish(&worker, &value, false).await;
+            jobs.push(value);
+        }
+        inspector.until(Queue, &name, |usage| usage.held == 0).await;
+        worker.cancel().await;
+        worker.next("ended").await;
+    }))
+    .await;
 }
 
 #[tokio::test]

@@ -30,7 +30,7 @@ pub(crate) async fn lead(group: &Group, name: &str) -> Result<()> {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     };
-    election.run_while_leader(name, schedule).await?
+    election.run_while_leader(name, schedule).await
 }
 
 /// Counts the jobs by their text, until `stop` completes.

@@ -28,9 +28,6 @@ use crate::partition::{LastLeader, LinkContext, Partition, StreamIdentity};
 /// First and maximum delay between requests to a controller that does not respond.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// Maximum time of a cleanup in the background.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// How long a client that closes waits for its cleanups.
 const CLEANUP_WAIT: Duration = Duration::from_secs(3);
 
@@ -229,13 +226,11 @@ impl Group {
         self.shared.trace_id_of.is_some()
     }
 
-    /// Runs a cleanup in the background, where the program cannot cancel it.
+    /// Runs a cleanup in the background, where the program cannot cancel it. It must have a time limit.
     pub(crate) fn clean_up(&self, cleanup: impl Future<Output = ()> + Send + 'static) {
         let in_progress = self.shared.cleanups.subscribe();
         self.shared.data.connections.runtime().spawn(async move {
-            if tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await.is_err() {
-                tracing::warn!("cannot return messages: they are delivered again after their timeout");
-            }
+            cleanup.await;
             drop(in_progress);
         });
     }

@@ -71,20 +71,29 @@ func (e *Election) Campaign(ctx context.Context, candidate string, options ...Op
 	return leadership, err
 }
 
+// leadPause keeps a leader whose function fails at once from campaigning without a break.
+const leadPause = 250 * time.Millisecond
+
 // Lead runs a function whenever the candidate leads. At a loss, it cancels the function's context, waits for its end, and
-// campaigns again. When the function returns by itself, Lead resigns and returns its result. When the context is done, Lead
-// waits for the function, resigns and returns nil, unless the function fails for another reason. Options: [LeaseTime].
+// campaigns again. An error of Synod that an outage or an outdated term can cause counts as a loss. After any other result, Lead
+// resigns and returns it. When the context is done, Lead waits for the function, resigns and returns nil, unless the function
+// fails for another reason. Options: [LeaseTime].
 func (e *Election) Lead(ctx context.Context, candidate string, f func(context.Context, *Leadership) error, options ...Option) error {
 	if f == nil {
 		return errorf(ErrInvalid, "the function of the leader is nil")
 	}
 	for {
+		lost := false
 		l, err := e.Campaign(ctx, candidate, options...)
-		if err != nil {
-			return unlessStopped(ctx, err)
+		if err == nil {
+			lost, err = l.run(ctx, f)
 		}
-		if lost, err := l.run(ctx, f); !lost {
-			return unlessStopped(ctx, err)
+		if !lost {
+			if ctx.Err() != nil || !canPass(err) && !errors.Is(err, ErrNotHeld) {
+				return unlessStopped(ctx, err)
+			}
+			e.client.log().Warn("synod: will campaign again", "election", e.Name(), "candidate", candidate, "error", err)
+			await(ctx.Done(), leadPause)
 		}
 	}
 }

@@ -11,6 +11,9 @@ import (
 // responseCountMax limits the messages in one response of a subscription, and in one request that returns them.
 const responseCountMax = 16
 
+// settleTime limits the retries of a settlement. The timeout of its message does not, because a new leader restarts that.
+const settleTime = time.Hour
+
 // receipt identifies a delivery: by a number in a queue, and by bytes in a stream. It is empty with [AckNone].
 type receipt struct {
 	number uint64
@@ -177,7 +180,7 @@ func giveBack(keepers []*keeper) (done []<-chan struct{}) {
 	for chunk := range slices.Chunk(keepers, responseCountMax) {
 		from := chunk[0].inbox
 		h := from.base()
-		done = append(done, h.client.cleanUp("messages of "+h.Name(), chunk[0].timeout, func(ctx context.Context) error {
+		done = append(done, h.client.cleanUp("messages of "+h.Name(), settleTime, func(ctx context.Context) error {
 			o, receipts := h.plain(ctx), slices.DeleteFunc(convert(chunk, (*keeper).current), receipt.empty)
 			if len(receipts) == 0 {
 				return nil

@@ -114,3 +114,17 @@ func TestReleaseIsRetriedLongerThanTimeout(t *testing.T) {
 	outage.end()
 	expect.Must(direct.Lock("l").Acquire(ctx))
 }
+
+func TestLeaderLoopCampaignsAgainAfterAnOutdatedWrite(t *testing.T) {
+	defer expect.Run(t)
+	ctx, client := start(t)
+	value, runs := client.Value("v"), 0
+	expect.OK(client.Election("e").Lead(ctx, "a", func(ctx context.Context, l *synod.Leadership) error {
+		if runs++; runs > 1 {
+			return nil
+		}
+		expect.Must(value.Set(ctx, nil, synod.IfFence("e", l.Term()+1)))
+		return expect.Err(value.Set(ctx, nil, synod.IfFence("e", l.Term())))
+	}))
+	expect.Equal(runs, 2)
+}

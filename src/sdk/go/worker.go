@@ -3,6 +3,8 @@ package synod
 import (
 	"context"
 	"errors"
+	"fmt"
+	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -122,7 +124,7 @@ func (s workerSettings) run(jobs context.Context, k *keeper, process func(contex
 	defer cancel(nil)
 	defer k.stop()
 	defer context.AfterFunc(k.ctx, func() { cancel(context.Cause(k.ctx)) })()
-	err := process(ctx)
+	err := recovering(ctx, process)
 	h := k.inbox.base()
 	var undecodable *DecodeError
 	switch {
@@ -141,13 +143,23 @@ func (s workerSettings) run(jobs context.Context, k *keeper, process func(contex
 	return func(ctx context.Context) error { return k.reject(ctx, []Option{Delay(delay)}) }
 }
 
+// recovering turns a panic into a failure. It would end the process, whose other messages would then count as delivered.
+func recovering(ctx context.Context, process func(context.Context) error) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
+		}
+	}()
+	return process(ctx)
+}
+
 // report sends the result of a job.
 func (k *keeper) report(ctx context.Context, settle func(context.Context) error) {
 	if settle == nil {
 		return
 	}
 	h := k.inbox.base()
-	if err := h.client.persist(ctx, k.timeout, settle); err != nil {
+	if err := h.client.persist(ctx, settleTime, settle); err != nil {
 		h.client.log().Warn("synod: cannot settle a message, it might be delivered again", "primitive", h.Name(), "error", err)
 	}
 }

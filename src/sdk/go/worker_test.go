@@ -214,3 +214,21 @@ func TestWorkerNamesWhatStopsIt(t *testing.T) {
 	expect.OK(client.Close())
 	expect.Is(expect.Receive(ended), synod.ErrCancelled)
 }
+
+func TestWorkerTreatsPanicAsFailure(t *testing.T) {
+	defer expect.Run(t)
+	logs := &logs{}
+	ctx, client := start(t, logs.option())
+	queue := synod.QueueOf(client, "q", synod.Text)
+	expect.OK(queue.Push(ctx, "a"))
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	expect.OK(queue.Work(running, func(_ context.Context, message *synod.Message[string]) error {
+		if message.Deliveries == 1 {
+			panic("broken")
+		}
+		stop()
+		return nil
+	}, synod.RetryDelay(time.Millisecond)))
+	expect.Equal(logs.has("panic: broken"), true)
+}

@@ -24,6 +24,12 @@ const WAIT_GRACE: Duration = Duration::from_secs(1);
 /// Delay before a step of a cleanup is repeated.
 const RETRY: Duration = Duration::from_millis(250);
 
+/// How long a cleanup waits for the outcome of its request.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long the client tries to return a message. Its own timeout is no limit, because a new leader restarts it.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(3_600);
+
 /// What the server has answered.
 pub(super) enum Answer<M> {
     /// The messages.
@@ -172,10 +178,10 @@ impl<W: Waits> Drop for Attempt<'_, W> {
                 }
             };
             let outcome = tokio::select! {
-                outcome = outcome => outcome,
+                outcome = tokio::time::timeout(OUTCOME_TIMEOUT, outcome) => outcome,
                 never = withdraw_again => never,
             };
-            if let Ok(Outcome::Delivered(messages)) = outcome
+            if let Ok(Ok(Outcome::Delivered(messages))) = outcome
                 && !messages.is_empty()
             {
                 give_back(&handle, |unstarted| request.reject(&messages, unstarted), true).await;
@@ -210,8 +216,11 @@ pub(crate) async fn reject(
 
 /// As [`reject`], for a cleanup: it continues through an outage.
 pub(crate) async fn give_back(handle: &Handle, command: impl Fn(bool) -> Write, unstarted: bool) {
-    let handle = handle.unguarded();
-    while reject(&handle, &command, unstarted).await.is_err_and(|error| error.can_pass()) {
+    let (handle, deadline) = (handle.unguarded(), clock::now() + RETURN_TIMEOUT);
+    while let Err(error) = reject(&handle, &command, unstarted).await {
+        if !error.can_pass() || deadline <= clock::now() {
+            return tracing::warn!(name = handle.name(), %error, "cannot return messages: they count as delivered");
+        }
         tokio::time::sleep(RETRY).await;
     }
 }

@@ -35,9 +35,9 @@ async fn leader_loop_drops_its_work_at_an_eviction_and_returns_the_output_of_a_l
     let election = group.election("e");
     let (started, mut terms) = mpsc::unbounded_channel();
     let work = |term| {
-        let (finish, finished) = oneshot::channel::<&str>();
+        let (finish, finished) = oneshot::channel::<crate::Result<&str>>();
         started.send((term, finish)).unwrap();
-        finished
+        async { finished.await.unwrap() }
     };
     let administer = async {
         let (first, mut finish) = terms.recv().await.unwrap();
@@ -46,12 +46,16 @@ async fn leader_loop_drops_its_work_at_an_eviction_and_returns_the_output_of_a_l
         let (second, finish) = terms.recv().await.unwrap();
         let fenced = |term| group.value("v").if_term(&election, term);
         fenced(second).set("new").await.unwrap();
-        assert_eq!(fenced(first).set("old").await.unwrap_err().code(), ErrorCode::NotHeld);
-        finish.send("done").unwrap();
+        let outdated = fenced(first).set("old").await.unwrap_err();
+        assert_eq!(outdated.code(), ErrorCode::NotHeld);
+        finish.send(Err(outdated)).unwrap();
+        let (third, finish) = terms.recv().await.unwrap();
+        assert!(third > second);
+        finish.send(Ok("done")).unwrap();
     };
     let (output, ()) =
-        soon("two terms", futures::future::join(election.run_while_leader("a", work), administer)).await;
-    assert_eq!((output.unwrap().unwrap(), election.get().await.unwrap().leader), ("done", None));
+        soon("three terms", futures::future::join(election.run_while_leader("a", work), administer)).await;
+    assert_eq!((output.unwrap(), election.get().await.unwrap().leader), ("done", None));
 }
 
 #[tokio::test]
@@ -79,6 +83,20 @@ async fn worker_rejects_invalid_options_and_drops_the_job_of_a_lost_message() {
         finish.closed().await;
     };
     soon("the job is dropped", queue.receive().visibility(LEASE).worker().run(remove, work)).await.unwrap();
+}
+
+#[tokio::test]
+async fn job_that_returns_ok_after_its_cancellation_is_not_acknowledged() {
+    let client = Client::embedded().await.unwrap();
+    let (queue, started) = (client.default_group().await.unwrap().queue("jobs"), tokio::sync::Notify::new());
+    queue.push(["a"]).await.unwrap();
+    let work = async |job: crate::worker::Job| {
+        started.notify_one();
+        job.canceled().await;
+        Ok::<_, &str>(())
+    };
+    queue.worker().grace(std::time::Duration::ZERO).run(started.notified(), work).await.unwrap();
+    eventually("the message is returned", async || queue.counts().await.unwrap().ready == 1).await;
 }
 
 #[tokio::test]

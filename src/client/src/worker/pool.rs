@@ -10,12 +10,13 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::stream::FuturesUnordered;
-use synod_types::ErrorCode;
+use synod_types::{ErrorCode, Monotonic};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
 use super::source::Held;
 use super::{Job, Worker};
+use crate::clock;
 use crate::error::{Error, Result};
 
 /// Maximum number of messages in one request.
@@ -168,6 +169,8 @@ impl Pool<'_> {
         E: Display,
     {
         let (ended, lost, (cancel, canceled)) = (Notify::new(), Notify::new(), watch::channel(false));
+        let length = self.timeout.get().copied().unwrap_or_default();
+        let held_until = watch::Sender::new(clock::now() + length);
         let (value, deliveries, of_stream) = message.delivery.content();
         let sequence = of_stream.as_ref().map(|message| message.sequence);
         let job = Job { value, deliveries, message: of_stream, canceled, is_declined: Arc::default() };
@@ -177,7 +180,7 @@ impl Pool<'_> {
                 *is_started = true;
                 work(job)
             };
-            let outcome = self.execute(start, &lost, &cancel).await;
+            let outcome = self.execute(start, held_until.subscribe(), &lost, &cancel).await;
             // The next message does not wait for the acknowledgment of this one.
             drop(permit);
             ended.notify_one();
@@ -185,14 +188,17 @@ impl Pool<'_> {
         };
         // A request is never canceled, because its response has the new receipt.
         let extend = async {
-            let length = self.timeout.get().copied().unwrap_or_default();
-            while timeout(length / 3, ended.notified()).await.is_err() {
-                let extended = delivery.extend(length).await;
-                if extended
-                    .is_err_and(|error| matches!(error.code(), ErrorCode::NotHeld | ErrorCode::NotFound))
-                {
-                    return lost.notify_one();
-                }
+            let mut pause = length / 3;
+            while timeout(pause, ended.notified()).await.is_err() {
+                let sent_at = clock::now();
+                pause = match delivery.extend(length).await.map_err(|error| error.code()) {
+                    Ok(()) => {
+                        held_until.send_replace(sent_at + length);
+                        (sent_at + length / 3).since(clock::now())
+                    }
+                    Err(ErrorCode::NotHeld | ErrorCode::NotFound) => return lost.notify_one(),
+                    Err(_) => PAUSE.min(length / 3),
+                };
             }
         };
         let (outcome, ()) = tokio::join!(execute, extend);
@@ -225,6 +231,7 @@ impl Pool<'_> {
     async fn execute<W, E>(
         &self,
         start: impl FnOnce() -> W,
+        mut held_until: watch::Receiver<Monotonic>,
         lost: &Notify,
         cancel: &watch::Sender<bool>,
     ) -> Outcome
@@ -232,11 +239,17 @@ impl Pool<'_> {
         W: Future<Output = Result<(), E>>,
         E: Display,
     {
+        let turn = async {
+            let permit = self.jobs.acquire().await;
+            // After its timeout, another worker might have the message.
+            let _ = held_until.wait_for(|until| clock::now() < *until).await;
+            permit
+        };
         let _permit = tokio::select! {
             biased;
             () = lost.notified() => return Outcome::Lost,
             () = self.reached(Phase::Finishing) => return Outcome::Stopped,
-            permit = self.jobs.acquire() => permit,
+            permit = turn => permit,
         };
         let mut job = pin!(start());
         let interrupted = tokio::select! {
@@ -246,10 +259,9 @@ impl Pool<'_> {
             () = self.reached(Phase::Aborting) => Outcome::Stopped,
         };
         cancel.send_replace(true);
-        match (timeout(self.worker.cleanup_time, job).await, interrupted) {
-            (Ok(Ok(())), Outcome::Stopped) => Outcome::Succeeded,
-            (_, interrupted) => interrupted,
-        }
+        // A canceled job can return `Ok` without having done its work.
+        let _ = timeout(self.worker.cleanup_time, job).await;
+        interrupted
     }
 
     /// Repeats a request through an outage, until the grace period is over.

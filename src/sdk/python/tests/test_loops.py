@@ -216,3 +216,16 @@ def test_wrong_option_or_source_is_named(synod_client: Client) -> None:
         orders.create_consumer("lossy", synod.ConsumerOptions(acknowledgment="none")).work(print)
     with fails("NOT_FOUND", "missing"):
         orders.consumer("missing").work(print)
+
+
+def test_leader_loop_campaigns_again_after_an_outdated_write(synod_client: Client) -> None:
+    value, terms = synod_client.value("v"), []
+
+    def lead(leadership: synod.Held, canceled: Stop) -> None:
+        terms.append(leadership.fence)
+        if len(terms) == 1:
+            value.fenced(synod.Fence("e", leadership.fence + 1)).set("later")
+            value.fenced(leadership).set("outdated")
+
+    synod_client.election("e").lead("a", lead)
+    assert len(terms) == 2

@@ -164,3 +164,13 @@ scenario("the leader loop ends with its function", async (client) => {
   );
   equal((await election.get()).leader, undefined);
 });
+
+scenario("the leader loop campaigns again after an outdated write", async (client) => {
+  let runs = 0;
+  await client.election("e").lead("a", async (leadership) => {
+    if (++runs > 1) return;
+    await client.value("v").set("later", { ifFence: { lock: "e", fence: leadership.term + 1n } });
+    await client.value("v").set("outdated", { ifFence: leadership });
+  });
+  equal(runs, 2);
+});

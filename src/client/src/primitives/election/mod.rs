@@ -10,7 +10,7 @@ use synod_proto::election::v1 as wire;
 use synod_proto::primitive::v1::command::Operation as Write;
 use synod_proto::primitive::v1::event::Event as WireEvent;
 use synod_proto::primitive::v1::query::Operation as Read;
-use synod_types::Fence;
+use synod_types::{ErrorCode, Fence};
 
 use crate::Loss;
 use crate::error::Result;
@@ -85,14 +85,15 @@ impl Election {
     /// again if the session ends meanwhile. Dropping the future withdraws the candidate.
     ///
     /// # Errors
-    /// [`ErrorCode::NotHeld`](crate::ErrorCode::NotHeld) if the candidate was evicted, or the program has entered it again. Otherwise
+    /// [`ErrorCode::NotHeld`] if the candidate was evicted, or the program has entered it again. Otherwise
     /// only errors that cannot pass.
     pub async fn campaign(&self, candidate: impl Into<String>) -> Result<(Candidacy, Fence)> {
         self.lead(&candidate.into(), &[Loss::Forced, Loss::Replaced]).await
     }
 
     /// Campaigns, and runs `work` with the fencing token whenever the candidate leads. At a loss, drops the work and campaigns
-    /// again. When the work ends, resigns and returns its output. Dropping the future drops the work, and then resigns.
+    /// again. An error of the work that an outage or an outdated term can cause counts as a loss. After any other end of the work, resigns
+    /// and returns its result. Dropping the future drops the work, and then resigns.
     ///
     /// ```
     /// # async fn example(group: synod_client::Group) -> synod_client::Result<()> {
@@ -105,25 +106,32 @@ impl Election {
     /// ```
     ///
     /// # Errors
-    /// As [`Election::campaign`], except for an eviction.
-    pub async fn run_while_leader<W: IntoFuture>(
+    /// Those of the work, and those of [`Election::campaign`] except for an eviction.
+    pub async fn run_while_leader<T, W: IntoFuture<Output = Result<T>>>(
         &self,
         candidate: impl Into<String>,
         mut work: impl FnMut(Fence) -> W,
-    ) -> Result<W::Output> {
+    ) -> Result<T> {
         let candidate = candidate.into();
         loop {
             let (candidacy, term) = self.lead(&candidate, &[Loss::Replaced]).await?;
-            if let Some(output) = candidacy.during(term, async { work(term).await }).await {
-                // After an error, the client continues in the background.
-                let _ = candidacy.withdraw().await;
-                return Ok(output);
-            }
+            let error = match candidacy.during(term, async { work(term).await }).await {
+                None => None,
+                Some(Err(error)) if error.can_pass() || error.code() == ErrorCode::NotHeld => Some(error),
+                Some(result) => {
+                    // After an error, the client continues in the background.
+                    let _ = candidacy.withdraw().await;
+                    return result;
+                }
+            };
             if candidacy.loss() == Some(Loss::Replaced) {
                 // Two loops with one name would replace each other without an end.
                 candidacy.wait_until_leader().await?;
             }
-            tracing::warn!(election = self.name(), candidate, %term, "leadership lost, will campaign again");
+            drop(candidacy);
+            tracing::warn!(
+                error = error.map(tracing::field::display),election = self.name(), candidate, %term, "leadership lost, will campaign again");
+            tokio::time::sleep(candidacy::RETRY).await;
         }
     }
 

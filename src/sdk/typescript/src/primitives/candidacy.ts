@@ -89,6 +89,8 @@ async function termOf({ elected, tenure }: Entry, signal: AbortSignal | undefine
 }
 
 const REENTER_MS = 50;
+/** Keeps a leader whose function fails at once from campaigning without a break. */
+const LEAD_PAUSE_MS = 250;
 
 /** A name that runs in an election, in one candidacy after another. */
 export class Candidate {
@@ -133,18 +135,25 @@ export class Candidate {
         const { tenure, term } = won;
         const canceled = new Linked(limits.signal, tenure.ended.signal);
         core.log.info(`${this.#what} leads in term ${term}`);
+        let isInterrupted = false;
         try {
           if (!isStopped()) await work(new Leadership(tenure, this.primitive.name, term, canceled.signal));
         } catch (error) {
           tenure.left();
-          if (!isStopped() && !tenure.loss) throw error;
-          core.log.debug(`the canceled function of ${this.#what} has failed: ${messageOf(error)}`);
+          if (isStopped() || tenure.loss) {
+            core.log.debug(`the canceled function of ${this.#what} has failed: ${messageOf(error)}`);
+          } else {
+            if (!canPass(error) && !isSynodError(error, "NOT_HELD")) throw error;
+            core.log.warn(`${this.#what} resigns, and campaigns again: ${messageOf(error)}`);
+            isInterrupted = true;
+          }
         } finally {
           // A release that fails continues in the background.
           await tenure.release(limitsOf(undefined, limits.timeoutMs)).catch(() => false);
           canceled.unlink();
         }
-        if (!tenure.loss) return;
+        if (isInterrupted) await pause(LEAD_PAUSE_MS, limits.signal);
+        else if (!tenure.loss) return;
       }
     });
   }

@@ -36,7 +36,8 @@ export class Election extends Primitive {
 
   /**
    * Runs `work` whenever the candidate leads. At a loss, it aborts the signal of the leadership, waits for the end of
-   * `work`, and campaigns again. It resigns and returns when `work` ends by itself, or after an abort of `signal`.
+   * `work`, and campaigns again. An error of Synod that an outage or an outdated term can cause counts as a loss. The loop
+   * resigns and returns after any other end of `work`, or after an abort of `signal`.
    */
   async lead(
     candidate: string,

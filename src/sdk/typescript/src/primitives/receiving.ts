@@ -46,6 +46,8 @@ export const COUNT_MAX = 32;
 const EARLY_MS = 100;
 const WITHDRAW_MS = { first: 10, max: 500 };
 const EXTEND_RETRY_MS = 250;
+/** Limits the retries of a settlement. The timeout of its message does not, because a new leader restarts that. */
+const SETTLE_MS = 3_600_000;
 
 /** Returns up to `count` messages. After an abort, it withdraws the request and returns its messages to the server. */
 export async function receive<M>(
@@ -103,7 +105,7 @@ export async function receive<M>(
     } catch (error) {
       if (waitMs && (signal.aborted || canPass(error))) cleanups.track(withdraw());
       const giveBackAll = (all: Received<M>[]): void => {
-        for (const each of all) cleanups.start(returning(inbox), 0, (limits) => giveBack(each, limits));
+        for (const each of all) cleanups.start(returning(inbox), SETTLE_MS, (limits) => giveBack(each, limits));
       };
       cleanups.track(result.then(giveBackAll));
       throw error;
@@ -144,6 +146,8 @@ export class Kept<M> {
   /** Aborts when an extension finds the message lost. */
   readonly lost = new AbortController();
   #dueAt = Infinity;
+  /** After this time, another client might have the message. */
+  #heldUntil = Infinity;
   #timer: NodeJS.Timeout | undefined;
   #extending: Promise<void> | undefined;
   #stopped = false;
@@ -154,17 +158,21 @@ export class Kept<M> {
     private readonly received: Received<M>,
     private readonly timeoutMs: number | undefined,
   ) {
-    if (timeoutMs !== undefined) this.#schedule(now() + timeoutMs / 3);
+    if (timeoutMs !== undefined) this.#confirmed(now(), timeoutMs);
   }
 
   get message(): M {
     return this.received.message;
   }
 
-  /** Returns whether the program can start with the message. After a blocked event loop, it asks the server first. */
+  /** Returns whether the program can start with the message. After a blocked event loop or in an outage, it waits for an extension. */
   async confirm(signal: AbortSignal): Promise<boolean> {
     if (now() >= this.#dueAt) this.#extend();
     if (this.#extending) await waitFor(this.#extending, signal);
+    while (now() >= this.#heldUntil && !this.#stopped) {
+      await pause(EXTEND_RETRY_MS, signal);
+      throwIfAborted(signal);
+    }
     return !this.lost.signal.aborted;
   }
 
@@ -177,7 +185,7 @@ export class Kept<M> {
   /** Ends the delivery in the background, after the last extension. */
   settle(cleanups: Cleanups, what: string, attempt: (limits: Limits) => Promise<unknown>): void {
     this.stop();
-    cleanups.start(what, this.timeoutMs ?? 0, async (limits) => {
+    cleanups.start(what, SETTLE_MS, async (limits) => {
       await this.#extending;
       if (!this.lost.signal.aborted) await attempt(limits);
     });
@@ -185,6 +193,11 @@ export class Kept<M> {
 
   giveBack(cleanups: Cleanups): void {
     this.settle(cleanups, returning(this.inbox), (limits) => giveBack(this.received, limits));
+  }
+
+  #confirmed(at: number, timeoutMs: number): void {
+    this.#heldUntil = at + timeoutMs;
+    this.#schedule(at + timeoutMs / 3);
   }
 
   #schedule(dueAt: number): void {
@@ -204,7 +217,7 @@ export class Kept<M> {
     try {
       // The response can have a new receipt, so the call lasts as long as the message can.
       if (await this.received.extend(limitsOf(undefined, Math.max(timeoutMs, settings.timeoutMs)))) {
-        this.#schedule(sentAt + timeoutMs / 3);
+        this.#confirmed(sentAt, timeoutMs);
         return;
       }
     } catch (error) {

@@ -19,6 +19,8 @@ _WAIT_SECONDS_MAX = 60
 _ACKNOWLEDGMENT_WAIT = 30
 _RETRY_SECONDS = 0.25
 _SAFE_SHARE = 0.9
+# The timeout of a message does not limit its settlement, because a new leader restarts it.
+_SETTLE_SECONDS = 3600
 
 
 class Origin:
@@ -155,18 +157,18 @@ class Claim:
                 self._schedule(pause)
             changed(self)
 
-    async def _send(self, request: Request[R]) -> R:
-        """Sends a request with the current receipt. Retries it for as long as the message can be ours."""
+    async def _send(self, request: Request[R], seconds: float = _SETTLE_SECONDS) -> R:
+        """Sends a request with the current receipt, and retries it for at least this time."""
         if hasattr(request.message, "receipt"):
             request.message.receipt = self.receipt
         else:
             request.message.receipts[:] = [self.receipt]
-        request.timeout = max(self._link.timeout(request), self.origin.timeout)
+        request.timeout = max(self._link.timeout(request), seconds)
         return await self._link.writer.write(request, urgent=True)
 
     async def _extend(self, request: Request[Any]) -> None:
         sent = now()
-        response = await self._send(request)
+        response = await self._send(request, self.origin.timeout)
         if not self.origin.is_queue:
             if not response.receipts[0]:
                 sequence = self.message.message.sequence

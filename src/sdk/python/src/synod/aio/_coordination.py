@@ -20,9 +20,14 @@ from synod._stop import Stop
 from synod._wire import lock_pb2, rpc
 from synod.aio._base import Configurable, Primitive, Watch, checked_stop, event_of
 from synod.aio._bridge import Function, call, checked, on_caller, opening, run
+from synod.aio._bridge import wait as wait_for
 
 T = TypeVar("T")
 Self = TypeVar("Self", bound="Owned")
+
+_LIKE_A_LOSS = frozenset({Code.UNAVAILABLE, Code.TIMEOUT, Code.NOT_LEADER, Code.SESSION_NOT_FOUND, Code.NOT_HELD})
+# Keeps a leader whose function fails at once from campaigning without a break.
+_LEAD_PAUSE = 0.25
 
 _MODE_READ = 2
 
@@ -342,7 +347,8 @@ class Election(Primitive):
     ) -> None:
         """Runs a function whenever the candidate leads. At a loss, cancels it, waits for its end, and campaigns again.
 
-        When the function ends by itself, the candidate resigns, and this call returns or raises its exception.
+        A SynodError that an outage or an outdated term can cause counts as a loss. After any other end of the function,
+        the candidate resigns, and this call returns or raises its exception.
 
         Args:
             candidate: The name of the candidate.
@@ -357,6 +363,8 @@ class Election(Primitive):
             except SynodError as error:
                 if stop.is_set() and error.code is Code.CANCELLED:
                     return
+                if error.code is Code.NOT_HELD:  # An eviction.
+                    continue
                 raise
             try:
                 if await _lead(leadership, function, stop):
@@ -365,6 +373,7 @@ class Election(Primitive):
                 # The client logs a failure, and continues to retry.
                 with contextlib.suppress(SynodError):
                     await leadership.release()
+            await wait_for(stop, _LEAD_PAUSE)
 
     async def term(self) -> Term:
         """Returns the term, the leader and the other candidates."""
@@ -403,7 +412,10 @@ async def _lead(leadership: Held, function: Function[Held, object], stop: Stop) 
             await call(function, leadership, canceled)
         except Exception as error:
             if leadership.held and not stop.is_set():
-                raise
+                if not isinstance(error, SynodError) or error.code not in _LIKE_A_LOSS:
+                    raise
+                log.warning("giving up the %s, and campaigning again: %s", leadership._what, error)
+                return False
             if not isinstance(error, SynodError) or error.code not in (Code.CANCELLED, Code.NOT_HELD):
                 log.warning(
                     "the function has failed after its cancellation, with the %s", leadership._what, exc_info=True

@@ -21,9 +21,14 @@ from synod._stop import Stop
 from synod._wire import lock_pb2, rpc
 from synod.blocking._base import Configurable, Primitive, Watch, checked_stop, event_of
 from synod.blocking._bridge import Function, call, checked, on_caller, run
+from synod.blocking._bridge import wait as wait_for
 
 T = TypeVar("T")
 Self = TypeVar("Self", bound="Owned")
+
+_LIKE_A_LOSS = frozenset({Code.UNAVAILABLE, Code.TIMEOUT, Code.NOT_LEADER, Code.SESSION_NOT_FOUND, Code.NOT_HELD})
+# Keeps a leader whose function fails at once from campaigning without a break.
+_LEAD_PAUSE = 0.25
 
 _MODE_READ = 2
 
@@ -338,7 +343,8 @@ class Election(Primitive):
     ) -> None:
         """Runs a function whenever the candidate leads. At a loss, cancels it, waits for its end, and campaigns again.
 
-        When the function ends by itself, the candidate resigns, and this call returns or raises its exception.
+        A SynodError that an outage or an outdated term can cause counts as a loss. After any other end of the function,
+        the candidate resigns, and this call returns or raises its exception.
 
         Args:
             candidate: The name of the candidate.
@@ -353,6 +359,8 @@ class Election(Primitive):
             except SynodError as error:
                 if stop.is_set() and error.code is Code.CANCELLED:
                     return
+                if error.code is Code.NOT_HELD:  # An eviction.
+                    continue
                 raise
             try:
                 if _lead(leadership, function, stop):
@@ -361,6 +369,7 @@ class Election(Primitive):
                 # The client logs a failure, and continues to retry.
                 with contextlib.suppress(SynodError):
                     leadership.release()
+            wait_for(stop, _LEAD_PAUSE)
 
     def term(self) -> Term:
         """Returns the term, the leader and the other candidates."""
@@ -398,7 +407,10 @@ def _lead(leadership: Held, function: Function[Held, object], stop: Stop) -> boo
             call(function, leadership, canceled)
         except Exception as error:
             if leadership.held and not stop.is_set():
-                raise
+                if not isinstance(error, SynodError) or error.code not in _LIKE_A_LOSS:
+                    raise
+                log.warning("giving up the %s, and campaigning again: %s", leadership._what, error)
+                return False
             if not isinstance(error, SynodError) or error.code not in (Code.CANCELLED, Code.NOT_HELD):
                 log.warning(
                     "the function has failed after its cancellation, with the %s", leadership._what, exc_info=True
