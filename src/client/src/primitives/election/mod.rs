@@ -129,8 +129,8 @@ impl Election {
                 candidacy.wait_until_leader().await?;
             }
             drop(candidacy);
-            tracing::warn!(
-                error = error.map(tracing::field::display),election = self.name(), candidate, %term, "leadership lost, will campaign again");
+            let (election, error) = (self.name(), error.map(tracing::field::display));
+            tracing::warn!(election, candidate, %term, error, "leadership lost, will campaign again");
             tokio::time::sleep(candidacy::RETRY).await;
         }
     }

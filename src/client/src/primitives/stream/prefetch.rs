@@ -90,7 +90,6 @@ impl Prefetch {
 async fn extend_periodically(consumer: Consumer, ready: Arc<Mutex<Ready>>, interval: Duration) {
     loop {
         sleep(interval).await;
-
         // After a failure, the next message is extended before it is returned.
         let _ = ready.lock().await.extend(&consumer).await;
     }
@@ -100,6 +99,7 @@ impl Ready {
     fn receipts(&self) -> Vec<Bytes> {
         self.messages.iter().map(|delivery| delivery.receipt.clone()).collect()
     }
+
     /// Restarts the waits, and forgets the messages that were delivered again.
     async fn extend(&mut self, consumer: &Consumer) -> Result<()> {
         if !self.messages.is_empty() {
