@@ -58,7 +58,8 @@ def test_cursor_advances_without_events(synod_client: Client) -> None:
         start = sum(parse_cursor(changes.cursor).values())
 
         def has_advanced() -> bool:
-            users.transact(*(synod.MapOp.put(key, "") for key in "abcdef"))
+            # The same key of another map is in the same partition.
+            synod_client.map("others").put("quiet", "")
             assert changes.next(0.2) is None
             return sum(parse_cursor(changes.cursor).values()) > start
 
