@@ -26,12 +26,16 @@ pub(crate) const TOKEN: &str = "permitted";
 
 const LIFETIME: Duration = Duration::from_secs(6);
 
+/// Shorter than an attempt that waits for a leader.
+const BRIEF_LIFETIME: Duration = Duration::from_secs(1);
+
 /// The grants that the controller issues.
 #[derive(Default)]
 pub(crate) struct Grants {
     pub(crate) issued: AtomicU64,
     /// Whether they claim a long lifetime, and so expire before their client renews them.
     pub(crate) surprise: AtomicBool,
+    pub(crate) are_brief: AtomicBool,
 }
 
 struct OneGroup {
@@ -109,14 +113,15 @@ controller! {
 impl ShortGrants {
     fn shorten(&self, long: GetGrantResponse) -> GetGrantResponse {
         let grant = Grant::decode(SignedGrant::decode(long.grant).unwrap().grant).unwrap();
+        let lifetime = if self.grants.are_brief.load(Ordering::SeqCst) { BRIEF_LIFETIME } else { LIFETIME };
         // Replicas accept a grant for some time after its expiry, because clocks differ.
-        let expires = SystemTime::UNIX_EPOCH.elapsed().unwrap() + LIFETIME - CLOCK_SKEW;
+        let expires = SystemTime::UNIX_EPOCH.elapsed().unwrap() + lifetime - CLOCK_SKEW;
         let grant = self.signer.sign(&Grant { expires_s: expires.as_secs() + 1, ..grant }).unwrap().into();
         self.grants.issued.fetch_add(1, Ordering::SeqCst);
         let is_surprise = self.grants.surprise.load(Ordering::SeqCst);
         GetGrantResponse {
             grant,
-            lifetime_ms: if is_surprise { long.lifetime_ms } else { LIFETIME.as_millis() as u64 },
+            lifetime_ms: if is_surprise { long.lifetime_ms } else { lifetime.as_millis() as u64 },
         }
     }
 }

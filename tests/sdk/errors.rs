@@ -1,10 +1,36 @@
 //! Errors have the same codes in all clients, and a cursor of one client works in the others.
 
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::join_all;
 use serde_json::json;
 use synod_harness::soon;
+use tokio::time::sleep;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, name_on, nodes_of};
 use super::drivers;
+
+/// A worker or a cleanup gives up after `UNAUTHENTICATED`.
+#[tokio::test]
+async fn call_without_a_quorum_reports_the_outage_although_its_last_grant_has_expired() {
+    let mut cluster = Cluster::start().await;
+    let drivers = drivers::connect_with(&cluster, &[("SYNOD_TIMEOUT", "8s")]).await;
+    cluster.grants.are_brief.store(true, Ordering::SeqCst);
+    for node in nodes_of(0).skip(1) {
+        cluster.group.stop(node).await;
+    }
+    let calls = drivers.iter().flat_map(|driver| (0..40).map(move |step| (driver, step)));
+    join_all(calls.map(async |(driver, step)| {
+        // The deadlines cover the lifetime of a grant.
+        sleep(Duration::from_millis(50) * step).await;
+        let increment = json!({"name": name_on(0, "count"), "delta": 1});
+        let error = driver.call("counter.increment", increment).await.expect_err(&driver.name);
+        let code = error["code"].as_str().unwrap();
+        assert!(["UNAVAILABLE", "NOT_LEADER", "TIMEOUT"].contains(&code), "{}: {error}", driver.name);
+    }))
+    .await;
+}
 
 #[tokio::test]
 async fn clients_agree_on_errors_and_cursors() {

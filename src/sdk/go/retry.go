@@ -68,7 +68,10 @@ func (r *retry) after(used route, e *Error) *Error {
 	default:
 		return e
 	}
-	r.last = e
+	// A grant that the client has replaced does not explain why the time is over.
+	if e.Code != ErrUnauthenticated {
+		r.last = e
+	}
 	r.client.log().Debug("synod: attempt failed, will retry", "code", e.Code.String(), "error", e.Message)
 	return r.pause()
 }

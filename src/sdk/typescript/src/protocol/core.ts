@@ -338,7 +338,9 @@ export class Core {
         if (!again) throw failure.toError(ambiguous, signal);
 
         if (facts.stalled || code === "TIMEOUT") stallMs = Math.min(stallMs * 1.5, Math.max(stallMs, timeoutMs));
-        if (!cause || !facts.stalled) cause = failure;
+        // A grant that the client replaces does not explain why the time is over.
+        if (newGrant) cause ??= new Failure("TIMEOUT", "no response from the group in time");
+        else if (!cause || !facts.stalled) cause = failure;
         if (!prolonged && now() > deadline + BLOCKED_MS)
           [deadline, prolonged] = [now() + Math.min(timeoutMs, GRACE_MS), true];
         const pauseMs = delayMs * (0.5 + Math.random() / 2);

@@ -67,8 +67,11 @@ class Retry:
         final = self._session and isinstance(error, Failure) and error.final
         self.ambiguous = self.write and not final and (self.ambiguous or error.may_have_happened)
         self._timeouts += error.code is Code.TIMEOUT
+        if error.code is Code.UNAUTHENTICATED:
+            # A grant that the client replaces does not explain why the time is over.
+            self._cause = self._cause or Failure(Code.TIMEOUT, "no response from the group in time")
         # An attempt that the deadline has cut short says less than the one before.
-        if self._cause is None or error.code is not Code.TIMEOUT or now() < self.deadline:
+        elif self._cause is None or error.code is not Code.TIMEOUT or now() < self.deadline:
             self._cause = error
 
     def report(self, error: SynodError) -> SynodError:
