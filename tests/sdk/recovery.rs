@@ -140,6 +140,7 @@ impl<'a> Program<'a> {
     /// Checks that all parts still work, and that they stop cleanly.
     async fn finish(mut self, inspector: &Inspector, fault: &str) {
         let name = |what| format!("{}-{fault}-{what}", self.driver.name);
+        assert_eq!(self.watch.received(), None, "{}", name("map"));
         self.until_connected(true).await;
         self.driver.ok("map.put", json!({"name": name("map"), "key": "k", "value": ""})).await;
         self.watch.next("event").await;

@@ -145,13 +145,14 @@ impl GroupClient {
     /// The replica of a partition on this node, or `None` if requests go to other nodes.
     ///
     /// # Errors
-    /// [`ErrorCode::WrongPartition`] if they cannot, and [`ErrorCode::Unavailable`] if the replica is not running.
+    /// [`ErrorCode::WrongPartition`] if they cannot, and [`ErrorCode::Unavailable`] if the replica, or every one of the
+    /// group, is not running.
     pub(crate) fn locate(&self, partition: u32) -> Result<Option<Arc<Running>>, Error> {
         let error = match self.host.running(&self.group, partition) {
             Err(error) if error.code() == ErrorCode::WrongPartition => error,
             running => return running.map(Some),
         };
-        let exists = self.host.placement(&self.group).is_ok_and(|slots| partition < slots.partitions());
+        let exists = partition < self.host.placement(&self.group)?.partitions();
         if !exists || self.host.config().partition_addresses.is_empty() {
             return Err(error);
         }

@@ -7,7 +7,7 @@ mod changes;
 mod cut_off;
 mod forward;
 mod gateway;
-mod group_client;
+pub(crate) mod group_client;
 mod health;
 mod peer;
 pub(crate) mod scans;

@@ -57,6 +57,16 @@ async fn push(channel: &Channel, name: &str, values: &[&'static str]) {
     QueueClient::new(channel.clone()).push(push).await.unwrap();
 }
 
+/// Clients end a watch or a candidacy after `WRONG_PARTITION`.
+#[tokio::test]
+async fn call_for_another_partition_that_outlasts_its_node_must_use_the_next_one() {
+    let (mut cluster, _) = start().await;
+    let client = crate::service::group_client::GroupClient::of_node(&cluster.nodes[&0].host, GROUP).unwrap();
+    assert!(matches!(client.locate(1), Ok(None)));
+    cluster.stop(0).await;
+    assert_eq!(client.locate(1).err().map(|error| error.code()), Some(ErrorCode::Unavailable));
+}
+
 #[tokio::test]
 async fn retry_on_another_node_counts_once() {
     let (_cluster, nodes) = start().await;
