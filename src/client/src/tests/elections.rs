@@ -60,6 +60,20 @@ async fn bug_restarted_candidate_waits_for_its_old_session() {
 }
 
 #[tokio::test]
+async fn candidate_that_is_evicted_before_its_entry_returns_is_lost() {
+    let (_cluster, election) = single_node().await;
+    let mut enter = std::pin::pin!(election.enter("a"));
+    eventually("the candidate is in the election", async || {
+        assert!(futures::poll!(&mut enter).is_pending());
+        election.get().await.unwrap().leader.is_some()
+    })
+    .await;
+    election.evict("a").await.unwrap();
+    let candidacy = enter.await.unwrap();
+    assert_eq!(soon("the loss", candidacy.lost()).await, Loss::Forced);
+}
+
+#[tokio::test]
 async fn second_candidacy_with_the_same_name_replaces_the_first() {
     let (_cluster, election) = single_node().await;
     let first = election.enter("a").await.unwrap();

@@ -294,7 +294,8 @@ async fn maintain(shared: Arc<Shared>, feed: ChangeFeed, index: Index) {
 
 async fn until_removed(shared: &Shared, mut feed: ChangeFeed, mut known: Index) -> Loss {
     let registration = &shared.registration;
-    loop {
+    // An eviction can precede the first read.
+    while shared.term.borrow().contains(&registration.candidate) {
         let now = match feed.next().await {
             Ok(FeedItem::Event(event)) if event.index > known.get() => event.event.and_then(term),
             Ok(FeedItem::Event(_) | FeedItem::Progress(_)) => None,
@@ -310,13 +311,11 @@ async fn until_removed(shared: &Shared, mut feed: ChangeFeed, mut known: Index) 
             // Without events, a forced loss would go unnoticed.
             Err(_) => return Loss::Unconfirmed,
         };
-        let Some(now) = now else { continue };
-        let is_in = now.contains(&registration.candidate);
-        shared.term.send_replace(now);
-        if !is_in {
-            return Loss::Forced;
+        if let Some(now) = now {
+            shared.term.send_replace(now);
         }
     }
+    Loss::Forced
 }
 
 /// Waits until a change after which a candidate is not in the election, or until changes might have been missed.
