@@ -51,6 +51,11 @@ spec:
       name: Version
       priority: 1
       type: string
+    - description: Sets that host partitions, and partitions that must still move
+      jsonPath: .status.sets.summary
+      name: Sets
+      priority: 1
+      type: string
     - description: Description of the state, and what to do if there is a problem
       jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
@@ -242,6 +247,9 @@ spec:
                 required:
                 - destination
                 type: object
+              balanceLeaders:
+                description: Whether the nodes of a set hand over leadership until each leads as many partitions as the others. Replicas of sets restart when this changes. Defaults to true.
+                type: boolean
               bootstrap:
                 description: The first data of a new group. Cannot be added to an existing group. Can be removed after the group has become ready. Defaults to no data.
                 properties:
@@ -1910,6 +1918,11 @@ spec:
                     - LoadBalancer
                     type: string
                 type: object
+              sets:
+                description: 'Number of sets that the partitions share. A set is one StatefulSet with `replicas` pods. 1 to `partitions`, which must then be at most 128. Can be changed at any time: whole partitions move while the group serves. The partitions of a set share `limits.stateBytes`. Replicas restart when the field is added or removed. By default, each partition has its own pods.'
+                maximum: 128
+                minimum: 1
+                type: integer
               storage:
                 default:
                   size: 10Gi
@@ -2018,6 +2031,15 @@ spec:
             - fieldPath: .storage.restoreFrom
               message: 'a group starts from a backup or from kept volumes: remove this field or spec.bootstrap'
               rule: '!has(self.bootstrap) || !has(self.storage) || !has(self.storage.restoreFrom)'
+            - fieldPath: .sets
+              messageExpression: '''%d sets are more than the %d partitions: use 1 to %d, or restore a backup into more partitions''.format([self.sets, self.partitions, self.partitions])'
+              rule: '!has(self.sets) || self.sets <= self.partitions'
+            - fieldPath: .sets
+              messageExpression: '''sets are for at most 128 partitions, but the group has %d: remove this field''.format([self.partitions])'
+              rule: '!has(self.sets) || self.partitions <= 128'
+            - fieldPath: .sets
+              message: 'Atomix clients of 2019 need pods for each partition: remove sets or atomix2019'
+              rule: '!has(self.sets) || !has(self.atomix2019)'
           status:
             default:
               observedGeneration: -1
@@ -2306,6 +2328,90 @@ spec:
                 default: ''
                 description: Label selector for the pods of the group.
                 type: string
+              sets:
+                description: Where the partitions live. Missing if each has its own pods.
+                properties:
+                  current:
+                    description: Number of sets that host a partition.
+                    minimum: 0
+                    type: integer
+                  desired:
+                    description: Number of sets in the spec.
+                    minimum: 0
+                    type: integer
+                  message:
+                    description: Why the desired number is refused, or which set is nearly full.
+                    type: string
+                  moving:
+                    description: Number of partitions that are not on their set yet.
+                    minimum: 0
+                    type: integer
+                  partitions:
+                    default: []
+                    description: Place, size and load of each partition, ordered by ID.
+                    items:
+                      description: Where a partition lives.
+                      properties:
+                        diskBytes:
+                          description: Size of its objects and messages, which are on disk. Rounded to two digits.
+                          minimum: 0
+                          type: integer
+                        id:
+                          description: Number of the partition.
+                          minimum: 0
+                          type: integer
+                        message:
+                          description: What the move does, or waits for.
+                          type: string
+                        movedMembers:
+                          description: Number of its voters that have arrived there.
+                          minimum: 0
+                          type: integer
+                        movingTo:
+                          description: The set to which it moves, or will move.
+                          minimum: 0
+                          type: integer
+                        progressedAt:
+                          description: When the move has last made progress, in RFC 3339. Missing while it waits for another one.
+                          type: string
+                        requestsPerSecond:
+                          description: Requests of clients. Rounded to one digit.
+                          minimum: 0
+                          type: integer
+                        set:
+                          description: Its set. Set N is the StatefulSet `<group>-pN`.
+                          minimum: 0
+                          type: integer
+                        stateBytes:
+                          description: Size of its state, which is in memory. Rounded to two digits.
+                          minimum: 0
+                          type: integer
+                        stuck:
+                          description: Whether the move has made no progress for ten minutes, or needs an administrator.
+                          type: boolean
+                      required:
+                      - diskBytes
+                      - id
+                      - requestsPerSecond
+                      - set
+                      - stateBytes
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  recommended:
+                    description: The smallest number of sets that has enough space. Set only if the memory or the volume of a set is more than 70 % full.
+                    minimum: 0
+                    type: integer
+                  summary:
+                    description: For display, for example `3` or `2/3, 5 to move`.
+                    type: string
+                required:
+                - current
+                - desired
+                - moving
+                - summary
+                type: object
               summary:
                 default:
                   members: ''

@@ -96,6 +96,10 @@ pub mod reasons {
     pub const BOOTSTRAPPING: &str = "Bootstrapping";
     /// Members are being added or removed.
     pub const SCALING: &str = "Scaling";
+    /// Partitions are moving to other sets.
+    pub const MOVING: &str = "Moving";
+    /// The data does not fit into the number of sets in the spec. The message has the figures.
+    pub const TOO_FEW_SETS: &str = "TooFewSets";
     /// A partition is being recovered through `spec.recovery`.
     pub const RECOVERING: &str = "Recovering";
     /// A rolling update is replacing pods one at a time.

@@ -1,16 +1,39 @@
 //! The custom resource definitions.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+    CustomResourceDefinition, CustomResourceDefinitionVersion, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
+    JSONSchemaPropsOrBool,
 };
 use kube::CustomResourceExt;
 use serde_json::json;
 
+use crate::partition_group::sets::Sets;
 use crate::{PartitionGroup, Primitive};
 
 /// The definitions of all custom resources, in alphabetical order.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![definition::<PartitionGroup>(), definition::<Primitive>()]
+    let mut group = definition::<PartitionGroup>();
+    for (version, later) in group.spec.versions.iter_mut().zip(definition::<Sets>().spec.versions) {
+        extend(version, later);
+    }
+    vec![group, definition::<Primitive>()]
+}
+
+/// Adds the fields, rules and columns of another definition. The last column is a message, and stays last.
+fn extend(version: &mut CustomResourceDefinitionVersion, later: CustomResourceDefinitionVersion) {
+    let columns = version.additional_printer_columns.get_or_insert_default();
+    let message = columns.pop();
+    columns.extend(later.additional_printer_columns.into_iter().flatten().chain(message));
+    let parts = version.schema.as_mut().and_then(|it| it.open_api_v3_schema.as_mut()?.properties.as_mut());
+    let later = later.schema.and_then(|it| it.open_api_v3_schema?.properties);
+    let Some((parts, later)) = parts.zip(later) else { return };
+    for (name, later) in later {
+        let part = parts.entry(name).or_default();
+        part.properties.get_or_insert_default().extend(later.properties.into_iter().flatten());
+        if let Some(rules) = later.x_kubernetes_validations {
+            part.x_kubernetes_validations.get_or_insert_default().extend(rules);
+        }
+    }
 }
 
 /// The definition of one custom resource, with a schema that Kubernetes accepts without warnings.

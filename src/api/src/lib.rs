@@ -1,6 +1,7 @@
 //! The custom resources of Synod in the API group `synod.dev`, their validation, and a parser for manifests.
 //!
-//! The custom resources are [`PartitionGroup`] and [`Primitive`]. Each field declares its description and constraints
+//! The custom resources are [`PartitionGroup`], with its [later fields](latest), and [`Primitive`].
+//! Each field declares its description and constraints
 //! in one place. The derives generate the schema of the custom resource definition ([`crds`]) from them. The same
 //! schema, with its CEL rules, validates objects without an API server ([`manifest::read`],
 //! [`PartitionGroup::validate`]).
@@ -14,6 +15,7 @@
 pub mod conditions;
 mod crd;
 pub mod labels;
+pub mod latest;
 pub mod login;
 pub mod manifest;
 pub mod names;

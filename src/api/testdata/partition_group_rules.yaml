@@ -654,3 +654,28 @@
       old: {partitions: 1}
       path: spec.bootstrap
       message: 'a restore never overwrites a group: create a group with another name, or delete this one first'
+
+- rule: there are no more sets than partitions
+  accepts:
+    - {spec: {partitions: 12, sets: 12, balanceLeaders: false}}
+    - {old: {partitions: 12}, spec: {partitions: 12, sets: 1}}
+  rejects:
+    - spec: {partitions: 3, sets: 4}
+      path: spec.sets
+      message: "4 sets are more than the 3 partitions: use 1 to 3, or restore a backup into more partitions"
+
+- rule: one set can host all partitions
+  accepts:
+    - {spec: {partitions: 128, sets: 1}}
+  rejects:
+    - spec: {partitions: 129, sets: 3}
+      path: spec.sets
+      message: "sets are for at most 128 partitions, but the group has 129: remove this field"
+
+- rule: the partitions of Atomix clients of 2019 have their own pods
+  accepts:
+    - {spec: {partitions: 3, atomix2019: {}}}
+  rejects:
+    - spec: {partitions: 3, sets: 1, atomix2019: {}}
+      path: spec.sets
+      message: "Atomix clients of 2019 need pods for each partition: remove sets or atomix2019"

@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 
 pub use crate::connection::controller_tls::{ApiServer, ControllerCa};
 pub use synod_proto::controller::v1::{
-    Group, Member, MovedSlot, Partition, Primitive, Role, WatchGroupsResponse as GroupChange,
+    Group, Member, MovedSlot, Partition, Placement, Primitive, Role, Sets, WatchGroupsResponse as GroupChange,
 };
 pub use synod_proto::primitive::v1::Options;
 

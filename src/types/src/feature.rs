@@ -100,6 +100,8 @@ features! {
         UnstartedMessages,
         /// A partition remembers the last write of an ended session, so it knows that a later one has not happened.
         LastWriteOfEndedSession,
+        /// The partitions of a set share the limit of the state.
+        SharedStateLimit,
     }
 }
 

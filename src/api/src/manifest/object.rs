@@ -5,16 +5,18 @@ use std::fmt;
 use serde_json::Value;
 
 use crate::validation::{Finding, Kind, Path, Step, described, nearest, one_of, quoted};
-use crate::{API_VERSION, GROUP, PartitionGroup, Primitive, PrimitiveKind};
+use crate::{API_VERSION, GROUP, PartitionGroup, Primitive, PrimitiveKind, latest};
 
 /// A custom resource.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Object {
-    /// A `PartitionGroup`.
+    /// A `PartitionGroup` without [later fields](latest).
     PartitionGroup(Box<PartitionGroup>),
     /// A `Primitive`.
     Primitive(Box<Primitive>),
+    /// A `PartitionGroup` with such fields. [`Object::into_group`] takes both.
+    LatestPartitionGroup(Box<latest::PartitionGroup>),
 }
 
 /// Converts a value to an object of one kind, and adds warnings.
@@ -22,7 +24,14 @@ type Reader = fn(Value, &mut Vec<Finding>) -> Result<Object, Vec<Finding>>;
 
 /// The kinds, with the spelling of manifests.
 const KINDS: [(&str, Reader); 2] = [
-    ("PartitionGroup", |value, warnings| convert(value, warnings).map(Box::new).map(Object::PartitionGroup)),
+    ("PartitionGroup", |value, warnings| {
+        let checked = check::<latest::PartitionGroup>(value, warnings)?;
+        let group = latest::PartitionGroup::decode(&checked).map_err(|finding| vec![finding])?;
+        Ok(match group.has_later_fields() {
+            true => Object::LatestPartitionGroup(Box::new(group)),
+            false => Object::PartitionGroup(Box::new(group.into_base())),
+        })
+    }),
     ("Primitive", |mut value, warnings| {
         respell_type(&mut value, warnings);
         convert(value, warnings).map(Box::new).map(Object::Primitive)
@@ -30,10 +39,22 @@ const KINDS: [(&str, Reader); 2] = [
 ];
 
 impl Object {
+    /// The group with all of its fields.
+    ///
+    /// # Errors
+    /// The object, if it is of another kind.
+    pub fn into_group(self) -> Result<latest::PartitionGroup, Self> {
+        match self {
+            Self::PartitionGroup(group) => Ok((*group).into()),
+            Self::LatestPartitionGroup(group) => Ok(*group),
+            other => Err(other),
+        }
+    }
+
     /// The kind, with the spelling of manifests.
     pub fn kind(&self) -> &'static str {
         match self {
-            Self::PartitionGroup(_) => "PartitionGroup",
+            Self::PartitionGroup(_) | Self::LatestPartitionGroup(_) => "PartitionGroup",
             Self::Primitive(_) => "Primitive",
         }
     }
@@ -42,6 +63,7 @@ impl Object {
     pub fn namespace(&self) -> &str {
         let namespace = match self {
             Self::PartitionGroup(group) => &group.metadata.namespace,
+            Self::LatestPartitionGroup(group) => &group.metadata.namespace,
             Self::Primitive(primitive) => &primitive.metadata.namespace,
         };
         namespace.as_deref().unwrap_or(synod_types::DEFAULT_NAMESPACE)
@@ -51,6 +73,7 @@ impl Object {
     pub fn name(&self) -> &str {
         let name = match self {
             Self::PartitionGroup(group) => &group.metadata.name,
+            Self::LatestPartitionGroup(group) => &group.metadata.name,
             Self::Primitive(primitive) => &primitive.metadata.name,
         };
         name.as_deref().unwrap_or_default()
@@ -158,7 +181,14 @@ fn at(field: &str, found: Option<&Value>, advice: &str) -> Finding {
 }
 
 /// Validates a value and converts it to an object.
-fn convert<K: Kind>(mut value: Value, warnings: &mut Vec<Finding>) -> Result<K, Vec<Finding>> {
+fn convert<K: Kind>(value: Value, warnings: &mut Vec<Finding>) -> Result<K, Vec<Finding>> {
+    serde_path_to_error::deserialize(check::<K>(value, warnings)?).map_err(|error| {
+        vec![Finding { path: Path::parse(&error.path().to_string()), message: error.inner().to_string() }]
+    })
+}
+
+/// Validates a value, and returns it with its defaults.
+fn check<K: Kind>(mut value: Value, warnings: &mut Vec<Finding>) -> Result<Value, Vec<Finding>> {
     let fault = |message: String| vec![Finding { path: Path::default(), message }];
     let rules = K::rules().as_ref().map_err(|message| fault(message.clone()))?;
     warnings.extend(rules.drop_nulls(&mut value));
@@ -167,7 +197,5 @@ fn convert<K: Kind>(mut value: Value, warnings: &mut Vec<Finding>) -> Result<K, 
     if let Some(fields) = checked.as_object_mut() {
         fields.remove("status");
     }
-    serde_path_to_error::deserialize(checked).map_err(|error| {
-        vec![Finding { path: Path::parse(&error.path().to_string()), message: error.inner().to_string() }]
-    })
+    Ok(checked)
 }

@@ -18,6 +18,7 @@ mod recovery;
 mod rules;
 mod security;
 mod service;
+pub(crate) mod sets;
 mod spec;
 mod status;
 mod storage;

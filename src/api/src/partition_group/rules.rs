@@ -3,6 +3,7 @@
 use kube::core::Rule;
 use synod_types::Limits;
 
+use super::sets::SET_PARTITIONS_MAX;
 use super::spec::{MEMBERS_MAX, REPLICAS_MAX};
 use crate::names::{GROUP_NAME_MAX, GROUP_NAME_PATTERN, PARTITION_NAME_PATTERN};
 use crate::rule::{rule, rule_with};
@@ -67,6 +68,34 @@ pub(super) fn member_count_is_limited() -> Rule {
         &["self.partitions", "self.replicas", "self.partitions * self.replicas"],
     )
     .field_path(".partitions")
+}
+
+pub(super) fn sets_fit_partitions() -> Rule {
+    rule_with(
+        "!has(self.sets) || self.sets <= self.partitions",
+        "%d sets are more than the %d partitions: use 1 to %d, or restore a backup into more partitions",
+        &["self.sets", "self.partitions", "self.partitions"],
+    )
+    .field_path(".sets")
+}
+
+pub(super) fn sets_limit_partitions() -> Rule {
+    rule_with(
+        format!("!has(self.sets) || self.partitions <= {SET_PARTITIONS_MAX}"),
+        &format!(
+            "sets are for at most {SET_PARTITIONS_MAX} partitions, but the group has %d: remove this field"
+        ),
+        &["self.partitions"],
+    )
+    .field_path(".sets")
+}
+
+pub(super) fn sets_exclude_atomix_2019() -> Rule {
+    rule(
+        "!has(self.sets) || !has(self.atomix2019)",
+        "Atomix clients of 2019 need pods for each partition: remove sets or atomix2019",
+    )
+    .field_path(".sets")
 }
 
 pub(super) fn partitions_are_immutable() -> Rule {

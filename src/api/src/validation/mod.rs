@@ -68,7 +68,7 @@ pub(crate) trait Kind: Serialize + DeserializeOwned {
 }
 
 macro_rules! kinds {
-    ($($kind:ident from $definition:literal),*) => {$(
+    ($($kind:ty: $definition:literal),*) => {$(
         impl Kind for $kind {
             fn rules() -> &'static Result<Rules, String> {
                 static RULES: OnceLock<Result<Rules, String>> = OnceLock::new();
@@ -91,8 +91,9 @@ macro_rules! kinds {
     )*};
 }
 kinds!(
-    PartitionGroup from "../../../../crds/partitiongroups.yaml",
-    Primitive from "../../../../crds/primitives.yaml"
+    PartitionGroup: "../../../../crds/partitiongroups.yaml",
+    crate::latest::PartitionGroup: "../../../../crds/partitiongroups.yaml",
+    Primitive: "../../../../crds/primitives.yaml"
 );
 
 impl Rules {

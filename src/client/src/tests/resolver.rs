@@ -145,7 +145,13 @@ async fn describe(cluster: &Cluster, partitions: u32) -> wire::Group {
             ..Default::default()
         };
         let (leader, term) = (replica.leader, replica.term);
-        described.push(wire::Partition { id, leader, term, members: members.map(member).collect() });
+        described.push(wire::Partition {
+            id,
+            leader,
+            term,
+            members: members.map(member).collect(),
+            placement: None,
+        });
     }
     wire::Group {
         namespace: "default".into(),

@@ -108,6 +108,7 @@ mod tests {
             |id: u64, endpoint: &str| wire::Member { id, endpoint: endpoint.into(), ..Default::default() };
         let partition = |id| wire::Partition {
             id,
+            placement: None,
             leader: 2,
             term: 5,
             members: vec![member(1, "a:1"), member(2, "b:1"), member(3, "")],

@@ -685,6 +685,7 @@ type Group struct {
 	CaPem                string                 `protobuf:"bytes,11,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`
 	RequiresGrant        bool                   `protobuf:"varint,12,opt,name=requires_grant,json=requiresGrant,proto3" json:"requires_grant,omitempty"`
 	Atomix_2019Endpoints []string               `protobuf:"bytes,13,rep,name=atomix_2019_endpoints,json=atomix2019Endpoints,proto3" json:"atomix_2019_endpoints,omitempty"`
+	Sets                 *Sets                  `protobuf:"bytes,14,opt,name=sets,proto3" json:"sets,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -810,6 +811,13 @@ func (x *Group) GetAtomix_2019Endpoints() []string {
 	return nil
 }
 
+func (x *Group) GetSets() *Sets {
+	if x != nil {
+		return x.Sets
+	}
+	return nil
+}
+
 type MovedSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -868,6 +876,7 @@ type Partition struct {
 	Leader        uint64                 `protobuf:"varint,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	Members       []*Member              `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
+	Placement     *Placement             `protobuf:"bytes,5,opt,name=placement,proto3" json:"placement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -930,6 +939,189 @@ func (x *Partition) GetMembers() []*Member {
 	return nil
 }
 
+func (x *Partition) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+type Sets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Desired       uint32                 `protobuf:"varint,1,opt,name=desired,proto3" json:"desired,omitempty"`
+	Current       uint32                 `protobuf:"varint,2,opt,name=current,proto3" json:"current,omitempty"`
+	Moving        uint32                 `protobuf:"varint,3,opt,name=moving,proto3" json:"moving,omitempty"`
+	Recommended   uint32                 `protobuf:"varint,4,opt,name=recommended,proto3" json:"recommended,omitempty"`
+	Message       string                 `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sets) Reset() {
+	*x = Sets{}
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sets) ProtoMessage() {}
+
+func (x *Sets) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sets.ProtoReflect.Descriptor instead.
+func (*Sets) Descriptor() ([]byte, []int) {
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Sets) GetDesired() uint32 {
+	if x != nil {
+		return x.Desired
+	}
+	return 0
+}
+
+func (x *Sets) GetCurrent() uint32 {
+	if x != nil {
+		return x.Current
+	}
+	return 0
+}
+
+func (x *Sets) GetMoving() uint32 {
+	if x != nil {
+		return x.Moving
+	}
+	return 0
+}
+
+func (x *Sets) GetRecommended() uint32 {
+	if x != nil {
+		return x.Recommended
+	}
+	return 0
+}
+
+func (x *Sets) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+type Placement struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Set               uint32                 `protobuf:"varint,1,opt,name=set,proto3" json:"set,omitempty"`
+	MovingTo          *uint32                `protobuf:"varint,2,opt,name=moving_to,json=movingTo,proto3,oneof" json:"moving_to,omitempty"`
+	MovedMembers      uint32                 `protobuf:"varint,3,opt,name=moved_members,json=movedMembers,proto3" json:"moved_members,omitempty"`
+	Message           string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	IsStuck           bool                   `protobuf:"varint,5,opt,name=is_stuck,json=isStuck,proto3" json:"is_stuck,omitempty"`
+	StateBytes        uint64                 `protobuf:"varint,6,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	DiskBytes         uint64                 `protobuf:"varint,7,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	RequestsPerSecond uint64                 `protobuf:"varint,8,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Placement) GetSet() uint32 {
+	if x != nil {
+		return x.Set
+	}
+	return 0
+}
+
+func (x *Placement) GetMovingTo() uint32 {
+	if x != nil && x.MovingTo != nil {
+		return *x.MovingTo
+	}
+	return 0
+}
+
+func (x *Placement) GetMovedMembers() uint32 {
+	if x != nil {
+		return x.MovedMembers
+	}
+	return 0
+}
+
+func (x *Placement) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *Placement) GetIsStuck() bool {
+	if x != nil {
+		return x.IsStuck
+	}
+	return false
+}
+
+func (x *Placement) GetStateBytes() uint64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
+}
+
+func (x *Placement) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *Placement) GetRequestsPerSecond() uint64 {
+	if x != nil {
+		return x.RequestsPerSecond
+	}
+	return 0
+}
+
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -946,7 +1138,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1150,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1163,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Member) GetId() uint64 {
@@ -1041,7 +1233,7 @@ type ListPrimitivesRequest struct {
 
 func (x *ListPrimitivesRequest) Reset() {
 	*x = ListPrimitivesRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1245,7 @@ func (x *ListPrimitivesRequest) String() string {
 func (*ListPrimitivesRequest) ProtoMessage() {}
 
 func (x *ListPrimitivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1258,7 @@ func (x *ListPrimitivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrimitivesRequest.ProtoReflect.Descriptor instead.
 func (*ListPrimitivesRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListPrimitivesRequest) GetNamespace() string {
@@ -1099,7 +1291,7 @@ type ListPrimitivesResponse struct {
 
 func (x *ListPrimitivesResponse) Reset() {
 	*x = ListPrimitivesResponse{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1303,7 @@ func (x *ListPrimitivesResponse) String() string {
 func (*ListPrimitivesResponse) ProtoMessage() {}
 
 func (x *ListPrimitivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1316,7 @@ func (x *ListPrimitivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrimitivesResponse.ProtoReflect.Descriptor instead.
 func (*ListPrimitivesResponse) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListPrimitivesResponse) GetPrimitives() []*Primitive {
@@ -1147,7 +1339,7 @@ type GetPrimitiveRequest struct {
 
 func (x *GetPrimitiveRequest) Reset() {
 	*x = GetPrimitiveRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1351,7 @@ func (x *GetPrimitiveRequest) String() string {
 func (*GetPrimitiveRequest) ProtoMessage() {}
 
 func (x *GetPrimitiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1364,7 @@ func (x *GetPrimitiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPrimitiveRequest.ProtoReflect.Descriptor instead.
 func (*GetPrimitiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{18}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetPrimitiveRequest) GetNamespace() string {
@@ -1219,7 +1411,7 @@ type CreatePrimitiveRequest struct {
 
 func (x *CreatePrimitiveRequest) Reset() {
 	*x = CreatePrimitiveRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1423,7 @@ func (x *CreatePrimitiveRequest) String() string {
 func (*CreatePrimitiveRequest) ProtoMessage() {}
 
 func (x *CreatePrimitiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1436,7 @@ func (x *CreatePrimitiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePrimitiveRequest.ProtoReflect.Descriptor instead.
 func (*CreatePrimitiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{19}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreatePrimitiveRequest) GetManifest() string {
@@ -1267,7 +1459,7 @@ type DeletePrimitiveRequest struct {
 
 func (x *DeletePrimitiveRequest) Reset() {
 	*x = DeletePrimitiveRequest{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1471,7 @@ func (x *DeletePrimitiveRequest) String() string {
 func (*DeletePrimitiveRequest) ProtoMessage() {}
 
 func (x *DeletePrimitiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1484,7 @@ func (x *DeletePrimitiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePrimitiveRequest.ProtoReflect.Descriptor instead.
 func (*DeletePrimitiveRequest) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{20}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DeletePrimitiveRequest) GetNamespace() string {
@@ -1338,7 +1530,7 @@ type DeletePrimitiveResponse struct {
 
 func (x *DeletePrimitiveResponse) Reset() {
 	*x = DeletePrimitiveResponse{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +1542,7 @@ func (x *DeletePrimitiveResponse) String() string {
 func (*DeletePrimitiveResponse) ProtoMessage() {}
 
 func (x *DeletePrimitiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +1555,7 @@ func (x *DeletePrimitiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePrimitiveResponse.ProtoReflect.Descriptor instead.
 func (*DeletePrimitiveResponse) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{21}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{23}
 }
 
 type Primitive struct {
@@ -1381,7 +1573,7 @@ type Primitive struct {
 
 func (x *Primitive) Reset() {
 	*x = Primitive{}
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1585,7 @@ func (x *Primitive) String() string {
 func (*Primitive) ProtoMessage() {}
 
 func (x *Primitive) ProtoReflect() protoreflect.Message {
-	mi := &file_synod_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_synod_controller_v1_controller_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1598,7 @@ func (x *Primitive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Primitive.ProtoReflect.Descriptor instead.
 func (*Primitive) Descriptor() ([]byte, []int) {
-	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{22}
+	return file_synod_controller_v1_controller_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Primitive) GetNamespace() string {
@@ -1495,7 +1687,7 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	"\x10GetGrantResponse\x12\x14\n" +
 	"\x05grant\x18\x01 \x01(\fR\x05grant\x12\x1f\n" +
 	"\vlifetime_ms\x18\x02 \x01(\x04R\n" +
-	"lifetimeMs\"\xc6\x03\n" +
+	"lifetimeMs\"\xf5\x03\n" +
 	"\x05Group\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -1513,15 +1705,36 @@ const file_synod_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\tR\amessage\x12\x15\n" +
 	"\x06ca_pem\x18\v \x01(\tR\x05caPem\x12%\n" +
 	"\x0erequires_grant\x18\f \x01(\bR\rrequiresGrant\x122\n" +
-	"\x15atomix_2019_endpoints\x18\r \x03(\tR\x13atomix2019Endpoints\"=\n" +
+	"\x15atomix_2019_endpoints\x18\r \x03(\tR\x13atomix2019Endpoints\x12-\n" +
+	"\x04sets\x18\x0e \x01(\v2\x19.synod.controller.v1.SetsR\x04sets\"=\n" +
 	"\tMovedSlot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x1c\n" +
-	"\tpartition\x18\x02 \x01(\rR\tpartition\"~\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\"\xbc\x01\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x125\n" +
-	"\amembers\x18\x04 \x03(\v2\x1b.synod.controller.v1.MemberR\amembers\"\xe0\x01\n" +
+	"\amembers\x18\x04 \x03(\v2\x1b.synod.controller.v1.MemberR\amembers\x12<\n" +
+	"\tplacement\x18\x05 \x01(\v2\x1e.synod.controller.v1.PlacementR\tplacement\"\x8e\x01\n" +
+	"\x04Sets\x12\x18\n" +
+	"\adesired\x18\x01 \x01(\rR\adesired\x12\x18\n" +
+	"\acurrent\x18\x02 \x01(\rR\acurrent\x12\x16\n" +
+	"\x06moving\x18\x03 \x01(\rR\x06moving\x12 \n" +
+	"\vrecommended\x18\x04 \x01(\rR\vrecommended\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\x97\x02\n" +
+	"\tPlacement\x12\x10\n" +
+	"\x03set\x18\x01 \x01(\rR\x03set\x12 \n" +
+	"\tmoving_to\x18\x02 \x01(\rH\x00R\bmovingTo\x88\x01\x01\x12#\n" +
+	"\rmoved_members\x18\x03 \x01(\rR\fmovedMembers\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x19\n" +
+	"\bis_stuck\x18\x05 \x01(\bR\aisStuck\x12\x1f\n" +
+	"\vstate_bytes\x18\x06 \x01(\x04R\n" +
+	"stateBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\a \x01(\x04R\tdiskBytes\x12.\n" +
+	"\x13requests_per_second\x18\b \x01(\x04R\x11requestsPerSecondB\f\n" +
+	"\n" +
+	"_moving_to\"\xe0\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12-\n" +
@@ -1598,7 +1811,7 @@ func file_synod_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_synod_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_synod_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_synod_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_synod_controller_v1_controller_proto_goTypes = []any{
 	(Role)(0),                           // 0: synod.controller.v1.Role
 	(*ListGroupsRequest)(nil),           // 1: synod.controller.v1.ListGroupsRequest
@@ -1616,52 +1829,56 @@ var file_synod_controller_v1_controller_proto_goTypes = []any{
 	(*Group)(nil),                       // 13: synod.controller.v1.Group
 	(*MovedSlot)(nil),                   // 14: synod.controller.v1.MovedSlot
 	(*Partition)(nil),                   // 15: synod.controller.v1.Partition
-	(*Member)(nil),                      // 16: synod.controller.v1.Member
-	(*ListPrimitivesRequest)(nil),       // 17: synod.controller.v1.ListPrimitivesRequest
-	(*ListPrimitivesResponse)(nil),      // 18: synod.controller.v1.ListPrimitivesResponse
-	(*GetPrimitiveRequest)(nil),         // 19: synod.controller.v1.GetPrimitiveRequest
-	(*CreatePrimitiveRequest)(nil),      // 20: synod.controller.v1.CreatePrimitiveRequest
-	(*DeletePrimitiveRequest)(nil),      // 21: synod.controller.v1.DeletePrimitiveRequest
-	(*DeletePrimitiveResponse)(nil),     // 22: synod.controller.v1.DeletePrimitiveResponse
-	(*Primitive)(nil),                   // 23: synod.controller.v1.Primitive
-	(*commandpb.Options)(nil),           // 24: synod.primitive.v1.Options
+	(*Sets)(nil),                        // 16: synod.controller.v1.Sets
+	(*Placement)(nil),                   // 17: synod.controller.v1.Placement
+	(*Member)(nil),                      // 18: synod.controller.v1.Member
+	(*ListPrimitivesRequest)(nil),       // 19: synod.controller.v1.ListPrimitivesRequest
+	(*ListPrimitivesResponse)(nil),      // 20: synod.controller.v1.ListPrimitivesResponse
+	(*GetPrimitiveRequest)(nil),         // 21: synod.controller.v1.GetPrimitiveRequest
+	(*CreatePrimitiveRequest)(nil),      // 22: synod.controller.v1.CreatePrimitiveRequest
+	(*DeletePrimitiveRequest)(nil),      // 23: synod.controller.v1.DeletePrimitiveRequest
+	(*DeletePrimitiveResponse)(nil),     // 24: synod.controller.v1.DeletePrimitiveResponse
+	(*Primitive)(nil),                   // 25: synod.controller.v1.Primitive
+	(*commandpb.Options)(nil),           // 26: synod.primitive.v1.Options
 }
 var file_synod_controller_v1_controller_proto_depIdxs = []int32{
 	13, // 0: synod.controller.v1.ListGroupsResponse.groups:type_name -> synod.controller.v1.Group
 	13, // 1: synod.controller.v1.WatchGroupsResponse.group:type_name -> synod.controller.v1.Group
 	14, // 2: synod.controller.v1.Group.moved_slots:type_name -> synod.controller.v1.MovedSlot
 	15, // 3: synod.controller.v1.Group.partitions:type_name -> synod.controller.v1.Partition
-	16, // 4: synod.controller.v1.Partition.members:type_name -> synod.controller.v1.Member
-	0,  // 5: synod.controller.v1.Member.role:type_name -> synod.controller.v1.Role
-	23, // 6: synod.controller.v1.ListPrimitivesResponse.primitives:type_name -> synod.controller.v1.Primitive
-	24, // 7: synod.controller.v1.Primitive.options:type_name -> synod.primitive.v1.Options
-	1,  // 8: synod.controller.v1.Controller.ListGroups:input_type -> synod.controller.v1.ListGroupsRequest
-	3,  // 9: synod.controller.v1.Controller.GetGroup:input_type -> synod.controller.v1.GetGroupRequest
-	4,  // 10: synod.controller.v1.Controller.WatchGroups:input_type -> synod.controller.v1.WatchGroupsRequest
-	6,  // 11: synod.controller.v1.Controller.CreateGroup:input_type -> synod.controller.v1.CreateGroupRequest
-	7,  // 12: synod.controller.v1.Controller.DeleteGroup:input_type -> synod.controller.v1.DeleteGroupRequest
-	9,  // 13: synod.controller.v1.Controller.GetAdminCertificate:input_type -> synod.controller.v1.GetAdminCertificateRequest
-	11, // 14: synod.controller.v1.Controller.GetGrant:input_type -> synod.controller.v1.GetGrantRequest
-	17, // 15: synod.controller.v1.Controller.ListPrimitives:input_type -> synod.controller.v1.ListPrimitivesRequest
-	19, // 16: synod.controller.v1.Controller.GetPrimitive:input_type -> synod.controller.v1.GetPrimitiveRequest
-	20, // 17: synod.controller.v1.Controller.CreatePrimitive:input_type -> synod.controller.v1.CreatePrimitiveRequest
-	21, // 18: synod.controller.v1.Controller.DeletePrimitive:input_type -> synod.controller.v1.DeletePrimitiveRequest
-	2,  // 19: synod.controller.v1.Controller.ListGroups:output_type -> synod.controller.v1.ListGroupsResponse
-	13, // 20: synod.controller.v1.Controller.GetGroup:output_type -> synod.controller.v1.Group
-	5,  // 21: synod.controller.v1.Controller.WatchGroups:output_type -> synod.controller.v1.WatchGroupsResponse
-	13, // 22: synod.controller.v1.Controller.CreateGroup:output_type -> synod.controller.v1.Group
-	8,  // 23: synod.controller.v1.Controller.DeleteGroup:output_type -> synod.controller.v1.DeleteGroupResponse
-	10, // 24: synod.controller.v1.Controller.GetAdminCertificate:output_type -> synod.controller.v1.GetAdminCertificateResponse
-	12, // 25: synod.controller.v1.Controller.GetGrant:output_type -> synod.controller.v1.GetGrantResponse
-	18, // 26: synod.controller.v1.Controller.ListPrimitives:output_type -> synod.controller.v1.ListPrimitivesResponse
-	23, // 27: synod.controller.v1.Controller.GetPrimitive:output_type -> synod.controller.v1.Primitive
-	23, // 28: synod.controller.v1.Controller.CreatePrimitive:output_type -> synod.controller.v1.Primitive
-	22, // 29: synod.controller.v1.Controller.DeletePrimitive:output_type -> synod.controller.v1.DeletePrimitiveResponse
-	19, // [19:30] is the sub-list for method output_type
-	8,  // [8:19] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	16, // 4: synod.controller.v1.Group.sets:type_name -> synod.controller.v1.Sets
+	18, // 5: synod.controller.v1.Partition.members:type_name -> synod.controller.v1.Member
+	17, // 6: synod.controller.v1.Partition.placement:type_name -> synod.controller.v1.Placement
+	0,  // 7: synod.controller.v1.Member.role:type_name -> synod.controller.v1.Role
+	25, // 8: synod.controller.v1.ListPrimitivesResponse.primitives:type_name -> synod.controller.v1.Primitive
+	26, // 9: synod.controller.v1.Primitive.options:type_name -> synod.primitive.v1.Options
+	1,  // 10: synod.controller.v1.Controller.ListGroups:input_type -> synod.controller.v1.ListGroupsRequest
+	3,  // 11: synod.controller.v1.Controller.GetGroup:input_type -> synod.controller.v1.GetGroupRequest
+	4,  // 12: synod.controller.v1.Controller.WatchGroups:input_type -> synod.controller.v1.WatchGroupsRequest
+	6,  // 13: synod.controller.v1.Controller.CreateGroup:input_type -> synod.controller.v1.CreateGroupRequest
+	7,  // 14: synod.controller.v1.Controller.DeleteGroup:input_type -> synod.controller.v1.DeleteGroupRequest
+	9,  // 15: synod.controller.v1.Controller.GetAdminCertificate:input_type -> synod.controller.v1.GetAdminCertificateRequest
+	11, // 16: synod.controller.v1.Controller.GetGrant:input_type -> synod.controller.v1.GetGrantRequest
+	19, // 17: synod.controller.v1.Controller.ListPrimitives:input_type -> synod.controller.v1.ListPrimitivesRequest
+	21, // 18: synod.controller.v1.Controller.GetPrimitive:input_type -> synod.controller.v1.GetPrimitiveRequest
+	22, // 19: synod.controller.v1.Controller.CreatePrimitive:input_type -> synod.controller.v1.CreatePrimitiveRequest
+	23, // 20: synod.controller.v1.Controller.DeletePrimitive:input_type -> synod.controller.v1.DeletePrimitiveRequest
+	2,  // 21: synod.controller.v1.Controller.ListGroups:output_type -> synod.controller.v1.ListGroupsResponse
+	13, // 22: synod.controller.v1.Controller.GetGroup:output_type -> synod.controller.v1.Group
+	5,  // 23: synod.controller.v1.Controller.WatchGroups:output_type -> synod.controller.v1.WatchGroupsResponse
+	13, // 24: synod.controller.v1.Controller.CreateGroup:output_type -> synod.controller.v1.Group
+	8,  // 25: synod.controller.v1.Controller.DeleteGroup:output_type -> synod.controller.v1.DeleteGroupResponse
+	10, // 26: synod.controller.v1.Controller.GetAdminCertificate:output_type -> synod.controller.v1.GetAdminCertificateResponse
+	12, // 27: synod.controller.v1.Controller.GetGrant:output_type -> synod.controller.v1.GetGrantResponse
+	20, // 28: synod.controller.v1.Controller.ListPrimitives:output_type -> synod.controller.v1.ListPrimitivesResponse
+	25, // 29: synod.controller.v1.Controller.GetPrimitive:output_type -> synod.controller.v1.Primitive
+	25, // 30: synod.controller.v1.Controller.CreatePrimitive:output_type -> synod.controller.v1.Primitive
+	24, // 31: synod.controller.v1.Controller.DeletePrimitive:output_type -> synod.controller.v1.DeletePrimitiveResponse
+	21, // [21:32] is the sub-list for method output_type
+	10, // [10:21] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_synod_controller_v1_controller_proto_init() }
@@ -1669,6 +1886,7 @@ func file_synod_controller_v1_controller_proto_init() {
 	if File_synod_controller_v1_controller_proto != nil {
 		return
 	}
+	file_synod_controller_v1_controller_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: registry.Types,
@@ -1677,7 +1895,7 @@ func file_synod_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_synod_controller_v1_controller_proto_rawDesc), len(file_synod_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

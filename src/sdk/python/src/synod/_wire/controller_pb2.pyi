@@ -111,7 +111,7 @@ class GetGrantResponse(_message.Message):
     def __init__(self, grant: _Optional[bytes] = ..., lifetime_ms: _Optional[int] = ...) -> None: ...
 
 class Group(_message.Message):
-    __slots__ = ("namespace", "name", "revision", "protocol", "replicas", "slots", "moved_slots", "partitions", "ready", "message", "ca_pem", "requires_grant", "atomix_2019_endpoints")
+    __slots__ = ("namespace", "name", "revision", "protocol", "replicas", "slots", "moved_slots", "partitions", "ready", "message", "ca_pem", "requires_grant", "atomix_2019_endpoints", "sets")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +125,7 @@ class Group(_message.Message):
     CA_PEM_FIELD_NUMBER: _ClassVar[int]
     REQUIRES_GRANT_FIELD_NUMBER: _ClassVar[int]
     ATOMIX_2019_ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    SETS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     revision: int
@@ -138,7 +139,8 @@ class Group(_message.Message):
     ca_pem: str
     requires_grant: bool
     atomix_2019_endpoints: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[int] = ..., protocol: _Optional[str] = ..., replicas: _Optional[int] = ..., slots: _Optional[int] = ..., moved_slots: _Optional[_Iterable[_Union[MovedSlot, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., ca_pem: _Optional[str] = ..., requires_grant: _Optional[bool] = ..., atomix_2019_endpoints: _Optional[_Iterable[str]] = ...) -> None: ...
+    sets: Sets
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., revision: _Optional[int] = ..., protocol: _Optional[str] = ..., replicas: _Optional[int] = ..., slots: _Optional[int] = ..., moved_slots: _Optional[_Iterable[_Union[MovedSlot, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., ready: _Optional[bool] = ..., message: _Optional[str] = ..., ca_pem: _Optional[str] = ..., requires_grant: _Optional[bool] = ..., atomix_2019_endpoints: _Optional[_Iterable[str]] = ..., sets: _Optional[_Union[Sets, _Mapping]] = ...) -> None: ...
 
 class MovedSlot(_message.Message):
     __slots__ = ("slot", "partition")
@@ -149,16 +151,52 @@ class MovedSlot(_message.Message):
     def __init__(self, slot: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class Partition(_message.Message):
-    __slots__ = ("id", "leader", "term", "members")
+    __slots__ = ("id", "leader", "term", "members", "placement")
     ID_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    PLACEMENT_FIELD_NUMBER: _ClassVar[int]
     id: int
     leader: int
     term: int
     members: _containers.RepeatedCompositeFieldContainer[Member]
-    def __init__(self, id: _Optional[int] = ..., leader: _Optional[int] = ..., term: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
+    placement: Placement
+    def __init__(self, id: _Optional[int] = ..., leader: _Optional[int] = ..., term: _Optional[int] = ..., members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ...) -> None: ...
+
+class Sets(_message.Message):
+    __slots__ = ("desired", "current", "moving", "recommended", "message")
+    DESIRED_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_FIELD_NUMBER: _ClassVar[int]
+    MOVING_FIELD_NUMBER: _ClassVar[int]
+    RECOMMENDED_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    desired: int
+    current: int
+    moving: int
+    recommended: int
+    message: str
+    def __init__(self, desired: _Optional[int] = ..., current: _Optional[int] = ..., moving: _Optional[int] = ..., recommended: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+
+class Placement(_message.Message):
+    __slots__ = ("set", "moving_to", "moved_members", "message", "is_stuck", "state_bytes", "disk_bytes", "requests_per_second")
+    SET_FIELD_NUMBER: _ClassVar[int]
+    MOVING_TO_FIELD_NUMBER: _ClassVar[int]
+    MOVED_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    IS_STUCK_FIELD_NUMBER: _ClassVar[int]
+    STATE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    set: int
+    moving_to: int
+    moved_members: int
+    message: str
+    is_stuck: bool
+    state_bytes: int
+    disk_bytes: int
+    requests_per_second: int
+    def __init__(self, set: _Optional[int] = ..., moving_to: _Optional[int] = ..., moved_members: _Optional[int] = ..., message: _Optional[str] = ..., is_stuck: _Optional[bool] = ..., state_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., requests_per_second: _Optional[int] = ...) -> None: ...
 
 class Member(_message.Message):
     __slots__ = ("id", "node", "role", "endpoint", "ready", "lag", "message", "admin_endpoint")

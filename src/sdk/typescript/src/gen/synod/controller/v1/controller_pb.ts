@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file synod/controller/v1/controller.proto.
  */
 export const file_synod_controller_v1_controller: GenFile = /*@__PURE__*/
-  fileDesc("CiRzeW5vZC9jb250cm9sbGVyL3YxL2NvbnRyb2xsZXIucHJvdG8SE3N5bm9kLmNvbnRyb2xsZXIudjEiJgoRTGlzdEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJIkAKEkxpc3RHcm91cHNSZXNwb25zZRIqCgZncm91cHMYASADKAsyGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwIjIKD0dldEdyb3VwUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCSI1ChJXYXRjaEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiUQoTV2F0Y2hHcm91cHNSZXNwb25zZRIpCgVncm91cBgBIAEoCzIaLnN5bm9kLmNvbnRyb2xsZXIudjEuR3JvdXASDwoHZGVsZXRlZBgCIAEoCCImChJDcmVhdGVHcm91cFJlcXVlc3QSEAoIbWFuaWZlc3QYASABKAkiNQoSRGVsZXRlR3JvdXBSZXF1ZXN0EhEKCW5hbWVzcGFjZRgBIAEoCRIMCgRuYW1lGAIgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiPQoaR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiRwobR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlc3BvbnNlEhcKD2NlcnRpZmljYXRlX3BlbRgBIAEoCRIPCgdrZXlfcGVtGAIgASgJIkgKD0dldEdyYW50UmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCRIUCgxhcHBsaWNhdGlvbnMYAyADKAkiNgoQR2V0R3JhbnRSZXNwb25zZRINCgVncmFudBgBIAEoDBITCgtsaWZldGltZV9tcxgCIAEoBCK9AgoFR3JvdXASEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkSEAoIcmV2aXNpb24YAyABKAQSEAoIcHJvdG9jb2wYBCABKAkSEAoIcmVwbGljYXMYBSABKA0SDQoFc2xvdHMYBiABKA0SMwoLbW92ZWRfc2xvdHMYByADKAsyHi5zeW5vZC5jb250cm9sbGVyLnYxLk1vdmVkU2xvdBIyCgpwYXJ0aXRpb25zGAggAygLMh4uc3lub2QuY29udHJvbGxlci52MS5QYXJ0aXRpb24SDQoFcmVhZHkYCSABKAgSDwoHbWVzc2FnZRgKIAEoCRIOCgZjYV9wZW0YCyABKAkSFgoOcmVxdWlyZXNfZ3JhbnQYDCABKAgSHQoVYXRvbWl4XzIwMTlfZW5kcG9pbnRzGA0gAygJIiwKCU1vdmVkU2xvdBIMCgRzbG90GAEgASgNEhEKCXBhcnRpdGlvbhgCIAEoDSJjCglQYXJ0aXRpb24SCgoCaWQYASABKA0SDgoGbGVhZGVyGAIgASgEEgwKBHRlcm0YAyABKAQSLAoHbWVtYmVycxgEIAMoCzIbLnN5bm9kLmNvbnRyb2xsZXIudjEuTWVtYmVyIqIBCgZNZW1iZXISCgoCaWQYASABKAQSDAoEbm9kZRgCIAEoCRInCgRyb2xlGAMgASgOMhkuc3lub2QuY29udHJvbGxlci52MS5Sb2xlEhAKCGVuZHBvaW50GAQgASgJEg0KBXJlYWR5GAUgASgIEgsKA2xhZxgGIAEoBBIPCgdtZXNzYWdlGAcgASgJEhYKDmFkbWluX2VuZHBvaW50GAggASgJIk4KFUxpc3RQcmltaXRpdmVzUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDQoFZ3JvdXAYAiABKAkSEwoLYXBwbGljYXRpb24YAyABKAkiTAoWTGlzdFByaW1pdGl2ZXNSZXNwb25zZRIyCgpwcmltaXRpdmVzGAEgAygLMh4uc3lub2QuY29udHJvbGxlci52MS5QcmltaXRpdmUiaAoTR2V0UHJpbWl0aXZlUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDQoFZ3JvdXAYAiABKAkSEwoLYXBwbGljYXRpb24YAyABKAkSDAoEa2luZBgEIAEoCRIMCgRuYW1lGAUgASgJIioKFkNyZWF0ZVByaW1pdGl2ZVJlcXVlc3QSEAoIbWFuaWZlc3QYASABKAkiawoWRGVsZXRlUHJpbWl0aXZlUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDQoFZ3JvdXAYAiABKAkSEwoLYXBwbGljYXRpb24YAyABKAkSDAoEa2luZBgEIAEoCRIMCgRuYW1lGAUgASgJIhkKF0RlbGV0ZVByaW1pdGl2ZVJlc3BvbnNlIqABCglQcmltaXRpdmUSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJEgwKBGtpbmQYBCABKAkSDAoEbmFtZRgFIAEoCRISCgpwYXJ0aXRpb25zGAYgAygNEiwKB29wdGlvbnMYByABKAsyGy5zeW5vZC5wcmltaXRpdmUudjEuT3B0aW9ucypmCgRSb2xlEhQKEFJPTEVfVU5TUEVDSUZJRUQQABIPCgtST0xFX0xFQURFUhABEhEKDVJPTEVfRk9MTE9XRVIQAhISCg5ST0xFX0NBTkRJREFURRADEhAKDFJPTEVfTEVBUk5FUhAEMrkICgpDb250cm9sbGVyEl0KCkxpc3RHcm91cHMSJi5zeW5vZC5jb250cm9sbGVyLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gicuc3lub2QuY29udHJvbGxlci52MS5MaXN0R3JvdXBzUmVzcG9uc2USTAoIR2V0R3JvdXASJC5zeW5vZC5jb250cm9sbGVyLnYxLkdldEdyb3VwUmVxdWVzdBoaLnN5bm9kLmNvbnRyb2xsZXIudjEuR3JvdXASYgoLV2F0Y2hHcm91cHMSJy5zeW5vZC5jb250cm9sbGVyLnYxLldhdGNoR3JvdXBzUmVxdWVzdBooLnN5bm9kLmNvbnRyb2xsZXIudjEuV2F0Y2hHcm91cHNSZXNwb25zZTABElIKC0NyZWF0ZUdyb3VwEicuc3lub2QuY29udHJvbGxlci52MS5DcmVhdGVHcm91cFJlcXVlc3QaGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwEmAKC0RlbGV0ZUdyb3VwEicuc3lub2QuY29udHJvbGxlci52MS5EZWxldGVHcm91cFJlcXVlc3QaKC5zeW5vZC5jb250cm9sbGVyLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USeAoTR2V0QWRtaW5DZXJ0aWZpY2F0ZRIvLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlcXVlc3QaMC5zeW5vZC5jb250cm9sbGVyLnYxLkdldEFkbWluQ2VydGlmaWNhdGVSZXNwb25zZRJXCghHZXRHcmFudBIkLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0R3JhbnRSZXF1ZXN0GiUuc3lub2QuY29udHJvbGxlci52MS5HZXRHcmFudFJlc3BvbnNlEmkKDkxpc3RQcmltaXRpdmVzEiouc3lub2QuY29udHJvbGxlci52MS5MaXN0UHJpbWl0aXZlc1JlcXVlc3QaKy5zeW5vZC5jb250cm9sbGVyLnYxLkxpc3RQcmltaXRpdmVzUmVzcG9uc2USWAoMR2V0UHJpbWl0aXZlEiguc3lub2QuY29udHJvbGxlci52MS5HZXRQcmltaXRpdmVSZXF1ZXN0Gh4uc3lub2QuY29udHJvbGxlci52MS5QcmltaXRpdmUSXgoPQ3JlYXRlUHJpbWl0aXZlEisuc3lub2QuY29udHJvbGxlci52MS5DcmVhdGVQcmltaXRpdmVSZXF1ZXN0Gh4uc3lub2QuY29udHJvbGxlci52MS5QcmltaXRpdmUSbAoPRGVsZXRlUHJpbWl0aXZlEisuc3lub2QuY29udHJvbGxlci52MS5EZWxldGVQcmltaXRpdmVSZXF1ZXN0Giwuc3lub2QuY29udHJvbGxlci52MS5EZWxldGVQcmltaXRpdmVSZXNwb25zZWIGcHJvdG8z", [file_synod_primitive_v1_command]);
+  fileDesc("CiRzeW5vZC9jb250cm9sbGVyL3YxL2NvbnRyb2xsZXIucHJvdG8SE3N5bm9kLmNvbnRyb2xsZXIudjEiJgoRTGlzdEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJIkAKEkxpc3RHcm91cHNSZXNwb25zZRIqCgZncm91cHMYASADKAsyGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwIjIKD0dldEdyb3VwUmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCSI1ChJXYXRjaEdyb3Vwc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiUQoTV2F0Y2hHcm91cHNSZXNwb25zZRIpCgVncm91cBgBIAEoCzIaLnN5bm9kLmNvbnRyb2xsZXIudjEuR3JvdXASDwoHZGVsZXRlZBgCIAEoCCImChJDcmVhdGVHcm91cFJlcXVlc3QSEAoIbWFuaWZlc3QYASABKAkiNQoSRGVsZXRlR3JvdXBSZXF1ZXN0EhEKCW5hbWVzcGFjZRgBIAEoCRIMCgRuYW1lGAIgASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiPQoaR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkiRwobR2V0QWRtaW5DZXJ0aWZpY2F0ZVJlc3BvbnNlEhcKD2NlcnRpZmljYXRlX3BlbRgBIAEoCRIPCgdrZXlfcGVtGAIgASgJIkgKD0dldEdyYW50UmVxdWVzdBIRCgluYW1lc3BhY2UYASABKAkSDAoEbmFtZRgCIAEoCRIUCgxhcHBsaWNhdGlvbnMYAyADKAkiNgoQR2V0R3JhbnRSZXNwb25zZRINCgVncmFudBgBIAEoDBITCgtsaWZldGltZV9tcxgCIAEoBCLmAgoFR3JvdXASEQoJbmFtZXNwYWNlGAEgASgJEgwKBG5hbWUYAiABKAkSEAoIcmV2aXNpb24YAyABKAQSEAoIcHJvdG9jb2wYBCABKAkSEAoIcmVwbGljYXMYBSABKA0SDQoFc2xvdHMYBiABKA0SMwoLbW92ZWRfc2xvdHMYByADKAsyHi5zeW5vZC5jb250cm9sbGVyLnYxLk1vdmVkU2xvdBIyCgpwYXJ0aXRpb25zGAggAygLMh4uc3lub2QuY29udHJvbGxlci52MS5QYXJ0aXRpb24SDQoFcmVhZHkYCSABKAgSDwoHbWVzc2FnZRgKIAEoCRIOCgZjYV9wZW0YCyABKAkSFgoOcmVxdWlyZXNfZ3JhbnQYDCABKAgSHQoVYXRvbWl4XzIwMTlfZW5kcG9pbnRzGA0gAygJEicKBHNldHMYDiABKAsyGS5zeW5vZC5jb250cm9sbGVyLnYxLlNldHMiLAoJTW92ZWRTbG90EgwKBHNsb3QYASABKA0SEQoJcGFydGl0aW9uGAIgASgNIpYBCglQYXJ0aXRpb24SCgoCaWQYASABKA0SDgoGbGVhZGVyGAIgASgEEgwKBHRlcm0YAyABKAQSLAoHbWVtYmVycxgEIAMoCzIbLnN5bm9kLmNvbnRyb2xsZXIudjEuTWVtYmVyEjEKCXBsYWNlbWVudBgFIAEoCzIeLnN5bm9kLmNvbnRyb2xsZXIudjEuUGxhY2VtZW50Il4KBFNldHMSDwoHZGVzaXJlZBgBIAEoDRIPCgdjdXJyZW50GAIgASgNEg4KBm1vdmluZxgDIAEoDRITCgtyZWNvbW1lbmRlZBgEIAEoDRIPCgdtZXNzYWdlGAUgASgJIr4BCglQbGFjZW1lbnQSCwoDc2V0GAEgASgNEhYKCW1vdmluZ190bxgCIAEoDUgAiAEBEhUKDW1vdmVkX21lbWJlcnMYAyABKA0SDwoHbWVzc2FnZRgEIAEoCRIQCghpc19zdHVjaxgFIAEoCBITCgtzdGF0ZV9ieXRlcxgGIAEoBBISCgpkaXNrX2J5dGVzGAcgASgEEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYCCABKARCDAoKX21vdmluZ190byKiAQoGTWVtYmVyEgoKAmlkGAEgASgEEgwKBG5vZGUYAiABKAkSJwoEcm9sZRgDIAEoDjIZLnN5bm9kLmNvbnRyb2xsZXIudjEuUm9sZRIQCghlbmRwb2ludBgEIAEoCRINCgVyZWFkeRgFIAEoCBILCgNsYWcYBiABKAQSDwoHbWVzc2FnZRgHIAEoCRIWCg5hZG1pbl9lbmRwb2ludBgIIAEoCSJOChVMaXN0UHJpbWl0aXZlc1JlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJIkwKFkxpc3RQcmltaXRpdmVzUmVzcG9uc2USMgoKcHJpbWl0aXZlcxgBIAMoCzIeLnN5bm9kLmNvbnRyb2xsZXIudjEuUHJpbWl0aXZlImgKE0dldFByaW1pdGl2ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJEgwKBGtpbmQYBCABKAkSDAoEbmFtZRgFIAEoCSIqChZDcmVhdGVQcmltaXRpdmVSZXF1ZXN0EhAKCG1hbmlmZXN0GAEgASgJImsKFkRlbGV0ZVByaW1pdGl2ZVJlcXVlc3QSEQoJbmFtZXNwYWNlGAEgASgJEg0KBWdyb3VwGAIgASgJEhMKC2FwcGxpY2F0aW9uGAMgASgJEgwKBGtpbmQYBCABKAkSDAoEbmFtZRgFIAEoCSIZChdEZWxldGVQcmltaXRpdmVSZXNwb25zZSKgAQoJUHJpbWl0aXZlEhEKCW5hbWVzcGFjZRgBIAEoCRINCgVncm91cBgCIAEoCRITCgthcHBsaWNhdGlvbhgDIAEoCRIMCgRraW5kGAQgASgJEgwKBG5hbWUYBSABKAkSEgoKcGFydGl0aW9ucxgGIAMoDRIsCgdvcHRpb25zGAcgASgLMhsuc3lub2QucHJpbWl0aXZlLnYxLk9wdGlvbnMqZgoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9MRUFERVIQARIRCg1ST0xFX0ZPTExPV0VSEAISEgoOUk9MRV9DQU5ESURBVEUQAxIQCgxST0xFX0xFQVJORVIQBDK5CAoKQ29udHJvbGxlchJdCgpMaXN0R3JvdXBzEiYuc3lub2QuY29udHJvbGxlci52MS5MaXN0R3JvdXBzUmVxdWVzdBonLnN5bm9kLmNvbnRyb2xsZXIudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlEkwKCEdldEdyb3VwEiQuc3lub2QuY29udHJvbGxlci52MS5HZXRHcm91cFJlcXVlc3QaGi5zeW5vZC5jb250cm9sbGVyLnYxLkdyb3VwEmIKC1dhdGNoR3JvdXBzEicuc3lub2QuY29udHJvbGxlci52MS5XYXRjaEdyb3Vwc1JlcXVlc3QaKC5zeW5vZC5jb250cm9sbGVyLnYxLldhdGNoR3JvdXBzUmVzcG9uc2UwARJSCgtDcmVhdGVHcm91cBInLnN5bm9kLmNvbnRyb2xsZXIudjEuQ3JlYXRlR3JvdXBSZXF1ZXN0Ghouc3lub2QuY29udHJvbGxlci52MS5Hcm91cBJgCgtEZWxldGVHcm91cBInLnN5bm9kLmNvbnRyb2xsZXIudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Giguc3lub2QuY29udHJvbGxlci52MS5EZWxldGVHcm91cFJlc3BvbnNlEngKE0dldEFkbWluQ2VydGlmaWNhdGUSLy5zeW5vZC5jb250cm9sbGVyLnYxLkdldEFkbWluQ2VydGlmaWNhdGVSZXF1ZXN0GjAuc3lub2QuY29udHJvbGxlci52MS5HZXRBZG1pbkNlcnRpZmljYXRlUmVzcG9uc2USVwoIR2V0R3JhbnQSJC5zeW5vZC5jb250cm9sbGVyLnYxLkdldEdyYW50UmVxdWVzdBolLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0R3JhbnRSZXNwb25zZRJpCg5MaXN0UHJpbWl0aXZlcxIqLnN5bm9kLmNvbnRyb2xsZXIudjEuTGlzdFByaW1pdGl2ZXNSZXF1ZXN0Gisuc3lub2QuY29udHJvbGxlci52MS5MaXN0UHJpbWl0aXZlc1Jlc3BvbnNlElgKDEdldFByaW1pdGl2ZRIoLnN5bm9kLmNvbnRyb2xsZXIudjEuR2V0UHJpbWl0aXZlUmVxdWVzdBoeLnN5bm9kLmNvbnRyb2xsZXIudjEuUHJpbWl0aXZlEl4KD0NyZWF0ZVByaW1pdGl2ZRIrLnN5bm9kLmNvbnRyb2xsZXIudjEuQ3JlYXRlUHJpbWl0aXZlUmVxdWVzdBoeLnN5bm9kLmNvbnRyb2xsZXIudjEuUHJpbWl0aXZlEmwKD0RlbGV0ZVByaW1pdGl2ZRIrLnN5bm9kLmNvbnRyb2xsZXIudjEuRGVsZXRlUHJpbWl0aXZlUmVxdWVzdBosLnN5bm9kLmNvbnRyb2xsZXIudjEuRGVsZXRlUHJpbWl0aXZlUmVzcG9uc2ViBnByb3RvMw", [file_synod_primitive_v1_command]);
 
 /**
  * @generated from message synod.controller.v1.ListGroupsRequest
@@ -372,6 +372,13 @@ export type Group = Message<"synod.controller.v1.Group"> & {
    * @generated from field: repeated string atomix_2019_endpoints = 13;
    */
   atomix2019Endpoints: string[];
+
+  /**
+   * Set if the partitions share nodes.
+   *
+   * @generated from field: synod.controller.v1.Sets sets = 14;
+   */
+  sets?: Sets;
 };
 
 /**
@@ -428,6 +435,13 @@ export type Partition = Message<"synod.controller.v1.Partition"> & {
    * @generated from field: repeated synod.controller.v1.Member members = 4;
    */
   members: Member[];
+
+  /**
+   * Set if the partitions share nodes.
+   *
+   * @generated from field: synod.controller.v1.Placement placement = 5;
+   */
+  placement?: Placement;
 };
 
 /**
@@ -436,6 +450,119 @@ export type Partition = Message<"synod.controller.v1.Partition"> & {
  */
 export const PartitionSchema: GenMessage<Partition> = /*@__PURE__*/
   messageDesc(file_synod_controller_v1_controller, 14);
+
+/**
+ * A set is as many nodes as a partition has replicas. They host the same partitions.
+ *
+ * @generated from message synod.controller.v1.Sets
+ */
+export type Sets = Message<"synod.controller.v1.Sets"> & {
+  /**
+   * @generated from field: uint32 desired = 1;
+   */
+  desired: number;
+
+  /**
+   * The number of sets that host a partition.
+   *
+   * @generated from field: uint32 current = 2;
+   */
+  current: number;
+
+  /**
+   * The number of partitions that are not on their set yet.
+   *
+   * @generated from field: uint32 moving = 3;
+   */
+  moving: number;
+
+  /**
+   * The smallest number of sets that has enough space, if a set is nearly full. Otherwise 0.
+   *
+   * @generated from field: uint32 recommended = 4;
+   */
+  recommended: number;
+
+  /**
+   * Why the desired number is refused, or which set is nearly full.
+   *
+   * @generated from field: string message = 5;
+   */
+  message: string;
+};
+
+/**
+ * Describes the message synod.controller.v1.Sets.
+ * Use `create(SetsSchema)` to create a new message.
+ */
+export const SetsSchema: GenMessage<Sets> = /*@__PURE__*/
+  messageDesc(file_synod_controller_v1_controller, 15);
+
+/**
+ * Where a partition lives. Its sizes and its load are rounded.
+ *
+ * @generated from message synod.controller.v1.Placement
+ */
+export type Placement = Message<"synod.controller.v1.Placement"> & {
+  /**
+   * @generated from field: uint32 set = 1;
+   */
+  set: number;
+
+  /**
+   * Set until the partition has arrived on this other set.
+   *
+   * @generated from field: optional uint32 moving_to = 2;
+   */
+  movingTo?: number;
+
+  /**
+   * The number of voters that have arrived there.
+   *
+   * @generated from field: uint32 moved_members = 3;
+   */
+  movedMembers: number;
+
+  /**
+   * What the move does, or waits for.
+   *
+   * @generated from field: string message = 4;
+   */
+  message: string;
+
+  /**
+   * The move has made no progress for ten minutes, or needs an administrator.
+   *
+   * @generated from field: bool is_stuck = 5;
+   */
+  isStuck: boolean;
+
+  /**
+   * The size of the state, which is in memory.
+   *
+   * @generated from field: uint64 state_bytes = 6;
+   */
+  stateBytes: bigint;
+
+  /**
+   * The size of the objects and messages, which are on disk.
+   *
+   * @generated from field: uint64 disk_bytes = 7;
+   */
+  diskBytes: bigint;
+
+  /**
+   * @generated from field: uint64 requests_per_second = 8;
+   */
+  requestsPerSecond: bigint;
+};
+
+/**
+ * Describes the message synod.controller.v1.Placement.
+ * Use `create(PlacementSchema)` to create a new message.
+ */
+export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
+  messageDesc(file_synod_controller_v1_controller, 16);
 
 /**
  * @generated from message synod.controller.v1.Member
@@ -497,7 +624,7 @@ export type Member = Message<"synod.controller.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 15);
+  messageDesc(file_synod_controller_v1_controller, 17);
 
 /**
  * @generated from message synod.controller.v1.ListPrimitivesRequest
@@ -528,7 +655,7 @@ export type ListPrimitivesRequest = Message<"synod.controller.v1.ListPrimitivesR
  * Use `create(ListPrimitivesRequestSchema)` to create a new message.
  */
 export const ListPrimitivesRequestSchema: GenMessage<ListPrimitivesRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 16);
+  messageDesc(file_synod_controller_v1_controller, 18);
 
 /**
  * @generated from message synod.controller.v1.ListPrimitivesResponse
@@ -545,7 +672,7 @@ export type ListPrimitivesResponse = Message<"synod.controller.v1.ListPrimitives
  * Use `create(ListPrimitivesResponseSchema)` to create a new message.
  */
 export const ListPrimitivesResponseSchema: GenMessage<ListPrimitivesResponse> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 17);
+  messageDesc(file_synod_controller_v1_controller, 19);
 
 /**
  * @generated from message synod.controller.v1.GetPrimitiveRequest
@@ -582,7 +709,7 @@ export type GetPrimitiveRequest = Message<"synod.controller.v1.GetPrimitiveReque
  * Use `create(GetPrimitiveRequestSchema)` to create a new message.
  */
 export const GetPrimitiveRequestSchema: GenMessage<GetPrimitiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 18);
+  messageDesc(file_synod_controller_v1_controller, 20);
 
 /**
  * @generated from message synod.controller.v1.CreatePrimitiveRequest
@@ -601,7 +728,7 @@ export type CreatePrimitiveRequest = Message<"synod.controller.v1.CreatePrimitiv
  * Use `create(CreatePrimitiveRequestSchema)` to create a new message.
  */
 export const CreatePrimitiveRequestSchema: GenMessage<CreatePrimitiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 19);
+  messageDesc(file_synod_controller_v1_controller, 21);
 
 /**
  * @generated from message synod.controller.v1.DeletePrimitiveRequest
@@ -638,7 +765,7 @@ export type DeletePrimitiveRequest = Message<"synod.controller.v1.DeletePrimitiv
  * Use `create(DeletePrimitiveRequestSchema)` to create a new message.
  */
 export const DeletePrimitiveRequestSchema: GenMessage<DeletePrimitiveRequest> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 20);
+  messageDesc(file_synod_controller_v1_controller, 22);
 
 /**
  * @generated from message synod.controller.v1.DeletePrimitiveResponse
@@ -651,7 +778,7 @@ export type DeletePrimitiveResponse = Message<"synod.controller.v1.DeletePrimiti
  * Use `create(DeletePrimitiveResponseSchema)` to create a new message.
  */
 export const DeletePrimitiveResponseSchema: GenMessage<DeletePrimitiveResponse> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 21);
+  messageDesc(file_synod_controller_v1_controller, 23);
 
 /**
  * @generated from message synod.controller.v1.Primitive
@@ -702,7 +829,7 @@ export type Primitive = Message<"synod.controller.v1.Primitive"> & {
  * Use `create(PrimitiveSchema)` to create a new message.
  */
 export const PrimitiveSchema: GenMessage<Primitive> = /*@__PURE__*/
-  messageDesc(file_synod_controller_v1_controller, 22);
+  messageDesc(file_synod_controller_v1_controller, 24);
 
 /**
  * @generated from enum synod.controller.v1.Role
