@@ -42,6 +42,8 @@ mod tests;
 pub use location::{Credentials, Location, Settings};
 pub use portable::Export;
 pub use read::catalog::common_windows;
+#[doc(hidden)]
+pub use read::check_new_group;
 pub use read::{OnProgress, Progress, Repository, Summary, Verified, VerifiedPartition};
 pub use synod_proto::admin::v1::{BackupWindow, RestoreCut, RestorePlan};
 pub use write::{Checkpoint, Status, Uploader};

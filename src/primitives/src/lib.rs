@@ -41,6 +41,7 @@ pub use engine::{
     files::{discard_lost, might_need, might_read_files, name_pieces, read_ahead},
     quota::{VolumeUse, message_limit, set_message_limit, volume_full, volume_use},
     references::{References, piece_from_wire, piece_to_wire},
+    split::{end_transaction, keep_share},
 };
 pub use features::cache::{
     CacheEntries, CacheEntry, CacheExcess, cache_entries, cache_excess, caches, crowded_caches,

@@ -7,9 +7,11 @@ pub(crate) mod replay;
 mod scrub;
 pub(crate) mod search;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use synod_primitives::{Stage, open_transactions};
 use synod_proto::admin::v1::{BackupWindow, RestorePlan};
 use synod_replica::BootstrapConfiguration;
 use synod_replica::machine::Machine;
@@ -252,7 +254,8 @@ impl Repository {
         })
     }
 
-    /// Loads the initial state of a partition of a new group into an empty store. An error of `progress` cancels this.
+    /// Loads the initial state of a partition of a new group into an empty store. An error of `progress` cancels this. The group can
+    /// have a multiple of the backup's partitions, if it has another name.
     ///
     /// # Errors
     /// As [`Repository::replay`] and [`Machine::start_new_group`].
@@ -264,14 +267,12 @@ impl Repository {
         progress: &mut dyn FnMut(Progress) -> Result<()>,
     ) -> Result<Machine> {
         let placement = &bootstrap.configuration.placement;
-        let (old, new) = (plan.cuts.len(), placement.slots.partitions());
-        if old != new as usize {
-            let message = format!("the backup has {old} partitions, not {new}: use the same number");
-            return Err(Error::new(ErrorCode::Invalid, message));
-        }
+        check_new_group(plan, &bootstrap.configuration.group, placement.slots.partitions())?;
+        let parents = u32::try_from(plan.cuts.len()).unwrap_or(u32::MAX);
+        let (parent, empty) = (placement.partition.get() % parents, store.clone());
         // A replica has memory for twice its limit, and the state can shrink until the cut.
         let limit = bootstrap.configuration.limits.state_bytes;
-        let mut machine = replay(&self.bucket, plan, placement.partition.get(), store, &mut |now, bytes| {
+        let mut machine = replay(&self.bucket, plan, parent, store, &mut |now, bytes| {
             if bytes > limit.saturating_add(limit / 2) {
                 let message = format!(
                     "the state in the backup reaches {bytes} bytes or more, but the limit is {limit}: raise limits.stateBytes"
@@ -283,7 +284,18 @@ impl Repository {
         if plan.keeps_time {
             machine.keep_time();
         }
-        machine.start_new_group(bootstrap, plan.highest_number)?;
+        // With as many partitions, the new leaders ask each other for the decisions.
+        let mut committed = Vec::new();
+        if parents != placement.slots.partitions() {
+            let open = open_transactions(machine.store(), parent)?;
+            let deciders: BTreeSet<_> = open.iter().map(|step| step.transaction.decided_by).collect();
+            for decider in deciders.into_iter().filter(|decider| *decider != parent) {
+                let other = replay(&self.bucket, plan, decider, empty.clone(), &mut |now, _| progress(now))?;
+                let steps = open_transactions(other.store(), decider)?.into_iter();
+                committed.extend(steps.filter(|it| it.stage == Stage::Committed).map(|it| it.transaction));
+            }
+        }
+        machine.start_as_share(bootstrap, plan.highest_number, &committed)?;
         Ok(machine)
     }
 
@@ -348,6 +360,27 @@ impl Repository {
         })?;
         Ok(partitions)
     }
+}
+
+/// Internal: rejects a group, given as `namespace/name`, that cannot start from a plan.
+///
+/// # Errors
+/// [`ErrorCode::Invalid`], with the remedy.
+#[doc(hidden)]
+pub fn check_new_group(plan: &RestorePlan, group: &str, partitions: u32) -> Result<()> {
+    let (old, new) = (plan.cuts.len(), partitions as usize);
+    let message = if new == 0 || !new.is_multiple_of(old) {
+        format!("the backup has {old} partitions, not {new}: use the same number, or a multiple")
+    } else if new != old && plan.group == group {
+        // Clients of all releases fail if the name changes, but older ones ignore a new count.
+        format!(
+            "the group {group} had {old} partitions, and its running clients would see only a part of the data in {new}: \
+             give the new group another name"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(ErrorCode::Invalid, message))
 }
 
 fn unusable_object(name: &str) -> String {

@@ -103,7 +103,9 @@ impl Client {
     /// Whether a restored group has its effect. Panics if it has only a part.
     fn has_happened(&self, group: &[Machine]) -> bool {
         let has_data = |(partition, name): &(u32, String)| {
-            let machine = &group[*partition as usize];
+            let owner = group[0].configuration().placement.slots.partition_of(name.as_bytes()).get();
+            assert_eq!(owner % PARTITIONS, *partition);
+            let machine = &group[owner as usize];
             if self.is_transfer {
                 let found = query(machine, id(PrimitiveKind::List, name), Read::ListGet(Default::default()));
                 return found.is_ok_and(|it: list::GetResponse| !it.values.is_empty());
@@ -146,6 +148,35 @@ fn outcomes(world: &World, plan: &RestorePlan, clients: &[Client]) -> Vec<bool> 
         }
     }
     clients.iter().map(|client| client.has_happened(&group)).collect()
+}
+
+#[test]
+fn larger_group_has_exactly_the_transactions_that_committed() {
+    let (mut random, mut world) = (SeededRandom::new(20), World::new());
+    world.store = Faulty::new(Objects::new(InMemory::new(), Vec::new()));
+    let node = |partition| world.node_with(initial_state(partition, PARTITIONS), 1 << 20, 0);
+    let mut nodes: Vec<_> = (0..PARTITIONS).map(node).collect();
+    let mut clients: Vec<_> = (0..6).map(|number| Client::new(number, &mut random)).collect();
+    for (partition, name) in clients.iter().filter(|it| it.is_transfer).map(|it| &it.places[1]) {
+        let insert = list::InsertRequest { values: vec!["moved".into()], ..Default::default() };
+        nodes[*partition as usize].propose(command(name, Write::ListInsert(insert))).result.unwrap();
+    }
+    nodes.iter_mut().for_each(Node::upload);
+    while let Some(client) = random.pick(&(0..6).filter(|it| !clients[*it].is_done()).collect::<Vec<_>>()) {
+        clients[client].step(&nodes, world.pass(10));
+        world.pass(60_000);
+        nodes.iter_mut().for_each(Node::upload);
+        let (repository, plan) = (world.repository(), world.repository().plan(None, None).unwrap());
+        let group = restore_into(&repository, &plan, 2 * PARTITIONS, world.pass(0)).unwrap();
+        for (partition, machine) in (0..).zip(&group) {
+            assert_eq!(open_transactions(machine.store(), partition).unwrap(), []);
+        }
+        for client in &clients {
+            assert_eq!(client.has_happened(&group), client.committed_ms.is_some(), "{:?}", client.places);
+        }
+    }
+    let plan = world.repository().plan(None, None).unwrap();
+    assert_fails(restore_into(&world.repository(), &plan, 4, world.pass(0)), "or a multiple");
 }
 
 /// Runs clients with `tick_ms` between two entries. The backup begins after `unseen` entries. Returns how many cuts have moved or

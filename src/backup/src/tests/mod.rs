@@ -7,6 +7,7 @@ mod cuts;
 mod damage;
 mod faults;
 mod holes;
+mod more_partitions;
 mod new_group;
 mod owners;
 mod queue;
@@ -323,7 +324,15 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 
 /// The partitions of a new group.
 fn restore(repository: &Repository, plan: &RestorePlan, now_ms: u64) -> Result<Vec<Machine>> {
-    let partitions = plan.cuts.len() as u32;
+    restore_into(repository, plan, plan.cuts.len() as u32, now_ms)
+}
+
+fn restore_into(
+    repository: &Repository,
+    plan: &RestorePlan,
+    partitions: u32,
+    now_ms: u64,
+) -> Result<Vec<Machine>> {
     let of = |partition| {
         repository.restore(
             plan,

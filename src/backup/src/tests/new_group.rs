@@ -196,7 +196,7 @@ fn locks_sessions_and_watches_end() {
 }
 
 #[test]
-fn new_group_needs_the_same_partitions_and_enough_space() {
+fn new_group_needs_enough_space_and_another_name_for_more_partitions() {
     let world = World::new();
     world.count(&mut world.leader(), 1);
     let (repository, plan) = (world.repository(), world.repository().plan(None, None).unwrap());
@@ -209,7 +209,7 @@ fn new_group_needs_the_same_partitions_and_enough_space() {
     for (new, cause) in [
         (tiny, "or more, but the limit is 100: raise limits.stateBytes"),
         (small, "bytes, but the limit is"),
-        (bootstrap(0, 2, START_MS), "the backup has 1 partitions, not 2"),
+        (bootstrap(0, 2, START_MS), "give the new group another name"),
     ] {
         assert_fails(repository.restore(&plan, &new, MemoryStore::default(), &mut |_| Ok(())), cause);
     }

@@ -145,7 +145,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn queue_bytes(machine: &Machine) -> usize {
-    synod_replica::buffer_bytes(machine.configuration().limits.state_bytes, QUEUE_BYTES_MAX)
+    synod_replica::buffer_bytes(machine.memory_share(), QUEUE_BYTES_MAX)
 }
 
 impl Shared {

@@ -44,6 +44,8 @@ pub struct Meter {
     earned: AtomicU64,
     /// Whether the current entry says that the volume is full.
     is_volume_full: AtomicBool,
+    /// How much of the limit of the state the current entry assigns to other partitions.
+    neighbor_bytes: AtomicU64,
     /// `None` if operations must do everything themselves.
     deferred: Option<Mutex<Deferred>>,
     has_deferred: AtomicBool,
@@ -78,6 +80,16 @@ impl Meter {
 
     pub(crate) fn is_volume_full(&self) -> bool {
         self.is_volume_full.load(Relaxed)
+    }
+
+    /// Internal: sets how much of the limit of the state the following commands must leave to other partitions.
+    #[doc(hidden)]
+    pub fn set_neighbor_bytes(&self, bytes: u64) {
+        self.neighbor_bytes.store(bytes, Relaxed);
+    }
+
+    pub(crate) fn neighbor_bytes(&self) -> u64 {
+        self.neighbor_bytes.load(Relaxed)
     }
 
     /// Whether operations can leave work to the caller.

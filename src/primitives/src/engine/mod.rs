@@ -21,6 +21,7 @@ pub(crate) mod references;
 pub(crate) mod registry;
 pub(crate) mod restore;
 pub(crate) mod scan;
+pub(crate) mod split;
 pub(crate) mod state_machine;
 pub(crate) mod timers;
 #[cfg(test)]

@@ -125,7 +125,8 @@ impl Quota {
         if ceiling != u64::MAX && store.payload_bytes() > self.messages_before {
             check_messages(store, environment, self.messages_before)?;
         }
-        let exceeds_ceiling = after > self.before.max(ceiling);
+        let neighbors = environment.meter.neighbor_bytes();
+        let exceeds_ceiling = after > self.before.max(ceiling.saturating_sub(neighbors));
         let exceeds_reserve = stored > SMALL_RESULT_BYTES
             && self.before >= state_bytes_with_reserve(limits)
             && after + stored > self.before + SMALL_RESULT_BYTES;
@@ -133,6 +134,14 @@ impl Quota {
             return Ok(());
         }
         let added = if exceeds_ceiling { after } else { after + stored } - self.before;
+        if neighbors > 0 && exceeds_ceiling && after <= ceiling {
+            let message = format!(
+                "its state has {} bytes and the other partitions of its set {neighbors}, and {added} more exceed their common \
+                 limit of {}: raise spec.sets, or {REDUCE_STATE}",
+                self.before, limits.state_bytes
+            );
+            return Err(Reason::PartitionFull.error(message).into());
+        }
         Err(full(self.before, added, limits).into())
     }
 }

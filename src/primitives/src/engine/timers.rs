@@ -72,6 +72,24 @@ pub(crate) fn take_due(store: &mut dyn StateStore, now: LogTime) -> Result<Optio
     Ok(Some(due))
 }
 
+/// As [`take_due`], but among the timers whose primitive and subkey match.
+pub(crate) fn take_first(
+    store: &mut dyn StateStore,
+    until: LogTime,
+    matches: impl Fn(PrimitiveId, &[u8]) -> bool,
+) -> Result<Option<Due>, Fault> {
+    let all = store.keys(Table::Timers, KeyRange::all()).filter_map(|key| {
+        keys::parse_timer(&key).map(|(timer, primitive, subkey)| Due {
+            timer,
+            primitive,
+            subkey: subkey.to_vec(),
+        })
+    });
+    let found =
+        all.take_while(|due| due.timer.deadline <= until).find(|due| matches(due.primitive, &due.subkey));
+    found.map(|due| cancel(store, due.timer, due.primitive, &due.subkey).map(|()| due)).transpose()
+}
+
 fn first(store: &dyn StateRead) -> Result<Option<(Blob, Due)>, Fault> {
     let Some((key, value)) = store.scan(Table::Timers, KeyRange::all()).next().transpose()? else {
         return Ok(None);

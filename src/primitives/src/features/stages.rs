@@ -95,6 +95,14 @@ fn stored(
 /// # Errors
 /// [`Fault`] if the store cannot be read.
 pub fn open_transactions(store: &dyn StateRead, here: u32) -> Result<Vec<TransactionStep>, Fault> {
+    Ok(open_steps(store, here)?.into_iter().map(|(_, step)| step).collect())
+}
+
+/// As [`open_transactions`], each with its primitive.
+pub(crate) fn open_steps(
+    store: &dyn StateRead,
+    here: u32,
+) -> Result<Vec<(PrimitiveId, TransactionStep)>, Fault> {
     let all = all_primitives(store).map_err(fault)?;
     let maps = all.into_iter().filter(|(_, kind)| *kind == PrimitiveKind::Map).map(|(id, _)| id);
     let mut steps = Vec::new();
@@ -104,7 +112,9 @@ pub fn open_transactions(store: &dyn StateRead, here: u32) -> Result<Vec<Transac
         let decided = keys_of(Record::Decision).filter_map(|key| keys::subkey_number(keys::subkey(&key)));
         for transaction in prepared.chain(decided.map(|begun_at| Transaction { decided_by: here, begun_at }))
         {
-            steps.extend(stored(store, here, primitive, transaction).map_err(fault)?);
+            steps.extend(
+                stored(store, here, primitive, transaction).map_err(fault)?.map(|step| (primitive, step)),
+            );
         }
     }
     Ok(steps)

@@ -184,6 +184,20 @@ pub(crate) fn entries(view: &View<'_>, from: &[u8], max: usize) -> Outcome<Cache
     })
 }
 
+/// Removes the keys that are not wanted, however many they are.
+pub(crate) fn retain(context: &mut Context<'_>, is_wanted: &dyn Fn(&[u8]) -> bool) -> Outcome<()> {
+    let (contents, mut next) = (Header::read(&context.view())?.contents, Vec::new());
+    while contents != 0
+        && let Some((key, _)) = context.view().within(contents).item_from(&next)?
+    {
+        if !is_wanted(&key) {
+            change(context, &key, |contents, collection| collection.remove_all(contents))?;
+        }
+        next = [&key[..], b"\0"].concat();
+    }
+    Ok(())
+}
+
 /// Removes all keys and returns their number.
 pub(crate) fn clear(context: &mut Context<'_>) -> Outcome<u64> {
     let header = Header::read(&context.view())?;

@@ -27,10 +27,14 @@ struct Steps {
     pause_ms: u64,
 }
 
+/// The longest time between two steps.
+pub(crate) const PAUSE_MS_MAX: u64 = 10;
+
 const RECORDS: Steps = Steps { table: Table::Data, continues: PrimitiveId(1), at_once: 100, pause_ms: 0 };
 
 /// Each chunk can be a file, and removing files takes longer.
-const CHUNKS: Steps = Steps { table: Table::Chunks, continues: PrimitiveId(2), at_once: 16, pause_ms: 10 };
+const CHUNKS: Steps =
+    Steps { table: Table::Chunks, continues: PrimitiveId(2), at_once: 16, pause_ms: PAUSE_MS_MAX };
 
 const ARCHIVE: Steps = Steps { table: Table::Archive, continues: PrimitiveId(3), ..RECORDS };
 
@@ -126,17 +130,22 @@ pub(crate) fn discard_payloads(
     }
 }
 
+fn steps_of(primitive: PrimitiveId) -> Option<&'static Steps> {
+    [&RECORDS, &CHUNKS, &ARCHIVE, &PAYLOADS].into_iter().find(|steps| steps.continues == primitive)
+}
+
+/// Whether the timers of this primitive continue removals.
+pub(crate) fn is_removal(primitive: PrimitiveId) -> bool {
+    steps_of(primitive).is_some()
+}
+
 /// Continues a removal if `timer` belongs to one. Returns whether it does.
 pub(crate) fn timer_fired(
     store: &mut dyn StateStore,
     environment: &Environment<'_>,
     timer: &Due,
 ) -> Result<bool, Fault> {
-    let Some(steps) =
-        [&RECORDS, &CHUNKS, &ARCHIVE, &PAYLOADS].into_iter().find(|steps| steps.continues == timer.primitive)
-    else {
-        return Ok(false);
-    };
+    let Some(steps) = steps_of(timer.primitive) else { return Ok(false) };
     step(store, environment, steps, timer.subkey.clone())?;
     Ok(true)
 }

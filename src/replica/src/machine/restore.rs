@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_primitives::{self as primitives, TransactionStep};
+use synod_primitives::{self as primitives, Placement, TransactionStep};
+use synod_proto::map::v1::Transaction;
 use synod_protocol::{EntryKind, Membership};
 use synod_storage::state::StateHash;
 use synod_types::{Error, ErrorCode, Feature, Index, LogTime, Position, SessionId};
@@ -55,7 +56,24 @@ impl Machine {
     /// # Errors
     /// If the new group has other partitions or too little space, or the store fails. Discard the state then.
     pub fn start_new_group(&mut self, bootstrap: &BootstrapConfiguration, highest: u64) -> Result<(), Error> {
-        self.check_fits(&bootstrap.configuration)?;
+        self.check_placement(&bootstrap.configuration)?;
+        self.start_as_share(bootstrap, highest, &[])
+    }
+
+    /// Internal: as [`Self::start_new_group`], also for a group with a multiple of the partitions. This must be the state of the new
+    /// partition's number modulo the old count. `committed` has the transactions that other partitions have decided so.
+    #[doc(hidden)]
+    pub fn start_as_share(
+        &mut self,
+        bootstrap: &BootstrapConfiguration,
+        highest: u64,
+        committed: &[Transaction],
+    ) -> Result<(), Error> {
+        let placement = self.configuration().placement.clone();
+        let is_divided = placement != bootstrap.configuration.placement;
+        if !is_divided {
+            self.check_size(&bootstrap.configuration)?;
+        }
         let (now, old_start) =
             (bootstrap.configuration.bootstrapped_at, self.configuration().bootstrapped_at);
         let level = self
@@ -63,8 +81,7 @@ impl Machine {
             .feature_level
             .max(Feature::NumberFloor.level().min(self.features.supported()));
         self.context.configuration =
-            Configuration { feature_level: level, ..bootstrap.configuration.clone() };
-        self.context.configuration.save(&mut *self.store)?;
+            Configuration { feature_level: level, placement, ..bootstrap.configuration.clone() };
         let applied = &mut self.context.applied;
         let highest = highest.max(applied.index.get()).max(applied.position.get());
         let clock = now.get().saturating_mul(NUMBERS_PER_MS);
@@ -89,6 +106,11 @@ impl Machine {
             self.close_session(session, 0, &mut Effects::default())??;
             self.changes.clear();
         }
+        if is_divided {
+            self.divide(&bootstrap.configuration.placement, committed)?;
+            self.check_size(&bootstrap.configuration)?;
+        }
+        self.context.configuration.save(&mut *self.store)?;
         self.drop_changes()?;
         // A session that began after this state must not continue as if it still had its locks.
         chosen_sessions::reject_before(&mut *self.store, now.get())?;
@@ -107,30 +129,41 @@ impl Machine {
         self.context.applied.wall_offset_ms = None;
     }
 
-    fn check_fits(&self, new: &Configuration) -> Result<(), Error> {
-        let (old, bytes) = (&self.configuration().placement, self.store.bytes());
-        let message = if *old != new.placement {
-            let describe = |it: &primitives::Placement| {
-                format!(
-                    "partition {} of {} with {} slots",
-                    it.partition,
-                    it.slots.partitions(),
-                    it.slots.slots()
-                )
-            };
-            format!(
-                "the backup has {}, not {}: use the same number of partitions",
-                describe(old),
-                describe(&new.placement)
-            )
-        } else if bytes > primitives::state_bytes_with_reserve(&new.limits) {
-            format!(
-                "the state in the backup has {bytes} bytes, but the limit is {}: raise limits.stateBytes",
-                new.limits.state_bytes
-            )
-        } else {
+    /// Ends all transactions, because their records name the old partitions. Then keeps only what belongs to the new one.
+    fn divide(&mut self, new: &Placement, committed: &[Transaction]) -> Result<(), Error> {
+        loop {
+            self.context.applied.index = self.context.applied.index.next();
+            let environment = self.context.environment(self.context.applied.index, SessionId::default());
+            if !primitives::end_transaction(&mut *self.store, environment, committed)? {
+                break;
+            }
+        }
+        let old = std::mem::replace(&mut self.context.configuration.placement, new.clone());
+        let environment = self.context.environment(self.context.applied.index, SessionId::default());
+        Ok(primitives::keep_share(&mut *self.store, environment, old.partition, old.slots.partitions())?)
+    }
+
+    fn check_placement(&self, new: &Configuration) -> Result<(), Error> {
+        let (old, new) = (&self.configuration().placement, &new.placement);
+        if old == new {
             return Ok(());
-        };
+        }
+        let [old, new] = [old, new].map(|it| {
+            format!("partition {} of {} with {} slots", it.partition, it.slots.partitions(), it.slots.slots())
+        });
+        let message = format!("the backup has {old}, not {new}: use the same number of partitions");
+        Err(Error::new(ErrorCode::Invalid, message))
+    }
+
+    fn check_size(&self, new: &Configuration) -> Result<(), Error> {
+        let bytes = self.store.bytes();
+        if bytes <= primitives::state_bytes_with_reserve(&new.limits) {
+            return Ok(());
+        }
+        let message = format!(
+            "the state in the backup has {bytes} bytes, but the limit is {}: raise limits.stateBytes",
+            new.limits.state_bytes
+        );
         Err(Error::new(ErrorCode::Invalid, message))
     }
 }

@@ -30,7 +30,7 @@ const PRIMITIVES_AT_ONCE: u64 = 100;
 const OWNED_AT_ONCE: usize = 256;
 
 /// The primitive of timers that continue the end of a session. No primitive has this ID.
-const ENDED_SESSIONS: PrimitiveId = PrimitiveId(0);
+pub(crate) const ENDED_SESSIONS: PrimitiveId = PrimitiveId(0);
 
 /// A command for one primitive type, implemented by its request message.
 pub(crate) trait Apply: Sized {
@@ -244,7 +244,7 @@ pub(crate) fn remove_unused(
 }
 
 /// Deletes a primitive: first its contents, then its registry entry.
-fn delete(
+pub(crate) fn delete(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     primitive: PrimitiveId,
@@ -286,7 +286,7 @@ pub fn fire_timer(
 }
 
 /// Runs the action of one timer.
-fn fire(
+pub(crate) fn fire(
     store: &mut dyn StateStore,
     environment: Environment<'_>,
     due: Due,

@@ -19,7 +19,7 @@ use crate::engine::deferred::Completed;
 use crate::records::keys::Record;
 
 /// The subkey of the record `Header` that describes the write, and of the timer that continues it.
-pub(super) const SUBKEY: &[u8] = b"w";
+pub(crate) const SUBKEY: &[u8] = b"w";
 
 /// The tags are persisted: they and their meaning never change.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -65,6 +65,7 @@ use synod_proto::primitive::v1::options::OfType as Options;
 use synod_proto::primitive::v1::query::Operation as Query;
 use synod_types::AccessLevel;
 
+pub(crate) use self::long_write::SUBKEY as LONG_WRITE;
 use self::record::Header;
 pub(crate) use self::recovery::skip_revisions;
 use crate::engine::apply::Apply as _;
