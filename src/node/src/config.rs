@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_protocol::{ProtocolKind, raft};
 use synod_replica as replica;
 use synod_storage::state::FileThresholds;
+use tokio::runtime::Handle;
 
 use crate::service::access::ClientAccess;
 use crate::telemetry::audit::AuditLevel;
@@ -93,6 +94,23 @@ impl Config {
             restore_from: None,
         }
     }
+}
+
+/// How a node hosts its replicas. By default, everything runs on the runtime that starts the node, and replicas share nothing.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Hosting {
+    /// The runtime of the port for clients and of the gateways, with their TLS.
+    pub connections: Option<Handle>,
+    /// The runtime of the replicas. With several threads, they use several cores.
+    pub replicas: Option<Handle>,
+    /// The node belongs to a set. Its replicas divide the buffers and the reserve of the volume, and their logs start small.
+    /// Partitions can arrive, leave and fail while the node stays ready, and it passes their requests on.
+    pub is_in_set: bool,
+    /// In a set: the limit of the state applies to all replicas of the node together.
+    pub shares_state_limit: bool,
+    /// The node hands over leadership while it leads two more partitions than another one.
+    pub balances_leaders: bool,
 }
 
 /// The node cannot listen on an address.

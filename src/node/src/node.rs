@@ -31,7 +31,7 @@ use tower::layer::layer_fn;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 use tower::{ServiceExt as _, service_fn};
 
-use crate::config::{Config, FRAME_BYTES_MAX, ListenError};
+use crate::config::{Config, FRAME_BYTES_MAX, Hosting, ListenError};
 use crate::host::Host;
 use crate::host::driver::Mail;
 use crate::host::handle::ReplicaStatus;
@@ -118,7 +118,7 @@ impl Node {
     /// # Errors
     /// [`StartError`]. A replica that cannot start is not an error: its status is `failed`.
     pub async fn start(config: Config) -> Result<Self, StartError> {
-        Self::start_with_connections_on(config, Handle::current()).await
+        Self::start_with(config, Hosting::default()).await
     }
 
     /// As [`Node::start`], but another runtime serves the port for clients and the gateways, with their TLS. The replicas and
@@ -127,13 +127,21 @@ impl Node {
     /// # Errors
     /// As [`Node::start`].
     pub async fn start_with_connections_on(config: Config, connections: Handle) -> Result<Self, StartError> {
+        Self::start_with(config, Hosting { connections: Some(connections), ..Hosting::default() }).await
+    }
+
+    /// As [`Node::start`], with other runtimes or in a set. All runtimes must run until the node has stopped.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start_with(config: Config, hosting: Hosting) -> Result<Self, StartError> {
+        let connections = hosting.connections.clone().unwrap_or_else(Handle::current);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let data = |error: synod_storage::disk::DiskError| StartError::Data {
+        let lock = disk.create_dir_all(&config.data_dir).and_then(|()| disk.lock_dir(&config.data_dir));
+        let lock = lock.map_err(|error| StartError::Data {
             dir: config.data_dir.display().to_string(),
             source: Error::new(ErrorCode::Unavailable, error.to_string()),
-        };
-        disk.create_dir_all(&config.data_dir).map_err(data)?;
-        let lock = disk.lock_dir(&config.data_dir).map_err(data)?;
+        })?;
         let tls = config.tls_dir.as_deref().map(Tls::open).transpose()?.map(Arc::new);
         let clients = within(&connections, || listen(config.client_listen, "clients"))?;
         let peers = listen(config.peer_listen, "other nodes")?;
@@ -151,7 +159,7 @@ impl Node {
         counters.add_certificate(tls.clone());
         let links =
             Arc::new(Peers::new(hello, Dialer::new(tls.clone()), runtime.clone(), lost, counters.clone()));
-        let host = Arc::new(Host::new(config, disk, links, counters, runtime));
+        let host = Arc::new(Host::new(config, hosting, disk, links, counters, runtime));
         let (shutdown, stopping) = watch::channel(false);
         let mut servers = JoinSet::new();
         let limit = connection_limit();
@@ -302,6 +310,11 @@ impl Node {
             self.shutdown.subscribe(),
         );
         address
+    }
+
+    /// Replaces [`Config::partition_addresses`], after the group has got other nodes.
+    pub fn set_partition_addresses(&self, addresses: Vec<String>) {
+        self.host.set_partition_addresses(addresses);
     }
 
     /// The bound address for clients.
@@ -497,11 +510,14 @@ fn peer_routes(host: &Arc<Host>, stopping: watch::Receiver<bool>) -> Routes {
     Routes::new(peer)
 }
 
-/// Starts the tasks that restart, check and repair replicas.
+/// Starts the tasks that restart, check and repair replicas, and balance their leaders.
 fn maintain_replicas(tasks: &mut JoinSet<()>, host: &Arc<Host>, shutdown: &watch::Sender<bool>) {
     tasks.spawn(until_shutdown(host.clone().restart_stalled(), shutdown.subscribe()));
     tasks.spawn(until_shutdown(host.clone().repair(), shutdown.subscribe()));
     tasks.spawn(until_shutdown(host.clone().check_files(), shutdown.subscribe()));
+    if host.hosting().balances_leaders {
+        tasks.spawn(until_shutdown(host.clone().balance_leaders(), shutdown.subscribe()));
+    }
 }
 
 /// Tells the replicas when the connection to another node was lost.

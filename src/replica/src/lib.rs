@@ -32,6 +32,7 @@ mod event;
 mod leader;
 mod legacy;
 pub mod machine;
+mod neighbors;
 mod reads;
 mod repair;
 mod replica;
@@ -47,6 +48,8 @@ pub use buffers::buffer_bytes;
 pub use event::{Admin, ClientId, DamagedFile, Effect, Input, Options, SnapshotJob, Tag};
 pub use machine::feature_level::{FIRST_LEVEL, Features};
 pub use machine::{BootstrapConfiguration, Configuration, History};
+#[doc(hidden)]
+pub use neighbors::Neighbors;
 pub use reads::reply_budget::{SMALL_BYTES as SMALL_REPLY_BYTES, payload_bytes};
 #[doc(hidden)]
 pub use repair::{Copies, Damage, PIECES_BYTES_MAX, RepairHost, RepairReport, take_batch};

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use synod_gateways::{atomix_2019, etcd};
-use synod_node::{AuditLevel, ClientAccess, Config, Node};
+use synod_node::{AuditLevel, ClientAccess, Config, Hosting, Node};
 use synod_protocol::{ProtocolKind, raft};
 use synod_replica::{self as replica, Features};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::SignalKind;
 
+use self::group_file::Declared;
 use synod_signals::SignalReceiver;
 
 /// The options of a node.
@@ -130,6 +131,23 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "N", env = "SYNOD_CONNECTION_THREADS", value_parser = clap::value_parser!(u8).range(..=64))]
     connection_threads: Option<u8>,
 
+    /// Number of threads for the replicas, 0 to 64 [default: in a set with 3 or more cores, half of them, at most 8; otherwise 0]
+    ///
+    /// With 0, the replicas run on the thread of the connections between nodes, which is fastest for few of them.
+    #[arg(long, value_name = "N", env = "SYNOD_REPLICA_THREADS", value_parser = clap::value_parser!(u8).range(..=64))]
+    replica_threads: Option<u8>,
+    /// Host several partitions as the node of a set.
+    ///
+    /// The replicas divide the buffers and the reserve of the volume, and their logs have segments of at most 8 MiB. Partitions can
+    /// arrive, leave and fail while the node stays ready.
+    #[arg(long, env = "SYNOD_IN_SET")]
+    in_set: bool,
+    /// With --in-set: apply the limit of the state to all replicas of this node together.
+    #[arg(long, env = "SYNOD_SHARED_STATE_LIMIT", requires = "in_set")]
+    shared_state_limit: bool,
+    /// Hand over leadership while this node leads two more partitions than another one [default: true in a set, and with --config].
+    #[arg(long, value_name = "BOOL", env = "SYNOD_BALANCE_LEADERS")]
+    balance_leaders: Option<bool>,
     /// Size of a segment of the write-ahead log, in bytes.
     #[arg(long, value_name = "BYTES", env = "SYNOD_WAL_SEGMENT_BYTES", default_value_t = 64 << 20, value_parser = synod_commands::size::<u64>(0..=u64::MAX))]
     wal_segment_bytes: u64,
@@ -244,27 +262,45 @@ const LEASE_HEARTBEATS: u32 = 4;
 /// Minimum length of an election timeout, in heartbeats: one late heartbeat must not start an election.
 const ELECTION_HEARTBEATS_MIN: u128 = 5;
 
-/// Maximum default number of threads for connections. More would only wait for the thread of the replicas.
-const CONNECTION_THREADS_DEFAULT_MAX: usize = 8;
+/// Maximum default number of threads for connections, and for replicas. More would only wait for the other threads.
+const THREADS_DEFAULT_MAX: usize = 8;
 
 /// With one or two cores, waking another thread costs more than that thread saves.
 fn default_connection_threads(cores: usize) -> usize {
-    if cores <= 2 { 0 } else { (cores - 1).min(CONNECTION_THREADS_DEFAULT_MAX) }
+    if cores <= 2 { 0 } else { (cores - 1).min(THREADS_DEFAULT_MAX) }
 }
 
-/// The runtime for the connections of clients, if they have their own threads.
-fn connection_runtime(threads: Option<u8>) -> anyhow::Result<Option<Runtime>> {
+fn default_replica_threads(cores: usize) -> usize {
+    if cores <= 2 { 0 } else { cores.div_ceil(2).min(THREADS_DEFAULT_MAX) }
+}
+
+/// The runtime for the connections of clients or for the replicas, if they have their own threads.
+fn own_runtime(
+    name: &str,
+    threads: Option<u8>,
+    default: impl FnOnce(usize) -> usize,
+) -> anyhow::Result<Option<Runtime>> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = threads.map_or(default_connection_threads(cores), usize::from);
+    let threads = threads.map_or_else(|| default(cores), usize::from);
     if threads == 0 {
         return Ok(None);
     }
-    let runtime =
-        Builder::new_multi_thread().worker_threads(threads).thread_name("connections").enable_all().build();
-    runtime.map(Some).context("cannot start the threads for connections")
+    let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build();
+    runtime.map(Some).with_context(|| format!("cannot start the threads for {name}"))
 }
 
 impl Arguments {
+    fn replica(&self, default: &replica::Options) -> replica::Options {
+        replica::Options {
+            snapshot_log_bytes: self.snapshot_log_bytes.unwrap_or(default.snapshot_log_bytes),
+            log_tail_bytes: self.log_tail_bytes.unwrap_or(default.log_tail_bytes),
+            features: self
+                .simulated_version
+                .as_ref()
+                .map_or(default.features, |version| Features::simulated(version == "new")),
+            ..*default
+        }
+    }
     fn raft(&self) -> anyhow::Result<raft::Options> {
         let default = raft::Options::default();
         let tick = self.heartbeat_ms.map_or(default.tick, Duration::from_millis);
@@ -325,15 +361,8 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
     }
     let declared = arguments.read_group_file()?;
     let raft = arguments.raft()?;
-    let config = Config::new(arguments.name, arguments.data_dir);
-    let replica = replica::Options {
-        snapshot_log_bytes: arguments.snapshot_log_bytes.unwrap_or(config.replica.snapshot_log_bytes),
-        log_tail_bytes: arguments.log_tail_bytes.unwrap_or(config.replica.log_tail_bytes),
-        features: arguments
-            .simulated_version
-            .map_or(config.replica.features, |version| Features::simulated(version == "new")),
-        ..config.replica
-    };
+    let config = Config::new(&arguments.name, &arguments.data_dir);
+    let replica = arguments.replica(&config.replica);
     let config = Config {
         protocol: arguments.protocol.into(),
         raft,
@@ -358,15 +387,21 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
         ..config
     };
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    // Dropped first, so that its threads never use a runtime that has ended.
-    let connections = connection_runtime(arguments.connection_threads)?;
+    // Dropped first, so that their threads never use a runtime that has ended.
+    let replica_threads = arguments.replica_threads.or((!arguments.in_set).then_some(0));
+    let replicas = own_runtime("replicas", replica_threads, default_replica_threads)?;
+    let connections = own_runtime("connections", arguments.connection_threads, default_connection_threads)?;
+    let mut hosting = Hosting::default();
+    [hosting.connections, hosting.replicas] =
+        [&connections, &replicas].map(|it| Some(it.as_ref()?.handle().clone()));
+    (hosting.is_in_set, hosting.shares_state_limit) = (arguments.in_set, arguments.shared_state_limit);
+    hosting.balances_leaders = arguments.balance_leaders.unwrap_or(arguments.in_set);
     runtime.block_on(async {
         let mut terminate =
             SignalReceiver::new(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
         let mut interrupt = SignalReceiver::new(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
-        let connections = connections.as_ref().unwrap_or(&runtime).handle().clone();
-        let mut node = Node::start_with_connections_on(config, connections).await?;
-        if let Some(declared) = declared
+        let mut node = Node::start_with(config, hosting).await?;
+        if let Some(declared) = &declared
             && !declared.wait_for_data(&node, [&mut terminate, &mut interrupt]).await?
         {
             node.stop().await;
@@ -389,11 +424,30 @@ pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
             let routes = |primitives| atomix_2019::routes(primitives, partition);
             node.add_plain_text_gateway(address, "atomix-2019", routes).await?;
         }
-        let signal = tokio::select! { () = terminate.recv() => "SIGTERM", () = interrupt.recv() => "SIGINT" };
+        let signal = until_signal(&node, declared.as_ref(), [&mut terminate, &mut interrupt]).await;
         tracing::info!("received {signal}, stopping");
         node.stop().await;
         Ok(())
     })
+}
+
+/// Follows the sets in the group file until a signal arrives, and returns its name.
+async fn until_signal(
+    node: &Node,
+    declared: Option<&Declared>,
+    [terminate, interrupt]: [&mut SignalReceiver; 2],
+) -> &'static str {
+    let follow = async {
+        match declared {
+            Some(declared) => declared.follow_sets(node).await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        () = terminate.recv() => "SIGTERM",
+        () = interrupt.recv() => "SIGINT",
+        never = follow => match never {},
+    }
 }
 
 #[cfg(test)]

@@ -49,6 +49,8 @@ pub(crate) async fn receive(
     let (metadata, id) = (offered(&message)?, snapshot_of(&message)?);
     let offered_up_to = metadata.index;
     let _guard = handle.receiving.try_lock().map_err(|_| busy())?;
+    // A sender that is refused would offer its snapshot again at once.
+    let _turn = timeout(CHUNK_TIMEOUT, host.receiving.acquire()).await.map_err(|_| busy())?;
     let begin = Instant::now();
     let metrics = host.metrics.replica(handle.group(), handle.partition());
     let result = async {

@@ -10,7 +10,7 @@ use synod_replica::{DamagedFile, Input, SnapshotJob, wire};
 use synod_storage::snapshot::{SnapshotId, SnapshotReader};
 use synod_storage::state::ChunkId;
 use synod_types::{Error, ErrorCode, MemberId};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::disk::replica_dir::{ReplicaDir, ReplicaDirError};
@@ -30,10 +30,30 @@ const OFFER_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Saves a snapshot on its own thread and reports the result to the replica.
 pub(crate) fn save(context: Arc<DriverContext>, inbox: Arc<Inbox<Mail>>, job: SnapshotJob) {
+    if let Ok(turn) = context.saving.clone().try_acquire_owned() {
+        return start_saving(context, inbox, job, turn);
+    }
+    context.runtime.clone().spawn(async move {
+        // The directory of a replica that has stopped meanwhile can have another use.
+        if let Ok(turn) = context.saving.clone().acquire_owned().await
+            && !inbox.is_closed()
+        {
+            start_saving(context, inbox, job, turn);
+        }
+    });
+}
+
+fn start_saving(
+    context: Arc<DriverContext>,
+    inbox: Arc<Inbox<Mail>>,
+    job: SnapshotJob,
+    turn: OwnedSemaphorePermit,
+) {
     let metadata = job.metadata.clone();
     let (failed, report) = (metadata.clone(), inbox.clone());
     let name = format!("snapshot {}", context.name);
     let work = move || {
+        let _turn = turn;
         lower_priority();
         let begin = Instant::now();
         let saved = context.dir.save_snapshot(job, thread::yield_now).map_err(|error| {

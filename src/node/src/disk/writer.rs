@@ -99,6 +99,11 @@ impl Writer {
         self.measured.free_bytes.load(Ordering::Relaxed).saturating_sub(self.reserved_bytes)
     }
 
+    /// The space for the next segments, and the size of the volume. That is 0 if it is unknown.
+    pub(crate) fn reserved_and_total_bytes(&self) -> (u64, u64) {
+        (self.reserved_bytes, self.measured.total_bytes.load(Ordering::Relaxed))
+    }
+
     /// The volume of a replica that needs a reserve in addition to that of the log, if its size is known.
     pub(crate) fn volume(&self, reserve_bytes: u64) -> Option<VolumeStatus> {
         let [total_bytes, free_bytes] =

@@ -18,7 +18,7 @@ use synod_storage::state::{Fault, Piece};
 use synod_types::{
     Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::clock::SystemClock;
 use crate::disk::log::Write;
@@ -26,6 +26,7 @@ use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::backup::{self, BackupMail, Backups};
+use crate::host::budget::Share;
 use crate::host::inbox::Inbox;
 use crate::memory::buffers::Buffers;
 use crate::memory::outbox::{Outbox, Outgoing};
@@ -39,6 +40,9 @@ use crate::telemetry::trace_id::TraceId;
 
 /// Interval for updating counts that are expensive to compute.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The weight of the last of these intervals in the average rate of requests.
+const RATE_WEIGHT: f64 = 0.2;
 
 /// Maximum number of reply addresses to keep for senders that are not known as members yet.
 const UNKNOWN_SENDERS_MAX: usize = 16;
@@ -94,6 +98,8 @@ pub(crate) struct DriverContext {
     pub(crate) peers: Arc<Peers>,
     pub(crate) metrics: Arc<ReplicaMetrics>,
     pub(crate) runtime: tokio::runtime::Handle,
+    /// Limits the snapshots that the node saves at a time.
+    pub(crate) saving: Arc<Semaphore>,
     pub(crate) audit: AuditLevel,
     pub(crate) buffers: Buffers,
     /// Ends transactions over several partitions.
@@ -116,13 +122,13 @@ impl Driver {
         inbox: Arc<Inbox<Mail>>,
         replica: Replica,
         writer: Writer,
-        backups: Backups,
-        health: Health,
+        (backups, health, share): (Backups, Health, Option<Share>),
         context: DriverContext,
+        runtime: &tokio::runtime::Handle,
     ) -> Self {
         let (summary, receiver) = watch::channel(Summary::default());
         let due = Arc::new(AtomicU64::new(u64::MAX));
-        let (metrics, runtime) = (context.metrics.clone(), context.runtime.clone());
+        let metrics = context.metrics.clone();
         let (buffers, is_executing) = (context.buffers.clone(), Arc::new(AtomicBool::new(false)));
         let worker = Worker {
             is_executing: is_executing.clone(),
@@ -130,6 +136,8 @@ impl Driver {
             writer,
             backups,
             health,
+            share,
+            requests: 0,
             slow: SlowRequests::default(),
             has_failed: false,
             inbox: inbox.clone(),
@@ -234,6 +242,10 @@ struct Worker {
     writer: Writer,
     backups: Backups,
     health: Health,
+    /// Its part of the memory and the disk of a node in a set.
+    share: Option<Share>,
+    /// The requests since the last count.
+    requests: usize,
     slow: SlowRequests,
     /// The replica has failed and sends nothing anymore.
     has_failed: bool,
@@ -258,7 +270,12 @@ impl Worker {
     fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
         self.replica.set_wall_clock(begin, SystemClock.wall_ms());
-        self.replica.set_free_bytes(self.writer.free_bytes());
+        if let Some(share) = &mut self.share {
+            let (segment_bytes, total_bytes) = self.writer.reserved_and_total_bytes();
+            share.report(&self.replica, segment_bytes, total_bytes);
+            self.replica.set_neighbors(share.neighbors());
+        }
+        self.replica.set_free_bytes(self.writer.free_bytes().saturating_sub(self.claimed_bytes()));
         self.context.metrics.step_started(mail.len());
         self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));
@@ -279,6 +296,11 @@ impl Worker {
             self.summary.send_modify(|summary| (summary.has_caught_up, summary.needs_repair) = now);
         }
         self.measure(begin);
+    }
+
+    /// The free space that other replicas need.
+    fn claimed_bytes(&self) -> u64 {
+        self.share.as_ref().map_or(0, Share::claimed_bytes)
     }
 
     fn process(&mut self, mail: Mail) {
@@ -307,6 +329,7 @@ impl Worker {
             Mail::Requests(client, ..) if !self.clients.contains_key(&client) => {}
             Mail::Requests(client, mut requests, bytes, arrived) => {
                 self.context.metrics.requests(requests.len(), bytes);
+                self.requests += requests.len();
                 let name_of = |id| self.replica.name_of(client, id);
                 if let Some(rejected) =
                     self.audit.received(&self.context.name, client, &mut requests, name_of)
@@ -540,17 +563,19 @@ impl Worker {
             let status = self.replica.status();
             let message_limit = synod_primitives::message_limit(self.replica.machine().store());
             metrics.observe_counts(&status, message_limit.ok().flatten());
-            let spare_bytes = self.writer.free_bytes().saturating_sub(self.replica.reserve_bytes());
-            self.backups.measure(&mut self.replica, spare_bytes);
-            let volume = self.writer.volume(self.replica.reserve_bytes());
+            let reserve_bytes = self.replica.reserve_bytes() + self.claimed_bytes();
+            self.backups.measure(&mut self.replica, self.writer.free_bytes().saturating_sub(reserve_bytes));
+            let volume = self.writer.volume(reserve_bytes);
+            let requests = std::mem::take(&mut self.requests) as f64;
             self.summary.send_if_modified(|summary| {
                 summary.volume = volume;
+                summary.requests_per_second += (requests - summary.requests_per_second) * RATE_WEIGHT;
                 false
             });
             if !self.has_failed {
                 self.health.observe(&status, &self.replica, volume, self.context.dir.path());
             }
-            self.context.buffers.set_state_bytes(&self.context.name, status.limits.state_bytes);
+            self.context.buffers.set_state_bytes(&self.context.name, self.replica.machine().memory_share());
             self.warn_of_pressure(&status);
         }
     }
@@ -592,11 +617,16 @@ pub(crate) struct Summary {
     pub(crate) needs_repair: bool,
     /// Updated each second, without a notification.
     pub(crate) volume: Option<VolumeStatus>,
+    /// Likewise.
+    pub(crate) requests_per_second: f64,
     /// The reason why the replica has stopped, if it has.
     pub(crate) failed: Option<Error>,
 }
 
 impl Summary {
+    pub(crate) fn leader(&self) -> Option<&Member> {
+        self.members.iter().find(|member| Some(MemberId(member.id)) == self.leadership.leader)
+    }
     /// Sets the role, the term and the leader.
     pub(crate) fn set_leadership(&mut self, leadership: Leadership) {
         let is_new = leadership.leader.is_some() && leadership.leader != self.leadership.leader;

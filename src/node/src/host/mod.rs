@@ -8,6 +8,8 @@
 //! - **stalled**: its disk is full, or it rebuilds a damaged file. It restarts by itself.
 
 pub(crate) mod backup;
+mod balance;
+pub(crate) mod budget;
 mod check;
 mod delivery;
 pub(crate) mod driver;
@@ -15,6 +17,7 @@ pub(crate) mod handle;
 mod identity;
 pub(crate) mod inbox;
 mod planner;
+mod readiness;
 mod rebuild;
 mod recovery;
 mod repair;
@@ -35,30 +38,43 @@ use synod_storage::identity::{Identity, Stage};
 use synod_types::{
     Clock as _, Error, ErrorCode, Limits, MemberId, REQUEST_BYTES_MAX, SlotTable, check_label, shortened,
 };
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::clock::{SystemClock, SystemRandom};
-use crate::config::Config;
+use crate::config::{Config, Hosting};
 use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::writer::Writer;
 use crate::drain::Drain;
 use crate::host::backup::Backups;
+use crate::host::budget::{Budget, Share};
 use crate::host::driver::{Driver, DriverContext, Mail};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running, State};
 use crate::host::inbox::Inbox;
 use crate::memory::buffers::Buffers;
 use crate::memory::responses::Responses;
 use crate::net::peers::{Address, Peers};
-use crate::service::{Forwarder, finisher};
+use crate::service::{Destination, Forwarder, finisher};
 use crate::telemetry::metrics::Metrics;
 
 /// Upper bound of a log entry's overhead in addition to its largest request.
 const ENTRY_OVERHEAD_BYTES: u64 = 64 << 10;
 
+/// The size of the segments of a log in a set, and of its first one.
+const SET_SEGMENT_BYTES: u64 = 8 << 20;
+const SET_FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// How many snapshots a node in a set saves at a time, and how many it receives.
+const SET_SNAPSHOTS_MAX: usize = 2;
+
 /// The replicas of a node.
 pub(crate) struct Host {
     config: Config,
+    hosting: Hosting,
+    partition_addresses: RwLock<Arc<[String]>>,
+    budget: Arc<Budget>,
+    saving: Arc<Semaphore>,
+    pub(crate) receiving: Semaphore,
     disk: Arc<dyn Disk>,
     peers: Arc<Peers>,
     pub(crate) metrics: Arc<Metrics>,
@@ -72,21 +88,36 @@ pub(crate) struct Host {
     changed: watch::Sender<()>,
     clients: AtomicU64,
     is_loading: AtomicBool,
+    started_with_data: AtomicBool,
+    has_been_ready: AtomicBool,
+    /// Held while a replica loads a backup, which can take the memory of several partitions.
+    restoring: std::sync::Mutex<()>,
     stored_replicas: OnceLock<Vec<StoredReplica>>,
     planner: planner::Planner,
 }
 
 impl Host {
     pub(crate) fn new(
-        config: Config,
+        mut config: Config,
+        hosting: Hosting,
         disk: Arc<dyn Disk>,
         peers: Arc<Peers>,
         metrics: Arc<Metrics>,
         runtime: tokio::runtime::Handle,
     ) -> Self {
         let (forwarder, buffers) = (Forwarder::new(peers.dialer.clone()), Buffers::default());
+        let mut snapshots_max = Semaphore::MAX_PERMITS;
+        if hosting.is_in_set {
+            config.wal_segment_bytes = config.wal_segment_bytes.min(SET_SEGMENT_BYTES);
+            snapshots_max = SET_SNAPSHOTS_MAX;
+        }
         Self {
+            partition_addresses: RwLock::new(config.partition_addresses.as_slice().into()),
             config,
+            hosting,
+            budget: Arc::default(),
+            saving: Arc::new(Semaphore::new(snapshots_max)),
+            receiving: Semaphore::new(snapshots_max),
             disk,
             peers,
             metrics,
@@ -99,6 +130,9 @@ impl Host {
             changed: watch::Sender::new(()),
             clients: AtomicU64::new(1),
             is_loading: AtomicBool::new(true),
+            started_with_data: AtomicBool::new(false),
+            has_been_ready: AtomicBool::new(false),
+            restoring: std::sync::Mutex::default(),
             stored_replicas: OnceLock::new(),
             planner: planner::Planner::default(),
         }
@@ -107,6 +141,19 @@ impl Host {
     /// The configuration of the node.
     pub(crate) const fn config(&self) -> &Config {
         &self.config
+    }
+
+    pub(crate) const fn hosting(&self) -> &Hosting {
+        &self.hosting
+    }
+
+    /// The current value of [`Config::partition_addresses`].
+    pub(crate) fn partition_addresses(&self) -> Arc<[String]> {
+        self.partition_addresses.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_partition_addresses(&self, addresses: Vec<String>) {
+        *self.partition_addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses.into();
     }
 
     pub(crate) const fn runtime(&self) -> &tokio::runtime::Handle {
@@ -120,18 +167,6 @@ impl Host {
     /// A client ID that was never used before.
     pub(crate) fn next_client(&self) -> ClientId {
         self.clients.fetch_add(1, Ordering::Relaxed)
-    }
-
-    /// The reasons why this node is not ready. Empty if it is ready.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        if self.is_loading() {
-            return vec!["the node is loading its data".to_owned()];
-        }
-        let handles = self.handles();
-        let draining = self.drain.has_started().then(|| "the node is shutting down".to_owned());
-        let is_empty = handles.is_empty().then(|| "the node hosts no replica".to_owned());
-        let of_replicas = handles.iter().filter_map(|handle| handle.problem());
-        draining.into_iter().chain(is_empty).chain(of_replicas).collect()
     }
 
     /// Receives a notification when a replica is added or its state changes.
@@ -151,25 +186,33 @@ impl Host {
 
     /// The handle of a replica. The first call opens the replica's directory and starts the replica if it has data.
     pub(crate) fn handle(self: &Arc<Self>, group: &str, partition: u32) -> Result<Arc<ReplicaHandle>, Error> {
-        let (namespace, name) = group.split_once('/').ok_or_else(|| {
-            Error::new(ErrorCode::Invalid, "the group must have the form \"namespace/name\"")
-        })?;
-        check_label("namespace", namespace)?;
-        check_label("group", name)?;
         let key = (group.to_owned(), partition);
         let mut handles = self.handles.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(handle) = handles.get(&key) {
             return Ok(handle.clone());
         }
+        let handle = self.open_handle(group, partition)?;
+        handles.insert(key, handle.clone());
+        Ok(handle)
+    }
+
+    /// Must be called only once for each replica.
+    fn open_handle(self: &Arc<Self>, group: &str, partition: u32) -> Result<Arc<ReplicaHandle>, Error> {
+        let (namespace, name) = group.split_once('/').ok_or_else(|| {
+            Error::new(ErrorCode::Invalid, "the group must have the form \"namespace/name\"")
+        })?;
+        check_label("namespace", namespace)?;
+        check_label("group", name)?;
         self.drain.admit_stream()?;
         let dir = self.replicas_dir().join(namespace).join(name).join(partition.to_string());
         let (segment_bytes, features) = (self.config.wal_segment_bytes, self.config.replica.features);
-        let dir = ReplicaDir::new(self.disk.clone(), dir, segment_bytes, features);
-        let dir = Arc::new(dir.with_file_thresholds(self.config.file_thresholds));
-        let handle = Arc::new(ReplicaHandle::new(group.to_owned(), partition, dir, self.changed.clone()));
+        let dir = ReplicaDir::new(self.disk.clone(), dir, segment_bytes, features)
+            .with_file_thresholds(self.config.file_thresholds)
+            .with_first_segment(if self.hosting.is_in_set { SET_FIRST_SEGMENT_BYTES } else { segment_bytes });
+        let handle =
+            Arc::new(ReplicaHandle::new(group.to_owned(), partition, Arc::new(dir), self.changed.clone()));
         self.check_protocol(&handle)?;
         self.open(&handle);
-        handles.insert(key, handle.clone());
         Ok(handle)
     }
 
@@ -223,6 +266,7 @@ impl Host {
             peers: self.peers.clone(),
             metrics: metrics.clone(),
             runtime: self.runtime.clone(),
+            saving: self.saving.clone(),
             audit: self.config.audit,
             buffers: self.buffers.clone(),
             finisher: finisher(self, handle.group(), handle.partition(), &self.runtime),
@@ -239,7 +283,9 @@ impl Host {
         });
         let backups = Backups::start(backup, &mut replica, inbox.clone())?;
         let health = self.metrics.health.of(handle.group(), handle.partition());
-        let driver = Driver::start(inbox, replica, writer, backups, health, context);
+        let share = self.hosting.is_in_set.then(|| Share::new(&self.budget, self.hosting.shares_state_limit));
+        let runtime = self.hosting.replicas.as_ref().unwrap_or(&self.runtime);
+        let driver = Driver::start(inbox, replica, writer, (backups, health, share), context, runtime);
         handle.set(State::Running(Arc::new(Running::new(identity.member, slots, driver))));
         tracing::info!(replica = handle.name(), member = %identity.member, "replica started");
         Ok(())
@@ -369,6 +415,12 @@ impl Host {
         let status = handle.status();
         let is_damaged =
             matches!(&status, ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::Corrupt);
+        if let ReplicaStatus::Running(running) = &status
+            && let Some(leader) = running.summary().borrow().leader()
+        {
+            let address = leader.client_address.clone();
+            self.forwarder.note_leader(Destination { address, group: group.into(), partition, grant: None });
+        }
         let here = match status {
             ReplicaStatus::Uninitialized => return Ok(()),
             ReplicaStatus::Failed(_, error) if error.code() == ErrorCode::NotSupported => return Err(error),
@@ -386,6 +438,8 @@ impl Host {
         handle.stop();
         if is_damaged { self.set_aside(&handle) } else { handle.dir().discard() }?;
         handle.set(State::Uninitialized);
+        self.buffers.set_state_bytes(&handle.name(), 0);
+        self.metrics.forget(group, partition);
         tracing::info!(replica = handle.name(), %member, "replica discarded");
         Ok(())
     }

@@ -106,6 +106,7 @@ impl Host {
             self.drain.admit_stream()?;
             handle.waiting().map(drop)
         };
+        let _alone = self.restoring.lock().unwrap_or_else(PoisonError::into_inner);
         let restored =
             self.restore_source()?.restore(plan, bootstrap, handle.dir().new_store()?, &mut report);
         let _lifecycle = self.lock_lifecycle(handle)?;

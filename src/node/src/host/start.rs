@@ -3,9 +3,11 @@
 //! A restart opens the files like after a crash of the process: all acknowledged data is there, and no unwritten data
 //! is treated as written.
 
+use std::panic::resume_unwind;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError};
+use std::thread;
 use std::time::Duration;
 
 use rustix::fs::statvfs;
@@ -13,7 +15,7 @@ use synod_types::{Error, ErrorCode};
 
 use super::Host;
 use crate::disk::writer::Volume;
-use crate::host::handle::ReplicaHandle;
+use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 use crate::host::rebuild::SET_ASIDE;
 
 /// Interval for checking the free disk space.
@@ -25,8 +27,11 @@ const SEGMENTS_FREE: u64 = 2;
 /// Number of files that the disk must be able to create.
 const INODES_FREE: u64 = 16;
 
+/// Maximum number of replicas that are loaded at a time. Each needs memory for its log.
+const LOADERS_MAX: usize = 4;
+
 impl Host {
-    /// Whether the node is still reading its data directory. Until then, [`Host::handles`] blocks.
+    /// Whether the node is still reading its data directory. Until then, [`Host::handles`] is incomplete.
     pub(crate) fn is_loading(&self) -> bool {
         self.is_loading.load(Ordering::Relaxed)
     }
@@ -49,14 +54,14 @@ impl Host {
         };
         let unreadable =
             |error: synod_storage::disk::DiskError| Error::new(ErrorCode::Corrupt, error.to_string());
-        let root = self.replicas_dir();
+        let (root, mut found) = (self.replicas_dir(), Vec::new());
         for namespace in list(&root).map_err(unreadable)? {
             let dir = root.join(&namespace);
             for group in list(&dir).map_err(unreadable)? {
                 for partition in list(&dir.join(&group)).map_err(unreadable)? {
                     let group = format!("{namespace}/{group}");
                     match partition.parse() {
-                        Ok(partition) => drop(self.handle(&group, partition)?),
+                        Ok(partition) => found.push((group, partition)),
                         Err(_) if partition.ends_with(SET_ASIDE) => {}
                         Err(_) => {
                             tracing::warn!(
@@ -69,7 +74,43 @@ impl Host {
                 }
             }
         }
+        self.open_all(found)?;
+        if self.started_with_data.load(Ordering::Relaxed) {
+            // The empty directories of partitions that have moved to other nodes.
+            let mut handles = self.handles.write().unwrap_or_else(PoisonError::into_inner);
+            handles.retain(|_, handle| !matches!(handle.status(), ReplicaStatus::Uninitialized));
+        }
         Ok(())
+    }
+
+    /// Opens replicas in parallel. No server runs yet, so nothing else opens one.
+    fn open_all(self: &Arc<Self>, mut replicas: Vec<(String, u32)>) -> Result<(), Error> {
+        // `1` and `01` name the same partition.
+        replicas.sort();
+        replicas.dedup();
+        let threads =
+            thread::available_parallelism().map_or(1, usize::from).min(LOADERS_MAX).min(replicas.len());
+        let next = AtomicUsize::new(0);
+        let load = || {
+            let _entered = self.runtime.enter();
+            while let Some((group, partition)) = replicas.get(next.fetch_add(1, Ordering::Relaxed)) {
+                let handle = self.open_handle(group, *partition)?;
+                let has_data =
+                    matches!(handle.status(), ReplicaStatus::Running(_) | ReplicaStatus::Failed(..));
+                self.started_with_data.fetch_or(has_data, Ordering::Relaxed);
+                self.handles
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert((group.clone(), *partition), handle);
+            }
+            Ok(())
+        };
+        thread::scope(|scope| {
+            let others: Vec<_> =
+                (1..threads).flat_map(|_| thread::Builder::new().spawn_scoped(scope, load)).collect();
+            load()?;
+            others.into_iter().try_for_each(|other| other.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        })
     }
 
     /// Restarts stalled replicas when there is enough disk space. Never returns.

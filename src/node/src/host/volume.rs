@@ -8,8 +8,8 @@ use synod_proto::admin::v1::StoredReplica;
 
 use super::Host;
 
-/// Maximum number of replicas in the list.
-const REPLICAS_MAX: usize = 16;
+/// Maximum number of replicas in the list: those of several groups with the most partitions that a set can have.
+const REPLICAS_MAX: usize = 512;
 
 impl Host {
     /// The replicas with data that were on the volume when the node started.

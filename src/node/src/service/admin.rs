@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::host::driver::{Mail, with_current_role};
+use crate::host::driver::{Mail, Summary, with_current_role};
 use crate::host::handle::{ReplicaHandle, ReplicaStatus, Running};
 use crate::host::{Host, backup};
 use crate::net::tls::{PeerIdentity, Tls};
@@ -74,7 +74,15 @@ impl Admin for AdminService {
         let stored_replicas = self.host.stored_replicas().to_vec();
         let expires = self.tls.as_ref().and_then(|tls| u64::try_from(tls.current().expires_at()?).ok());
         let certificate_expires_ms = expires.unwrap_or_default().saturating_mul(1_000);
-        Ok(Response::new(StatusResponse { node, version, replicas, stored_replicas, certificate_expires_ms }))
+        let is_in_set = self.host.hosting().is_in_set;
+        Ok(Response::new(StatusResponse {
+            node,
+            version,
+            replicas,
+            stored_replicas,
+            certificate_expires_ms,
+            is_in_set,
+        }))
     }
 
     async fn prepare(&self, request: Request<PrepareRequest>) -> Result<Response<PrepareResponse>, Status> {
@@ -357,8 +365,9 @@ async fn describe(handle: &ReplicaHandle) -> Replica {
                         replica.problem =
                             format!("{}{separator}{}", replica.problem, problem_text(Some(&error)));
                     }
-                    let volume = running.summary().borrow().volume;
-                    Replica { volume, backup: backup::status(&running).await, ..replica }
+                    let Summary { volume, requests_per_second, .. } = *running.summary().borrow();
+                    let requests_per_second = requests_per_second.round() as u64;
+                    Replica { volume, requests_per_second, backup: backup::status(&running).await, ..replica }
                 }
                 Err(error) => failed(handle, base, Some(running.member), &error),
             }

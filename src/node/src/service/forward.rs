@@ -4,11 +4,14 @@
 //! reaches from its client to the replica. The streams to a replica share two connections.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use synod_proto::GRANT_METADATA;
 use synod_proto::session::v1::session_client::SessionClient;
 use synod_proto::session::v1::{ClientFrame, Hello, Reply, Request, ServerFrame, request};
@@ -64,6 +67,17 @@ pub(crate) struct Forwarder {
 pub(crate) struct Opened {
     frames: mpsc::UnboundedSender<ClientFrame>,
     pub(crate) answers: Streaming<ServerFrame>,
+}
+
+/// The frames to a replica. Without a type of their own, the compiler cannot prove that futures with them are `Send`.
+pub(super) struct Outbound(pub(super) BoxStream<'static, ClientFrame>);
+
+impl futures::Stream for Outbound {
+    type Item = ClientFrame;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<ClientFrame>> {
+        self.0.poll_next_unpin(context)
+    }
 }
 
 /// A request, and the channel for its response.
@@ -156,13 +170,41 @@ impl Forwarder {
         Ok(stream.insert(sender).clone())
     }
 
-    /// Opens a session stream. After a failure, the next one uses a new connection.
     async fn open(
         &self,
         destination: &Destination,
         reader: Reader,
         requests: Vec<Request>,
     ) -> Result<Opened, Error> {
+        let ((frames, rest), first) =
+            (mpsc::unbounded_channel(), ClientFrame { requests, ..ClientFrame::default() });
+        let answers = self
+            .connect(destination, reader, first, Outbound(UnboundedReceiverStream::new(rest).boxed()))
+            .await?;
+        Ok(Opened { frames, answers })
+    }
+
+    /// Passes the frames of a client on to a replica, as fast as it reads them.
+    ///
+    /// # Errors
+    /// [`ErrorCode::NotLeader`] if the node is unreachable.
+    pub(super) async fn relay(
+        &self,
+        destination: &Destination,
+        first: ClientFrame,
+        rest: Outbound,
+    ) -> Result<Streaming<ServerFrame>, Error> {
+        self.connect(destination, Reader::Client, first, rest).await
+    }
+
+    /// Opens a session stream. After a failure, the next one uses a new connection.
+    async fn connect(
+        &self,
+        destination: &Destination,
+        reader: Reader,
+        first: ClientFrame,
+        rest: Outbound,
+    ) -> Result<Streaming<ServerFrame>, Error> {
         let Destination { address, group, partition, .. } = destination;
         let key = (Destination { grant: None, ..destination.clone() }, reader);
         let channels = || self.channels.lock().unwrap_or_else(PoisonError::into_inner);
@@ -177,7 +219,7 @@ impl Forwarder {
                     channel
                 }
             };
-            open(channel, destination, requests).await
+            open(channel, destination, first, rest).await
         };
         let opened =
             timeout(OPEN_TIMEOUT, opening).await.unwrap_or_else(|_| Err(unreachable(address, "timeout")));
@@ -200,15 +242,18 @@ fn broken(why: &str) -> Error {
     Error::ambiguous(ErrorCode::Unavailable, format!("no response from the leader: {why}"))
 }
 
-/// Opens a session stream, with requests that change nothing.
-async fn open(channel: Channel, destination: &Destination, requests: Vec<Request>) -> Result<Opened, Error> {
+/// Opens a session stream. After an error, its first requests might still have been executed.
+async fn open(
+    channel: Channel,
+    destination: &Destination,
+    first: ClientFrame,
+    rest: Outbound,
+) -> Result<Streaming<ServerFrame>, Error> {
     let Destination { address, group, partition, grant } = destination;
     let hello = Hello { group: group.to_string(), partition: *partition, client: FORWARDER.to_owned() };
-    let (frames, outbound) = mpsc::unbounded_channel();
-    // This cannot fail: `outbound` is still open.
-    let _ = frames.send(ClientFrame { hello: Some(hello), requests, ..ClientFrame::default() });
+    let outbound = futures::stream::iter([ClientFrame { hello: Some(hello), ..first }]).chain(rest);
     let mut client = SessionClient::new(channel).max_decoding_message_size(ANSWERS_BYTES_MAX);
-    let mut request = synod_proto::session_stream(UnboundedReceiverStream::new(outbound));
+    let mut request = synod_proto::session_stream(outbound);
     if let Some(grant) = grant {
         request.metadata_mut().insert_bin(GRANT_METADATA, MetadataValue::from_bytes(grant));
     }
@@ -218,7 +263,7 @@ async fn open(channel: Channel, destination: &Destination, requests: Vec<Request
         Code::Unauthenticated if grant.is_some() => Error::new(ErrorCode::Unauthenticated, status.message()),
         _ => unreachable(address, status.message()),
     })?;
-    Ok(Opened { frames, answers: answers.into_inner() })
+    Ok(answers.into_inner())
 }
 
 struct Stream {

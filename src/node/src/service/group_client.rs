@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_proto::session::v1::in_chosen_session::Request as InSession;
-use synod_proto::session::v1::{InChosenSession, Propose, Reply, Request, reply, request};
+use synod_proto::session::v1::{InChosenSession, KeepAlive, Propose, Reply, Request, reply, request};
 use synod_proto::types::v1::Error as WireError;
 use synod_protocol::Role;
 use synod_types::{Error, ErrorCode, Random as _, Reason};
@@ -34,6 +34,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many nodes a request asks at least for a partition that this node does not host. It selects them by chance.
 const SEARCH_ATTEMPTS: u32 = 32;
+
+/// How long a client with a session stream waits until this node has found the leader of such a partition.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout of such calls if they are or wait for a large command.
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
@@ -103,9 +106,10 @@ impl GroupClient {
         let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
         let (caller, config) = (Caller::of(extensions), host.config());
         let source = caller.source(extensions, config.audit);
-        // Without a grant, another partition would see the certificate of this node, which allows nearly nothing there.
+        // Without a grant, another partition would see the certificate of this node, which allows nearly nothing there. In
+        // a set, it allows everything, and this node checks the caller.
         let is_open = config.tls_dir.is_none() || config.client_access == ClientAccess::Open;
-        let leaves_node = is_open || caller.user().is_some();
+        let leaves_node = is_open || host.hosting().is_in_set || caller.user().is_some();
         Self {
             host: host.clone(),
             group,
@@ -150,13 +154,20 @@ impl GroupClient {
     pub(crate) fn locate(&self, partition: u32) -> Result<Option<Arc<Running>>, Error> {
         let error = match self.host.running(&self.group, partition) {
             Err(error) if error.code() == ErrorCode::WrongPartition => error,
+            // It arrives, has left or has failed.
+            Err(error) if self.searches() => error,
             running => return running.map(Some),
         };
         let exists = partition < self.host.placement(&self.group)?.partitions();
-        if !exists || self.host.config().partition_addresses.is_empty() {
+        if !exists || self.host.partition_addresses().is_empty() {
             return Err(error);
         }
         if self.leaves_node { Ok(None) } else { Err(error.context("only calls with a grant are forwarded")) }
+    }
+
+    /// Whether a partition can be on other nodes, even if this one has a replica of it.
+    fn searches(&self) -> bool {
+        self.host.hosting().is_in_set && !self.host.partition_addresses().is_empty()
     }
 
     /// The full name of the group.
@@ -233,14 +244,20 @@ impl GroupClient {
         retry: Retry,
     ) -> Result<Reply, WireError> {
         self.caller.check(&self.group, partition)?;
-        let running = self.locate(partition)?;
+        let mut running = self.locate(partition)?;
         let mut summary = running.as_ref().map(|running| running.summary());
         let (mut hint, mut is_uncertain, mut give_up_at) = (None, false, None);
         for attempt in 0.. {
             summary.iter_mut().for_each(watch::Receiver::mark_unchanged);
             let route = match (hint.take(), &running) {
                 (Some(address), _) => Route::Remote(address),
-                (None, Some(running)) => route(running),
+                (None, Some(running)) => match route(running) {
+                    // A replica does not learn that it was removed.
+                    Route::Unknown if attempt > 0 && self.searches() => {
+                        Route::Remote(self.address_of(partition, attempt))
+                    }
+                    route => route,
+                },
                 (None, None) => Route::Remote(self.address_of(partition, attempt)),
             };
             // Only the leader answers with anything but a retryable error.
@@ -265,7 +282,10 @@ impl GroupClient {
             };
             is_uncertain |= error.may_have_happened && is_write(body);
             // A stopped replica does not learn about new leaders: the caller must use another node.
-            let is_gone = running.as_ref().is_some_and(|running| running.is_gone());
+            let mut is_gone = running.as_ref().is_some_and(|running| running.is_gone());
+            if is_gone && self.searches() && !self.host.drain.has_started() {
+                (running, summary, is_gone) = (None, None, false);
+            }
             let can_retry = passes(&error) && (retry == Retry::Always || !error.may_have_happened);
             let (now, patience) = (Instant::now(), request_patience(self.host.config()));
             let is_cut_off = now >= *give_up_at.get_or_insert(now + patience)
@@ -292,12 +312,22 @@ impl GroupClient {
         self.host.forwarder.leader(&self.group, partition)
     }
 
+    /// Asks the leader of a partition that this node does not host, and returns its address.
+    pub(super) async fn find_leader(&self, partition: u32) -> Option<String> {
+        let client =
+            Self { deadline: Instant::now() + SEARCH_TIMEOUT, has_own_deadline: true, ..self.clone() };
+        // Only a leader knows that there is no session 0.
+        let body = request::Body::KeepAlive(KeepAlive { session_id: 0 });
+        let error = client.call(partition, body, Retry::Always).await.err()?;
+        (error.code == ErrorCode::SessionNotFound.number()).then(|| self.address_of(partition, 0))
+    }
+
     /// The node to ask for a partition that this node does not host, if there is no hint.
     fn address_of(&self, partition: u32, attempt: u32) -> String {
         let known = (attempt == 0).then(|| self.remote_leader(partition)).flatten();
         known.unwrap_or_else(|| {
             // By chance, because failed hints can take every other attempt.
-            let addresses = &self.host.config().partition_addresses;
+            let addresses = self.host.partition_addresses();
             let index =
                 if attempt < 2 { 0 } else { SystemRandom.next_u64() as usize % addresses.len().max(1) };
             addresses
@@ -398,9 +428,7 @@ fn route(running: &Arc<Running>) -> Route {
     if summary.leadership.role == Role::Leader {
         return Route::Local(running.clone());
     }
-    let leader = summary.leadership.leader.map_or(0, |leader| leader.get());
-    let address = summary.members.iter().find(|member| member.id == leader);
-    address.map_or(Route::Unknown, |leader| Route::Remote(leader.client_address.clone()))
+    summary.leader().map_or(Route::Unknown, |leader| Route::Remote(leader.client_address.clone()))
 }
 
 /// Waits until the replica on this node knows another leader than when this was called. The previous one might hang.

@@ -10,6 +10,7 @@ mod gateway;
 pub(crate) mod group_client;
 mod health;
 mod peer;
+mod relay;
 pub(crate) mod scans;
 mod session;
 mod unary;
@@ -24,9 +25,7 @@ pub(crate) use abandoned_transactions::finisher;
 pub use admin::running_replica;
 pub(crate) use admin::{AdminService, ask, reject_on_client_port, run_command};
 pub use changes::{WholeRevisions, read_whole_revisions};
-#[cfg(test)]
-pub(crate) use forward::Destination;
-pub(crate) use forward::Forwarder;
+pub(crate) use forward::{Destination, Forwarder};
 pub use gateway::{
     GatewayRoutes, Primitive, Primitives, ReplicaProgress, ReplicaView, Watch, call_timeout,
     client_common_name, is_encrypted,

@@ -27,8 +27,9 @@ use crate::memory::streams::Requests;
 use crate::service::abandoned_transactions::check_reads_outcome;
 use crate::service::access::{Authenticator, Caller};
 use crate::service::cut_off::{until_leaderless, watch_patience};
-use crate::service::forward::FORWARDER;
+use crate::service::forward::{Destination, FORWARDER};
 use crate::service::group_client::{GroupClient, Retry};
+use crate::service::relay::relay;
 use crate::service::status;
 use crate::service::waits::Waits;
 use crate::telemetry::audit::Source;
@@ -70,7 +71,28 @@ impl SessionService {
         if !only_outcomes {
             caller.check(&full_name, partition).map_err(status)?;
         }
-        let replica = self.host.running(&group, partition).map_err(status)?;
+        let replica = match self.host.running(&group, partition) {
+            Ok(replica) => replica,
+            // Other nodes search by themselves.
+            Err(error) if !self.host.hosting().is_in_set || only_outcomes || client == FORWARDER => {
+                return Err(status(error));
+            }
+            Err(error) => {
+                let client = GroupClient::of_node(&self.host, &full_name).map_err(status)?;
+                if client.locate(partition).map_err(status)?.is_some() {
+                    return Err(status(Error::new(ErrorCode::Unavailable, error.message())));
+                }
+                let partitions = self.host.placement(&full_name).map_err(status)?.partitions();
+                let (group, grant) = (full_name.into(), caller.signed_grant());
+                let frames = relay(
+                    client,
+                    Destination { address: String::new(), group, partition, grant },
+                    first,
+                    frames,
+                );
+                return Ok(response(ReplyStream { frames, connection: None }, partitions));
+            }
+        };
         check_client_name(&client).map_err(status)?;
         tracing::debug!(group, partition, client, "client connected");
         let partitions = replica.slots.partitions();
@@ -90,10 +112,14 @@ impl SessionService {
             }
             connection.close();
         });
-        let mut response = Response::new(replies);
-        response.metadata_mut().insert(PARTITIONS_METADATA, partitions.into());
-        Ok(response)
+        Ok(response(replies, partitions))
     }
+}
+
+fn response(replies: ReplyStream, partitions: u32) -> Response<ReplyStream> {
+    let mut response = Response::new(replies);
+    response.metadata_mut().insert(PARTITIONS_METADATA, partitions.into());
+    response
 }
 
 #[synod_proto::service]
@@ -328,7 +354,8 @@ fn error_replies(tags: Vec<Tag>, error: Error) -> Outgoing {
 /// The responses on a client's stream. Each frame contains what is queued when the transport requests it, up to a size.
 pub(crate) struct ReplyStream {
     frames: Pin<Box<dyn Stream<Item = Result<ServerFrame, Status>> + Send>>,
-    connection: Connection,
+    /// `None` if the partition is on other nodes.
+    connection: Option<Connection>,
 }
 
 impl ReplyStream {
@@ -353,7 +380,7 @@ impl ReplyStream {
                 || Status::unavailable("the replica has stopped or is shutting down: try another node");
             Err(flow.end.get().cloned().unwrap_or_else(gone))
         };
-        Self { frames: Box::pin(frames.chain(futures::stream::once(end))), connection }
+        Self { frames: Box::pin(frames.chain(futures::stream::once(end))), connection: Some(connection) }
     }
 }
 
@@ -368,8 +395,9 @@ impl Stream for ReplyStream {
 impl Drop for ReplyStream {
     /// The client is gone, with or without closing the stream.
     fn drop(&mut self) {
-        self.connection.flow.closed.store(true, Ordering::Release);
-        self.connection.flow.answered.notify_waiters();
-        self.connection.close();
+        let Some(connection) = &self.connection else { return };
+        connection.flow.closed.store(true, Ordering::Release);
+        connection.flow.answered.notify_waiters();
+        connection.close();
     }
 }

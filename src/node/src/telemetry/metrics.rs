@@ -114,6 +114,10 @@ macro_rules! of_each_replica {
                 families
             }
 
+            fn remove(&self, labels: &Labels) {
+                $(self.$field.remove(labels);)*
+            }
+
             fn of(&self, group: &str, partition: u32) -> ReplicaMetrics {
                 let labels = Labels { group: group.to_owned(), partition };
                 let metrics = ReplicaMetrics {
@@ -274,6 +278,11 @@ impl Metrics {
     /// The metrics of one replica.
     pub(crate) fn replica(&self, group: &str, partition: u32) -> ReplicaMetrics {
         self.replicas.of(group, partition)
+    }
+
+    /// Removes the series of a replica that has left this node, except those that count errors and snapshots.
+    pub(crate) fn forget(&self, group: &str, partition: u32) {
+        self.replicas.remove(&Labels { group: group.to_owned(), partition });
     }
 
     /// The durations of the log syncs and of the steps of a replica, if it has ever run on this node.

@@ -270,7 +270,7 @@ impl Protocol for Raft {
         if self.now < self.next_tick {
             return;
         }
-        self.next_tick = self.now + self.options.tick;
+        self.next_tick = self.now.next_multiple_of(self.options.tick);
         let active = self.node.raft.prs().iter().filter(|(_, it)| self.is_leader() && it.recent_active);
         self.active_before_tick = active.map(|(member, _)| *member).collect();
         if self.pending.is_installing() {

@@ -180,7 +180,7 @@ impl Replication {
         self.broadcast_commit_if_due();
         let is_due = self.now >= self.next_tick;
         if is_due {
-            self.next_tick = self.now + self.options.tick;
+            self.next_tick = self.now.next_multiple_of(self.options.tick);
             self.tick_primary();
             self.tick_backup();
         }

@@ -70,6 +70,7 @@ impl Machine {
         self.entry_start = self.context.meter.total();
         self.is_volume_full = batch.volume_full;
         self.context.meter.set_volume_full(batch.volume_full);
+        self.context.meter.set_neighbor_bytes(batch.neighbor_bytes);
         self.fire_timers(time, batch.timers_max, effects)?;
         self.context.applied.time = time;
         for (proposal, command) in batch.proposals.into_iter().zip(commands) {

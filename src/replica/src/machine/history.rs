@@ -30,6 +30,8 @@ use synod_proto::primitive::v1 as wire;
 use synod_storage::state::{Fault, Piece};
 use synod_types::{Limits, LogTime, Position, PrimitiveId, Sequence, SessionId};
 
+use crate::Neighbors;
+
 const FORMAT: u8 = 1;
 
 /// Approximate memory use of a change, in addition to its key and event.
@@ -37,6 +39,9 @@ const OVERHEAD_BYTES: u64 = 80;
 
 /// Size of the newest changes, which stay however old they are. Snapshots contain only these.
 const RECENT_BYTES: u64 = 16 << 20;
+
+/// What remains of each size, however many replicas divide it.
+const SHARE_BYTES_MIN: u64 = 1 << 20;
 
 /// Older changes can use one part in this number of the limit of the state, which follows the memory of a replica.
 const STATE_SHARE: u64 = 4;
@@ -235,8 +240,10 @@ impl History {
 
     /// Drops the oldest changes: all beyond the limits, and some of those that are too old. The latest change always
     /// stays.
-    pub(super) fn trim(&mut self, limits: &Limits, now: LogTime) {
+    pub(super) fn trim(&mut self, limits: &Limits, now: LogTime, neighbors: Neighbors) {
         let bytes_max = limits.history_bytes.min((limits.state_bytes / STATE_SHARE).max(RECENT_BYTES));
+        let [bytes_max, recent_bytes] =
+            [bytes_max, RECENT_BYTES].map(|it| neighbors.share(it, SHARE_BYTES_MIN));
         while self.changes.len() as u64 > limits.history_changes || self.bytes > bytes_max {
             if !self.drop_oldest() {
                 return;
@@ -244,7 +251,7 @@ impl History {
         }
         for _ in 0..DROPS_MAX {
             let is_old = |oldest: &Recorded| oldest.time.plus_ms(RETENTION_MS) < now;
-            let is_due = self.bytes > RECENT_BYTES && self.changes.front().is_some_and(is_old);
+            let is_due = self.bytes > recent_bytes && self.changes.front().is_some_and(is_old);
             if !is_due || !self.drop_oldest() {
                 return;
             }
@@ -359,7 +366,7 @@ mod tests {
         };
         let (position, time) = (history.last().next(), LogTime(seconds * 1_000));
         history.push(position, time, change, None);
-        history.trim(&Limits::default(), time);
+        history.trim(&Limits::default(), time, Neighbors::default());
     }
 
     #[test]

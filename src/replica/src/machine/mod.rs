@@ -150,6 +150,8 @@ pub struct Machine {
     entry_start: u64,
     /// Whether the last entry says that the volume of its leader is full.
     is_volume_full: bool,
+    /// Not replicated: it only sizes the history and buffers.
+    pub(crate) neighbors: crate::Neighbors,
     entry_work_max: u64,
 }
 
@@ -205,6 +207,7 @@ impl Machine {
             needs_migration,
             entry_start: 0,
             is_volume_full: false,
+            neighbors: crate::Neighbors::default(),
             entry_work_max: 0,
         })
     }
@@ -227,6 +230,12 @@ impl Machine {
     /// The members and their addresses.
     pub const fn members(&self) -> &Members {
         &self.members
+    }
+
+    /// Internal: the part of the limit of the state by which this replica [sizes its buffers](crate::buffer_bytes).
+    #[doc(hidden)]
+    pub fn memory_share(&self) -> u64 {
+        self.neighbors.share(self.configuration().limits.state_bytes, 1)
     }
 
     /// The changes that watches can still read.

@@ -193,7 +193,7 @@ impl Machine {
         for (session, sequence) in self.results.released.drain(..) {
             self.history.set_result(session, sequence, None);
         }
-        self.history.trim(&self.context.configuration.limits, self.context.applied.time);
+        self.history.trim(&self.context.configuration.limits, self.context.applied.time, self.neighbors);
         Ok(())
     }
 

@@ -101,7 +101,7 @@ impl Replica {
                 format!("the snapshot was announced at entry {offered}, but its state is at entry {found}");
             return Err(Fault(message).into());
         }
-        self.machine = machine;
+        self.machine.neighbors = std::mem::replace(&mut self.machine, machine).neighbors;
         self.repairs.blocked = None;
         self.checks.applied(metadata.index, self.machine.state_hash());
         self.last_timestamp = (self.machine.applied().time, self.clock.now());

@@ -49,6 +49,8 @@ const PROPOSED_BYTES_MAX: usize = 64 << 20;
 pub struct Replica {
     member: MemberId,
     options: Options,
+    /// The options before the replicas of the node have divided them.
+    undivided_options: Options,
     protocol: Box<dyn Protocol>,
     machine: Machine,
     proposals: Proposals,
@@ -185,6 +187,7 @@ impl Replica {
             recorded: None,
             failed: false,
             machine,
+            undivided_options: options.clone(),
             options,
         }
     }
@@ -427,7 +430,7 @@ impl Replica {
 
     /// The size of a buffer with this maximum size.
     fn buffer_bytes(&self, max: usize) -> usize {
-        crate::buffer_bytes(self.machine.configuration().limits.state_bytes, max)
+        crate::buffer_bytes(self.machine.memory_share(), max)
     }
 
     fn advance_time(&mut self, now: Monotonic) {
@@ -568,10 +571,16 @@ impl Replica {
                 &self.machine,
                 self.proposals.proposed_bytes(),
             );
-            let (batch, waiters) =
-                self.proposals.next_batch(entry, space >= Space::Full, &self.options, |proposal| {
+            let neighbor_bytes = space::neighbor_bytes(&self.machine);
+            let (batch, waiters) = self.proposals.next_batch(
+                entry,
+                space >= Space::Full,
+                neighbor_bytes,
+                &self.options,
+                |proposal| {
                     space::shorten(proposal, space, &self.machine);
-                });
+                },
+            );
             let bytes = batch.len();
             match self.protocol.propose(batch) {
                 Ok(index) => {

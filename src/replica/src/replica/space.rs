@@ -10,6 +10,7 @@ use synod_storage::state::{Fault, FileTables};
 use synod_types::{Error, Feature, MemberId};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::Neighbors;
 use crate::admin::transfer_target;
 use crate::machine::Machine;
 use crate::replica::Replica;
@@ -47,11 +48,26 @@ pub(super) fn shorten(proposal: &mut Proposal, space: Space, machine: &Machine) 
     }
 }
 
+/// How much of the limit of the state the next entry leaves to other partitions.
+pub(super) fn neighbor_bytes(machine: &Machine) -> u64 {
+    let configuration = machine.configuration();
+    let is_shared = configuration.feature_level.has(Feature::SharedStateLimit);
+    if is_shared { machine.neighbors.claim(configuration.limits.state_bytes) } else { 0 }
+}
+
 impl Replica {
     /// Reports the free space of the volume, beyond the next segments of the log. If the log and a snapshot could need all of it,
     /// this leader rejects writes that add data. So the partition can still be emptied.
     pub const fn set_free_bytes(&mut self, bytes: u64) {
         self.snapshots.volume.set_free_bytes(bytes);
+    }
+
+    /// Internal: reports the other replicas of a node in a set.
+    #[doc(hidden)]
+    pub fn set_neighbors(&mut self, neighbors: Neighbors) {
+        if std::mem::replace(&mut self.machine.neighbors, neighbors).replicas != neighbors.replicas {
+            self.options = neighbors.divide(&self.undivided_options);
+        }
     }
 
     /// Internal: reports whether the volume of another member is full.

@@ -86,6 +86,7 @@ impl Proposals {
         &mut self,
         entry: NextEntry,
         volume_full: bool,
+        neighbor_bytes: u64,
         options: &Options,
         shorten: impl Fn(&mut Proposal),
     ) -> (Bytes, Vec<Waiter>) {
@@ -96,6 +97,7 @@ impl Proposals {
             timers_max: options.timers_per_entry_max,
             wall_offset_ms: entry.wall_offset_ms,
             volume_full,
+            neighbor_bytes,
         };
         let (bytes_max, mut bytes, mut waiters) = (options.batch_bytes_max, batch.encoded_len(), Vec::new());
         while let Some((mut proposal, waiter, proposal_bytes)) = self

@@ -47,7 +47,24 @@ impl Wal {
     /// # Errors
     /// [`WalError::LogExists`], [`WalError::SegmentBytes`], and disk errors.
     pub fn create(disk: Arc<dyn Disk>, dir: &Path, salt: u64, options: WalOptions) -> Result<Self> {
-        check_options(&options)?;
+        Self::create_small(disk, dir, salt, options.segment_bytes, options)
+    }
+
+    /// Internal: as [`Wal::create`], with a first segment of `first_bytes`. If that is smaller than the others, the next one is
+    /// prepared only when half of it is used. So a log that is hardly used stays small.
+    ///
+    /// # Errors
+    /// As [`Wal::create`].
+    #[doc(hidden)]
+    pub fn create_small(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        salt: u64,
+        first_bytes: u64,
+        options: WalOptions,
+    ) -> Result<Self> {
+        check_segment_bytes(first_bytes)?;
+        check_segment_bytes(options.segment_bytes)?;
         disk.create_dir_all(dir)?;
         let lock = disk.lock_dir(dir)?;
         if disk.list(dir)?.iter().any(|name| segment::sequence_of(name).is_some()) {
@@ -59,17 +76,16 @@ impl Wal {
             sequence: 1,
             epoch: 1,
             first_lsn: Lsn(1),
-            size: options.segment_bytes as u32,
+            size: first_bytes as u32,
         };
         let temporary = dir.join(PREPARING);
         remove_if_exists(&*disk, &temporary)?;
         let file = disk.create(&temporary)?;
-        zero_fill(&*file, &mut 0, options.segment_bytes, options.segment_bytes)?;
+        zero_fill(&*file, &mut 0, first_bytes, first_bytes)?;
         let files = files(&disk, dir, &options, Spare { sequence: 1, file }, VecDeque::new());
         let mut group = Group::continuing(1, &[], 0);
         group.buffer().extend_from_slice(&header.encode());
-        let current =
-            Segment { sequence: 1, size: options.segment_bytes, index_max: LogIndex(0), preamble: Lsn(1) };
+        let current = Segment { sequence: 1, size: first_bytes, index_max: LogIndex(0), preamble: Lsn(1) };
         let mut wal = Self {
             files,
             group,
@@ -116,7 +132,7 @@ impl Wal {
         options: WalOptions,
         accept: impl FnOnce(&Recovered) -> Result<(), E>,
     ) -> Result<(Self, Recovered), E> {
-        check_options(&options)?;
+        check_segment_bytes(options.segment_bytes)?;
         if !disk.exists(dir).map_err(WalError::from)? {
             return Err(WalError::NoLog { dir: dir.to_owned() }.into());
         }
@@ -297,7 +313,8 @@ impl Wal {
     /// it returns [`WalError::Poisoned`] from then on.
     pub fn prepare_spare(&mut self, bytes_max: u64) -> Result<Preparation> {
         self.check_poison()?;
-        if self.files.has_spare() {
+        let is_small = self.current.size < self.options.segment_bytes;
+        if self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2) {
             return Ok(Preparation::Ready);
         }
         if !self.files.fill(bytes_max)? {
@@ -401,8 +418,7 @@ impl Wal {
     }
 }
 
-fn check_options(options: &WalOptions) -> Result<()> {
-    let segment_bytes = options.segment_bytes;
+fn check_segment_bytes(segment_bytes: u64) -> Result<()> {
     if !(16_384..=1 << 30).contains(&segment_bytes) || !segment_bytes.is_multiple_of(BLOCK_BYTES as u64) {
         return Err(WalError::SegmentBytes { segment_bytes });
     }

@@ -1,10 +1,13 @@
 //! `synod node --config`: the options that come from the file of a group on plain machines.
 
+use std::convert::Infallible;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args as _, FromArgMatches as _, ValueEnum};
+use futures::future::select_all;
 use synod_machines::{GroupFile, read_tls_dir};
 use synod_node::Node;
 use synod_signals::SignalReceiver;
@@ -13,8 +16,14 @@ use synod_types::{PartitionId, shortened};
 use super::{Access, Arguments};
 use crate::backup;
 
+/// How often a node of a set reads the file again.
+const READ_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The options that the file replaces.
-const REPLACED: [&str; 34] = [
+const REPLACED: [&str; 37] = [
+    "in_set",
+    "shared_state_limit",
+    "balance_leaders",
     "client_listen",
     "peer_listen",
     "admin_listen",
@@ -70,6 +79,7 @@ pub(super) struct Options {
 pub(super) struct Declared {
     path: PathBuf,
     file: GroupFile,
+    has_etcd: bool,
 }
 
 impl Arguments {
@@ -78,7 +88,11 @@ impl Arguments {
         let Some(path) = self.group_file.config.clone() else { return Ok(None) };
         let file = GroupFile::read(&path).map_err(|error| anyhow!("{}", error.message()));
         let file = file.and_then(|file| self.set_from(&file).map(|()| file));
-        Ok(Some(Declared { file: file.with_context(|| path.display().to_string())?, path }))
+        Ok(Some(Declared {
+            file: file.with_context(|| path.display().to_string())?,
+            path,
+            has_etcd: self.etcd_listen.is_some(),
+        }))
     }
 
     fn set_from(&mut self, file: &GroupFile) -> anyhow::Result<()> {
@@ -105,6 +119,9 @@ impl Arguments {
         self.metrics_listen = listen(address.metrics_port());
         self.client_address = Some(address.to_string());
         self.peer_address = Some(address.with_port(address.peer_port()));
+        (self.in_set, self.shared_state_limit) = (!file.sets.is_empty(), !file.sets.is_empty());
+        (self.partition_addresses, self.balance_leaders) =
+            (partition_addresses(file), Some(file.balances_leaders));
         let spec = &file.spec;
         self.client_access = if file.is_open { Access::Open } else { Access::Restricted };
         self.audit = value(spec.security.audit.as_str())?;
@@ -138,11 +155,31 @@ impl Arguments {
     }
 }
 
+/// With sets, a partition can be on any node.
+fn partition_addresses(file: &GroupFile) -> Vec<String> {
+    file.nodes.values().filter(|_| !file.sets.is_empty()).map(ToString::to_string).collect()
+}
+
 fn value<T: ValueEnum>(name: &str) -> anyhow::Result<T> {
     T::from_str(name, false).map_err(anyhow::Error::msg)
 }
 
 impl Declared {
+    /// Tells a node of a set about the nodes that are added to the file. Other changes need a restart.
+    pub(super) async fn follow_sets(&self, node: &Node) -> Infallible {
+        while !self.file.sets.is_empty() {
+            let path = self.path.clone();
+            // A file that is being copied is invalid for a moment.
+            if let Ok(Ok(file)) = tokio::task::spawn_blocking(move || GroupFile::read(&path)).await
+                && file.group() == self.file.group()
+                && !file.sets.is_empty()
+            {
+                node.set_partition_addresses(partition_addresses(&file));
+            }
+            tokio::time::sleep(READ_INTERVAL).await;
+        }
+        std::future::pending().await
+    }
     /// Checks that the data of the node fits the file. Then waits until the node has data, because the gateways must not start before:
     /// clients of etcd avoid a closed port, but do not retry a rejected write. Returns false after a signal.
     pub(super) async fn wait_for_data(
@@ -153,17 +190,24 @@ impl Declared {
         let (group, spec) = (self.file.group(), &self.file.spec);
         let reserved = node.reserve(&group, spec.partitions);
         reserved.map_err(|error| anyhow!("{}: {}", self.path.display(), error.message()))?;
-        let partition = (0..spec.partitions).find(|id| spec.etcd_of(PartitionId(*id)).is_some()).unwrap_or(0);
-        let running = || node.until_running(&group, partition);
+        let awaited =
+            || (0..spec.partitions).filter(|id| !self.has_etcd || spec.etcd_of(PartitionId(*id)).is_some());
+        let running =
+            async || drop(select_all(awaited().map(|id| Box::pin(node.until_running(&group, id)))).await);
         tokio::select! {
             biased;
             () = running() => return Ok(true),
             () = std::future::ready(()) => {}
         }
-        tracing::info!(group, "no usable data, waiting for `synod group init` or `synod member replace`");
+        if self.file.sets.is_empty() {
+            tracing::info!(group, "no usable data, waiting for `synod group init` or `synod member replace`");
+        } else {
+            tracing::info!(group, "waiting for data; only the set with the keyspace of etcd opens its port");
+        }
         let [terminate, interrupt] = signals;
         Ok(tokio::select! {
             () = running() => true,
+            never = self.follow_sets(node) => match never {},
             () = terminate.recv() => false,
             () = interrupt.recv() => false,
         })
@@ -186,6 +230,7 @@ mod tests {
             "atomix_2019_listen",
             "tls_dir",
             "connection_threads",
+            "replica_threads",
             "wal_segment_bytes",
             "exit_with_parent",
             "simulated_version",

@@ -154,6 +154,7 @@ pub struct ReplicaDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     segment_bytes: u64,
+    first_segment_bytes: u64,
     /// Maximum size of the log entries that are in memory when a replica starts.
     log_bytes_max: u64,
     features: Features,
@@ -178,6 +179,7 @@ impl ReplicaDir {
             disk,
             path,
             segment_bytes,
+            first_segment_bytes: segment_bytes,
             log_bytes_max,
             features,
             snapshots,
@@ -200,6 +202,11 @@ impl ReplicaDir {
     pub fn with_file_thresholds(self, thresholds: FileThresholds) -> Self {
         let chunks = ChunkDir::new(self.disk.clone(), self.path.join(CHUNKS), thresholds);
         Self { chunks, snapshots: Mutex::new(None), ..self }
+    }
+
+    /// Starts new logs with a segment of at most this size.
+    pub(crate) fn with_first_segment(self, bytes: u64) -> Self {
+        Self { first_segment_bytes: bytes.min(self.segment_bytes), ..self }
     }
 
     /// An empty state.
@@ -302,9 +309,9 @@ impl ReplicaDir {
         metadata: &SnapshotMetadata,
         random: &mut dyn Random,
     ) -> Result<(), ReplicaDirError> {
-        let disk = self.disk.clone();
+        let (disk, options) = (self.disk.clone(), self.wal_options(identity.member));
         let mut wal =
-            Wal::create(disk, &self.log_dir(), random.next_u64(), self.wal_options(identity.member))?;
+            Wal::create_small(disk, &self.log_dir(), random.next_u64(), self.first_segment_bytes, options)?;
         let mark = SnapshotMark { index: metadata.index, term: metadata.term };
         wal.append(&Batch { snapshot_mark: Some(mark), ..Batch::default() })?;
         wal.seal()?;

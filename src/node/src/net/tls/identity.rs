@@ -1,6 +1,7 @@
 //! Permissions in certificates, as URIs:
 //!
 //! - `synod://<namespace>/<group>/<partition>`: member of one partition.
+//! - `synod://<namespace>/<group>/partitions`: member of all partitions.
 //! - `synod://<namespace>/<group>/admin`: administrator of the group, on the port for administrators only.
 //! - `synod://<namespace>/<group>/etcd`: client of the group, on the port for etcd clients only.
 //! - `synod://<namespace>/<group>`: member of all partitions, and administrator.
@@ -17,6 +18,9 @@ const SCHEME: &str = "synod://";
 
 /// Follows the group in the URI of administrators.
 const ADMINISTRATION: &str = "admin";
+
+/// Follows the group in the URI of the nodes of sets.
+const PARTITIONS: &str = "partitions";
 
 /// Follows the group in the URI of etcd clients, and is the name of their gateway.
 pub(crate) const ETCD: &str = "etcd";
@@ -41,12 +45,14 @@ enum Scope {
     Administration,
     /// Only the gateway for etcd clients.
     Etcd,
+    /// All partitions, without the administration.
+    Partitions,
     Partition(u32),
 }
 
 impl Scope {
     const fn has_partition(self) -> bool {
-        matches!(self, Self::Group | Self::Partition(_))
+        matches!(self, Self::Group | Self::Partitions | Self::Partition(_))
     }
 }
 
@@ -56,6 +62,7 @@ impl Membership {
         let (name, scope) = match rest.split_once('/') {
             Some((name, ADMINISTRATION)) => (name, Scope::Administration),
             Some((name, ETCD)) => (name, Scope::Etcd),
+            Some((name, PARTITIONS)) => (name, Scope::Partitions),
             Some((name, partition)) => (name, Scope::Partition(partition.parse().ok()?)),
             None => (rest, Scope::Group),
         };
@@ -67,7 +74,7 @@ impl Membership {
         let has_common_partition = match (self.scope, other.scope) {
             (Scope::Administration | Scope::Etcd, _) | (_, Scope::Administration | Scope::Etcd) => false,
             (Scope::Partition(one), Scope::Partition(other)) => one == other,
-            (Scope::Group, _) | (_, Scope::Group) => true,
+            (Scope::Group | Scope::Partitions, _) | (_, Scope::Group | Scope::Partitions) => true,
         };
         has_common_partition && self.group == other.group
     }
@@ -130,6 +137,7 @@ impl fmt::Display for Memberships {
                 Scope::Group => {}
                 Scope::Administration => write!(formatter, "/{ADMINISTRATION}")?,
                 Scope::Etcd => write!(formatter, "/{ETCD}")?,
+                Scope::Partitions => write!(formatter, "/{PARTITIONS}")?,
                 Scope::Partition(partition) => write!(formatter, "/{partition}")?,
             }
         }
