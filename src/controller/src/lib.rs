@@ -20,6 +20,8 @@ pub mod decide;
 pub mod membership;
 pub mod message;
 pub mod service;
+#[doc(hidden)]
+pub mod sets;
 
 #[cfg(test)]
 mod tests;

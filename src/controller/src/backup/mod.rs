@@ -6,6 +6,9 @@ mod restores;
 pub mod status;
 pub mod variables;
 
+#[doc(hidden)]
+pub use synod_backup::check_new_group;
+
 pub use check::check;
 pub use restore::{ABANDONED, Restore};
 #[doc(hidden)]

@@ -53,7 +53,7 @@ impl Restore {
         let request = PlanRestoreRequest { group: group.to_owned(), backup_id, time_ms, if_exists: false };
         let plan =
             within(PLAN_TIMEOUT, nodes.client(node)?.plan_restore(request)).await?.plan.unwrap_or_default();
-        check_partitions(&plan, partitions).map(|()| Self::new(from, &plan))
+        check_partitions(&plan, group, partitions).map(|()| Self::new(from, &plan))
     }
 
     /// As [`Self::plan`], for the newest backup of an earlier group with this name. `None` if the store is known to have none.
@@ -71,7 +71,7 @@ impl Restore {
             let message = "the node does not support spec.backup.restoreIfExists: use a newer image";
             return Err(Error::new(ErrorCode::NotSupported, message));
         }
-        check_partitions(&plan, partitions).map(|()| Some(Self::of(LATEST, &plan)))
+        check_partitions(&plan, group, partitions).map(|()| Some(Self::of(LATEST, &plan)))
     }
 
     /// The decision for a plan.
@@ -135,14 +135,14 @@ impl Restore {
     }
 }
 
-fn check_partitions(plan: &RestorePlan, partitions: u32) -> Result<(), Error> {
+fn check_partitions(plan: &RestorePlan, group: &str, partitions: u32) -> Result<(), Error> {
     let stored = plan.cuts.len();
-    if u32::try_from(stored) == Ok(partitions) {
-        return Ok(());
+    if (partitions as usize).is_multiple_of(stored) {
+        return synod_backup::check_new_group(plan, group, partitions);
     }
     let message = format!(
         "spec.partitions is {partitions}, but the backup has {stored}: delete this group, and create it with \
-         partitions: {stored}"
+         partitions: {stored}, or a multiple"
     );
     Err(Error::new(ErrorCode::Invalid, message))
 }

@@ -64,7 +64,8 @@ pub fn lost_data<'a>(partitions: impl Iterator<Item = &'a Usage>) -> Option<Stri
     (!lost.is_empty()).then(|| summarize("", &lost))
 }
 
-const fn reason(pressure: StatePressure) -> &'static str {
+/// The reason of a condition about this pressure.
+pub const fn reason(pressure: StatePressure) -> &'static str {
     match pressure {
         StatePressure::Low => reasons::RECONCILED,
         StatePressure::Above70Percent => reasons::ABOVE_70_PERCENT,

@@ -53,6 +53,10 @@ impl Usage {
         }
     }
 
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &admin::Replica> {
+        self.0.values()
+    }
+
     pub(super) fn of(&self, node: &str) -> Option<&admin::Replica> {
         self.0.get(node)
     }

@@ -45,6 +45,7 @@ pub use carry_out::{carry_out, is_rejection};
 pub(crate) use nodes::within;
 pub use nodes::{AdminChannel, Nodes};
 pub use observation::{Member, Node, Observation, Replica, Role, Running};
+pub(crate) use plan::during_move;
 pub use plan::{
     Action, Restart, Step, can_decommission, most_up_to_date, plan, plan_recovery, plan_restart, plan_up_to,
     snapshot_problems, state_difference, with_limits,

@@ -308,42 +308,41 @@ pub async fn report(group: &str, stored: &[Configuration], observations: &[Obser
 /// register has changed, so that no response is older than the change.
 #[derive(Debug, Default)]
 pub struct Poller {
-    /// At most one request for each partition and node.
-    pending: BTreeMap<(u32, String), JoinHandle<Replica>>,
+    /// At most one request for each node.
+    pending: BTreeMap<String, JoinHandle<Option<wire::StatusResponse>>>,
 }
 
 impl Poller {
     /// Returns the responses of the next interval. `nodes` has one item for each partition.
     pub async fn poll(&mut self, group: &str, nodes: &[Nodes]) -> Vec<Observation> {
-        for (partition, nodes) in (0..).zip(nodes) {
-            for (name, channel) in nodes.channels() {
-                self.pending.entry((partition, name.clone())).or_insert_with(|| {
-                    let (group, name, channel) = (group.to_owned(), name.clone(), channel.clone());
-                    tokio::spawn(async move {
-                        match channel.status(REQUEST_TIMEOUT).await {
-                            // Another node might have the address by now.
-                            Ok(status) if status.node == name => {
-                                Replica::of_status(&status, &group, PartitionId(partition))
-                            }
-                            _ => Replica::Unreachable,
-                        }
-                    })
-                });
-            }
+        for (name, channel) in nodes.iter().flat_map(Nodes::channels) {
+            self.pending.entry(name.clone()).or_insert_with(|| {
+                let (name, channel) = (name.clone(), channel.clone());
+                // Another node might have the address by now.
+                tokio::spawn(async move {
+                    channel.status(REQUEST_TIMEOUT).await.ok().filter(|it| it.node == name)
+                })
+            });
         }
         sleep(POLL_INTERVAL).await;
-        let mut observations = vec![Observation::default(); nodes.len()];
-        for ((partition, name), request) in std::mem::take(&mut self.pending) {
+        let mut responses = BTreeMap::new();
+        for (name, request) in std::mem::take(&mut self.pending) {
             if !request.is_finished() {
-                self.pending.insert((partition, name), request);
-            } else if let (Ok(replica), Some(observation)) =
-                (request.await, observations.get_mut(partition as usize))
-            {
-                let (peer_address, client_address) = Default::default();
-                observation.nodes.push(Node { name, peer_address, client_address, desired: true, replica });
+                self.pending.insert(name, request);
+            } else if let Ok(status) = request.await {
+                responses.insert(name, status);
             }
         }
-        observations
+        let observe = |(partition, nodes): (u32, &Nodes)| {
+            let nodes = nodes.names().filter_map(|name| {
+                let of_status = |status| Replica::of_status(status, group, PartitionId(partition));
+                let replica = responses.get(name)?.as_ref().map_or(Replica::Unreachable, of_status);
+                let (peer_address, client_address) = Default::default();
+                Some(Node { name: name.to_owned(), peer_address, client_address, desired: true, replica })
+            });
+            Observation { nodes: nodes.collect() }
+        };
+        (0..).zip(nodes).map(observe).collect()
     }
 }
 

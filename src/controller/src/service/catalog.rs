@@ -8,7 +8,8 @@ use synod_proto::controller::v1::Group;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Minimum interval between updates in which only the lag of members differs. Under load, the lag changes constantly.
+/// Minimum interval between updates in which only the lag of members or the size of partitions differs. Under load, they change
+/// constantly.
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The namespace and name of a group.
@@ -82,6 +83,9 @@ fn without_lag(group: &Group) -> Group {
     for member in group.partitions.iter_mut().flat_map(|partition| &mut partition.members) {
         member.lag = 0;
     }
+    for placement in group.partitions.iter_mut().flat_map(|partition| &mut partition.placement) {
+        (placement.state_bytes, placement.disk_bytes, placement.requests_per_second) = (0, 0, 0);
+    }
     group
 }
 
@@ -93,7 +97,7 @@ mod tests {
 
     fn group(term: u64, lag: u64) -> Group {
         let members = vec![Member { id: 1, lag, ..Member::default() }];
-        let partitions = vec![Partition { id: 0, leader: 1, term, members }];
+        let partitions = vec![Partition { id: 0, leader: 1, term, members, placement: None }];
         Group { namespace: "default".into(), name: "sample".into(), partitions, ..Group::default() }
     }
 

@@ -52,6 +52,7 @@ impl GroupView<'_> {
             requires_grant: false,
             // Known only to the program that manages the nodes.
             atomix_2019_endpoints: Vec::new(),
+            sets: None,
         }
     }
 
@@ -75,6 +76,7 @@ impl PartitionView<'_> {
             leader: leader.map_or(0, |leader| leader.member.get()),
             term: leader.map_or(0, |leader| leader.term.get()),
             members,
+            placement: None,
         }
     }
 

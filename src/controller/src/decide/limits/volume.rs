@@ -10,7 +10,7 @@ use crate::decide::usage::{Usage, message_limit, shared_message_limit};
 use crate::membership::{Action, Observation, Step, with_limits};
 
 /// The percentage of a volume that its file system leaves for data.
-const USABLE_PERCENT: u64 = 95;
+pub(crate) const USABLE_PERCENT: u64 = 95;
 
 /// The next two segments of the log.
 const SEGMENTS_BYTES: u64 = 128 << 20;
@@ -66,7 +66,8 @@ fn usable(spec: &PartitionGroupSpec, volume: u64) -> u64 {
         .saturating_sub(interval.saturating_mul(LOG_INTERVALS))
 }
 
-const fn space(state: u64, files: u64) -> u64 {
+/// The space that a state needs, with objects and messages.
+pub(crate) const fn space(state: u64, files: u64) -> u64 {
     state.saturating_mul(STATE_PERCENT).saturating_add(files.saturating_mul(FILES_PERCENT)) / 100
 }
 

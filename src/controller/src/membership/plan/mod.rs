@@ -162,6 +162,22 @@ pub fn plan_up_to(
     checks.into_iter().find_map(|check| check(&partition)).unwrap_or(Step::Nothing)
 }
 
+/// Adapts the next step of a partition whose nodes host other partitions, too. `is_foreign` selects the nodes of the sets that it
+/// leaves, or has left.
+///
+/// These nodes keep running, so a removed replica there must be discarded. And a voter leaves before the next learner joins, so
+/// that the partition never has more than one member too many.
+pub(crate) fn during_move(step: Step, observation: &Observation, is_foreign: impl Fn(&str) -> bool) -> Step {
+    let Some((node, leader)) = observation.leader() else { return step };
+    let partition = WithLeader { observation, node, leader, level_max: None };
+    let instead = match &step {
+        Step::Act { action: Action::AddLearner { .. }, .. } => partition.remove_surplus_voter(),
+        Step::Act { .. } => None,
+        _ => partition.discard_foreign(is_foreign),
+    };
+    instead.unwrap_or(step)
+}
+
 /// Whether a node that is not desired can be shut down permanently and its data deleted, as far as one partition is
 /// concerned. True if no replica counts the node as a member. The node must not be used again with its old data.
 pub fn can_decommission(

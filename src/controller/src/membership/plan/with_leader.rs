@@ -207,6 +207,34 @@ impl WithLeader<'_> {
         blocked
     }
 
+    /// Removes a voter on a node that is not desired, if there are more voters than desired nodes, and if that is safe now.
+    pub(super) fn remove_surplus_voter(&self) -> Option<Step> {
+        let voters = self.leader.members.iter().filter(|member| member.votes).count();
+        let has_surplus = voters > self.observation.nodes.iter().filter(|node| node.desired).count();
+        self.remove_undesired_voter().filter(|step| has_surplus && matches!(step, Step::Act { .. }))
+    }
+
+    /// Deletes what a replica that is no member has left on a node of another set.
+    pub(super) fn discard_foreign(&self, is_foreign: impl Fn(&str) -> bool) -> Option<Step> {
+        if !has_healthy_majority(self.observation, self.leader) {
+            return None;
+        }
+        self.observation.nodes.iter().filter(|node| is_foreign(&node.name)).find_map(|node| {
+            let (member, term) = match &node.replica {
+                Replica::Running(running) => (running.member, running.term),
+                Replica::Waiting { member, .. } => (*member, Term(0)),
+                Replica::Failed { member, is_damaged: true, .. } => (member.unwrap_or_default(), Term(0)),
+                other => (other.with_full_disk()?, Term(0)),
+            };
+            let is_removed = was_removed(self.leader, member, term)
+                && is_known_to_be_removed(self.observation, self.leader, |known| known.node == node.name);
+            let action =
+                Action::Discard { leader: self.node.name.clone(), node: node.name.clone(), member, term };
+            act(action, format!("deleting the data on {}: the partition has left it", node.name))
+                .filter(|_| is_removed)
+        })
+    }
+
     /// Transfers leadership away from a leader that must be removed.
     fn transfer_leadership(&self, leader: &Member) -> Option<Step> {
         let candidates = self.leader.members.iter().filter(|member| {

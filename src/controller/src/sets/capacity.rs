@@ -1,0 +1,195 @@
+//! Whether the partitions of a set fit into its memory and its volumes.
+
+use std::collections::BTreeMap;
+
+use synod_proto::admin::v1 as admin;
+use synod_types::{Limits, StatePressure};
+
+use super::{Placement, Sets};
+use crate::decide::limits::volume::{USABLE_PERCENT, space};
+use crate::decide::usage::Usage;
+
+/// The space of the log of a replica in a set: its segments, and the reserve for the next ones.
+const LOG_BYTES: u64 = 48 << 20;
+
+/// What a partition needs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    /// Whether a replica has reported it.
+    pub is_known: bool,
+    /// The state, in memory.
+    pub state_bytes: u64,
+    /// The objects and messages.
+    pub disk_bytes: u64,
+    /// The requests to all of its replicas.
+    pub requests_per_second: u64,
+}
+
+impl Size {
+    pub(super) fn of(usage: &Usage) -> Self {
+        // A removed replica has an earlier state.
+        let newest = usage.replicas().max_by_key(|replica| replica.applied_log_index);
+        newest.map_or_else(Self::default, |replica| Self {
+            is_known: true,
+            state_bytes: replica.state_bytes,
+            disk_bytes: replica.object_bytes + replica.message_bytes,
+            requests_per_second: usage.replicas().map(|replica| replica.requests_per_second).sum(),
+        })
+    }
+}
+
+/// What the partitions of a set share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// The limit of the state.
+    Memory,
+    /// The volume of each node.
+    Volume,
+}
+
+/// A set is nearly full.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advice {
+    /// What is short.
+    pub resource: Resource,
+    /// How short it is.
+    pub pressure: StatePressure,
+    /// The smallest number of sets of which none would be, if there is one.
+    pub sets: Option<u32>,
+    /// For users. It does not change with every write.
+    pub message: String,
+}
+
+/// The use of one resource by one set.
+#[derive(Clone, Copy)]
+struct Fill {
+    set: u32,
+    resource: Resource,
+    bytes: u64,
+    limit: u64,
+}
+
+impl Fill {
+    fn pressure(self) -> StatePressure {
+        StatePressure::of(self.bytes, &Limits { state_bytes: self.limit, ..Limits::default() })
+    }
+
+    fn millionths(self) -> u128 {
+        u128::from(self.bytes) * 1_000_000 / u128::from(self.limit)
+    }
+
+    const fn names(self) -> (&'static str, &'static str) {
+        match self.resource {
+            Resource::Memory => {
+                ("the limit of the state", "the memory of the nodes or spec.limits.stateBytes")
+            }
+            Resource::Volume => ("the volume", "spec.storage.size"),
+        }
+    }
+}
+
+pub(super) struct Capacity<'a> {
+    sets: &'a Sets,
+    sizes: Vec<Size>,
+    /// The set of each partition when the moves that have started are complete.
+    current: Vec<u32>,
+    /// The smallest ones that a replica reports.
+    state_limit: Option<u64>,
+    volume_bytes: Option<u64>,
+}
+
+impl<'a> Capacity<'a> {
+    pub(super) fn of<'b>(
+        sets: &'a Sets,
+        usages: impl Iterator<Item = &'b Usage>,
+        placements: &[Placement],
+    ) -> Self {
+        let replicas: Vec<_> = usages.flat_map(Usage::replicas).collect();
+        let smallest = |of: fn(&admin::Replica) -> Option<u64>| {
+            replicas.iter().filter_map(|it| of(it)).filter(|it| *it > 0).min()
+        };
+        Self {
+            sets,
+            sizes: placements.iter().map(|placement| placement.size).collect(),
+            current: placements.iter().map(|placement| placement.destination).collect(),
+            state_limit: smallest(|replica| Some(replica.limits?.state_bytes)),
+            volume_bytes: smallest(|replica| Some(replica.volume?.total_bytes / 100 * USABLE_PERCENT)),
+        }
+    }
+
+    /// The use of each resource by each set, if the partitions are on these sets.
+    fn fills(&self, sets: &[u32]) -> Vec<Fill> {
+        let mut sums = BTreeMap::<u32, (u64, u64)>::new();
+        for (set, size) in sets.iter().zip(&self.sizes) {
+            let (state, disk) = sums.entry(*set).or_default();
+            *state += size.state_bytes;
+            *disk += space(size.state_bytes, size.disk_bytes) + LOG_BYTES;
+        }
+        let of_set = |(set, (state, disk)): (u32, (u64, u64))| {
+            let memory =
+                self.state_limit.map(|limit| Fill { set, resource: Resource::Memory, bytes: state, limit });
+            let volume =
+                self.volume_bytes.map(|limit| Fill { set, resource: Resource::Volume, bytes: disk, limit });
+            memory.into_iter().chain(volume)
+        };
+        sums.into_iter().flat_map(of_set).collect()
+    }
+
+    /// The smallest number of sets of which none has more than this pressure, and the advice that names it.
+    fn remedy(&self, fill: Fill, pressure: StatePressure) -> (Option<u32>, String) {
+        let fits = |count: &u32| {
+            self.fills(&self.sets.targets_with(*count)).iter().all(|it| it.pressure() <= pressure)
+        };
+        let count = (1..).take(self.sizes.len()).find(fits);
+        let raise = format!("raise {}", fill.names().1);
+        (
+            count,
+            count.map_or_else(
+                || format!("no number of sets would fit: delete data, or {raise}"),
+                |count| format!("{count} sets would fit: set spec.sets to {count}, or {raise}"),
+            ),
+        )
+    }
+
+    /// Why no further move can start: a set would get more than it has now, and would then be nearly full.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let now = self.fills(&self.current);
+        let fullest_now = |resource| now.iter().filter(|it| it.resource == resource).map(|it| it.bytes).max();
+        let fills = self.fills(&self.sets.targets()).into_iter();
+        let too_full = fills.filter(|it| {
+            it.pressure() >= StatePressure::Above85Percent && Some(it.bytes) > fullest_now(it.resource)
+        });
+        let fill = too_full.max_by_key(|it| it.millionths())?;
+        Some(format!(
+            "spec.sets: the data does not fit into {}, so no partition moves: set {} would need {} MiB, which is more than 85 % \
+             of {} ({} MiB); {}",
+            self.sets.count,
+            fill.set,
+            super::status::rounded(fill.bytes.div_ceil(1 << 20), 2),
+            fill.names().0,
+            fill.limit >> 20,
+            self.remedy(fill, StatePressure::Above70Percent).1
+        ))
+    }
+
+    /// Why it is not known whether the data fits.
+    pub(super) fn unknown(&self) -> Option<String> {
+        let partition = self.sizes.iter().position(|size| !size.is_known)?;
+        Some(format!("waiting for a replica of partition {partition} to report its size"))
+    }
+
+    pub(super) fn advice(&self) -> Option<Advice> {
+        let fill = self.fills(&self.current).into_iter().max_by_key(|it| it.millionths())?;
+        let pressure = fill.pressure();
+        let used = match pressure {
+            StatePressure::Low => return None,
+            StatePressure::Above70Percent => "need more than 70 %",
+            StatePressure::Above85Percent => "need more than 85 %",
+            StatePressure::Full => "need all",
+        };
+        let (sets, remedy) = self.remedy(fill, StatePressure::Low);
+        let (set, name, limit) = (fill.set, fill.names().0, fill.limit >> 20);
+        let message = format!("the partitions of set {set} {used} of {name} ({limit} MiB); {remedy}");
+        Some(Advice { resource: fill.resource, pressure, sets, message })
+    }
+}

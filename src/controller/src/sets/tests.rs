@@ -1,0 +1,127 @@
+//! Tests of the placement. The simulation of the operator covers the steps of moves.
+
+use synod_api::manifest;
+use synod_proto::admin::v1 as admin;
+use synod_proto::types::v1::Limits;
+use synod_types::{LogIndex, MemberId};
+
+use super::*;
+use crate::membership::{Member, Node, Role, Running, plan};
+
+const MIB: u64 = 1 << 20;
+
+fn spec(fields: &str) -> PartitionGroupSpec {
+    let text = format!(
+        "{{apiVersion: synod.dev/v1alpha1, kind: PartitionGroup, metadata: {{name: g}}, spec: {{{fields}}}}}"
+    );
+    manifest::read("", text.as_bytes()).unwrap().remove(0).object.into_group().unwrap().spec.base
+}
+
+/// A group whose set N is the node `N`. Each partition is on one of them, with a state of some MiB of 100.
+struct Group {
+    nodes: BTreeMap<String, SetNode>,
+    partitions: Vec<(Observation, Usage)>,
+}
+
+impl Group {
+    fn new(partitions: &[(u32, u64)]) -> Self {
+        let nodes = (0..4).map(|set| (set.to_string(), SetNode { set, is_in_set: Some(true) })).collect();
+        let partition = |(set, mebibytes): &(u32, u64)| {
+            let (id, node, client_address) = (MemberId(1), set.to_string(), String::new());
+            let members =
+                vec![Member { id, node, client_address, votes: true, matched: LogIndex(1), active: true }];
+            let running =
+                Replica::Running(Running { member: id, role: Role::Leader, members, ..Running::default() });
+            let nodes = (0..4).map(|number| Node {
+                name: number.to_string(),
+                peer_address: String::new(),
+                client_address: String::new(),
+                desired: true,
+                replica: if number == *set { running.clone() } else { Replica::Uninitialized },
+            });
+            let (mut usage, phase) = (Usage::default(), admin::Phase::Running.into());
+            let limits = Some(Limits { state_bytes: 100 * MIB, ..Limits::default() });
+            usage.insert(
+                "",
+                admin::Replica { phase, limits, state_bytes: mebibytes * MIB, ..Default::default() },
+            );
+            (Observation { nodes: nodes.collect() }, usage)
+        };
+        Self { nodes, partitions: partitions.iter().map(partition).collect() }
+    }
+
+    fn plan(&mut self, sets: u32) -> Layout {
+        let sets = Sets::numbered(&spec(&format!("partitions: {}", self.partitions.len())), sets);
+        let mut partitions: Vec<_> =
+            self.partitions.iter_mut().map(|(observation, usage)| (observation, &*usage)).collect();
+        sets.plan(&self.nodes, &mut partitions, |_| None, true)
+    }
+}
+
+fn destinations(layout: &Layout) -> Vec<u32> {
+    layout.placements.iter().map(|placement| placement.destination).collect()
+}
+
+#[test]
+fn sets_are_even_and_one_more_takes_only_its_own_partitions() {
+    for partitions in [1, 2, 7, 12, 128] {
+        let spec = spec(&format!("partitions: {partitions}, etcd: {{}}"));
+        let etcd = (0..partitions).find(|id| spec.etcd_of(PartitionId(*id)).is_some()).unwrap();
+        let mut before = Sets::named(&spec, 1).targets();
+        for count in 1..=partitions {
+            let targets = Sets::named(&spec, count).targets();
+            let names: BTreeSet<_> = targets.iter().copied().collect();
+            let sizes = names.iter().map(|name| targets.iter().filter(|set| *set == name).count());
+            assert_eq!(names.len(), count as usize);
+            assert!(sizes.clone().max().unwrap() - sizes.min().unwrap() <= 1, "{targets:?}");
+            assert!(names.iter().chain([&etcd]).all(|name| targets[*name as usize] == *name), "{targets:?}");
+            assert!(before.iter().zip(&targets).all(|(old, new)| old == new || !before.contains(new)));
+            before = targets;
+        }
+    }
+}
+
+#[test]
+fn each_set_receives_one_partition_and_a_silent_set_delays_no_other() {
+    assert_eq!(Sets::numbered(&spec("partitions: 6"), 3).targets(), [0, 1, 2, 2, 1, 0]);
+    let mut group = Group::new(&[(0, 1); 6]);
+    group.nodes.get_mut("1").unwrap().is_in_set = None;
+    let layout = group.plan(3);
+    assert_eq!(destinations(&layout), [0, 0, 2, 0, 0, 0]);
+    let steps = vec![Step::Nothing; 6];
+    let first = layout.status(steps.iter(), None, 0);
+    let later = layout.status(steps.iter(), Some(&first), 600_000);
+    assert_eq!((later.summary.as_str(), first.partitions[1].stuck), ("2/3, 4 to move", false));
+    let shown = |id: usize| (later.partitions[id].stuck, later.partitions[id].message.as_str());
+    assert_eq!(shown(1), (true, "waiting for 1 to respond"));
+    assert_eq!(shown(4), (false, "waiting until partition 1 has arrived"));
+}
+
+#[test]
+fn number_of_sets_that_does_not_fit_is_refused_with_the_figures() {
+    let layout = Group::new(&[(0, 30), (1, 30), (2, 30), (3, 30)]).plan(1);
+    assert_eq!(destinations(&layout), [0, 1, 2, 3]);
+    let expected = "spec.sets: the data does not fit into 1, so no partition moves: set 0 would need 120 MiB, which is more than \
+                    85 % of the limit of the state (100 MiB); 2 sets would fit: set spec.sets to 2, or raise";
+    assert!(layout.refusal.as_ref().unwrap().starts_with(expected), "{layout:?}");
+    assert!(layout.placements.iter().all(Placement::has_arrived));
+}
+
+#[test]
+fn full_set_gets_advice_and_can_grow_by_less() {
+    let full = [(0, 90), (0, 2), (0, 2), (0, 2)];
+    let layout = Group::new(&full).plan(2);
+    assert_eq!((&layout.refusal, destinations(&layout)), (&None, vec![0, 1, 0, 0]));
+    assert_eq!(layout.advice.unwrap().sets, None);
+    let advice = Group::new(&[(0, 20); 4]).plan(1).advice.unwrap();
+    assert_eq!((advice.resource, advice.sets), (Resource::Memory, Some(2)));
+}
+
+#[test]
+fn partition_is_not_bootstrapped_while_another_set_might_have_its_data() {
+    let mut group = Group::new(&[(0, 1), (3, 1)]);
+    group.partitions[1].0.nodes[3].replica = Replica::Unreachable;
+    group.plan(2);
+    let step = plan(&group.partitions[1].0, None);
+    assert_eq!(step, Step::Wait("cannot bootstrap the partition yet: waiting for 3".to_owned()));
+}
