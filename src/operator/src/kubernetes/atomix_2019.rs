@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Client};
-use synod_api::PartitionGroup;
+use synod_api::latest::PartitionGroup;
 use synod_types::{Error, ErrorCode};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -65,7 +65,11 @@ impl Directory for WritableDirectory {
         self.directory.groups()
     }
 
-    async fn create_group(&self, group: PartitionGroup) -> Result<(), Error> {
+    async fn create_group(&self, group: synod_api::PartitionGroup) -> Result<(), Error> {
+        self.create_latest_group(group.into()).await
+    }
+
+    async fn create_latest_group(&self, group: PartitionGroup) -> Result<(), Error> {
         let (namespace, name) = (namespace_of(&group), group.metadata.name.clone().unwrap_or_default());
         let created = self.api(&namespace).create(&PostParams::default(), &group).await;
         created.map_err(|error| error_of(&name, &error))?;

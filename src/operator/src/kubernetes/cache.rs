@@ -22,7 +22,8 @@ use kube::runtime::watcher::{self, Event};
 use kube::runtime::{WatchStreamExt as _, reflector as reflect};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
-use synod_api::{PartitionGroup, Primitive, labels};
+use synod_api::latest::PartitionGroup;
+use synod_api::{Primitive, labels};
 use tokio::task::JoinSet;
 
 use super::directory::ClusterDirectory;

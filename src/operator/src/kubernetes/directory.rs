@@ -10,9 +10,8 @@ use kube::runtime::reflector::Store;
 use kube::runtime::watcher::Event;
 use kube::{Api, Client, ResourceExt as _};
 use synod_api::conditions::reasons;
-use synod_api::{
-    AccessType, MemberRole, MemberStatus, PartitionGroup, PartitionStatus, TlsType, conditions, names,
-};
+use synod_api::latest::PartitionGroup;
+use synod_api::{AccessType, MemberRole, MemberStatus, PartitionStatus, TlsType, conditions, names};
 use synod_proto::controller::v1 as wire;
 use synod_types::{DEFAULT_NAMESPACE, Error, ErrorCode, PartitionId, slot_count};
 use tokio::sync::watch;
@@ -77,7 +76,11 @@ impl Directory for ClusterDirectory {
         self.catalog.subscribe()
     }
 
-    async fn create_group(&self, _: PartitionGroup) -> Result<(), Error> {
+    async fn create_group(&self, group: synod_api::PartitionGroup) -> Result<(), Error> {
+        self.create_latest_group(group.into()).await
+    }
+
+    async fn create_latest_group(&self, _: PartitionGroup) -> Result<(), Error> {
         let message = "groups cannot be created through the controller on Kubernetes: use kubectl apply";
         Err(Error::new(ErrorCode::Forbidden, message))
     }
@@ -153,7 +156,8 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
     let is_ready = ready.is_some_and(|ready| {
         ready.status == "True" || [reasons::APPLYING, reasons::NOT_APPLIED].contains(&ready.reason.as_str())
     });
-    Some(wire::Group {
+    let mut described = wire::Group {
+        sets: None,
         namespace: namespace_of(group),
         name: group.name_any(),
         revision: 0,
@@ -168,7 +172,11 @@ fn describe(group: &PartitionGroup) -> Option<wire::Group> {
         requires_grant: encrypts && group.spec.security.access == AccessType::Rbac,
         atomix_2019_endpoints: atomix_2019_endpoints(group),
         message: ready.filter(|_| !is_ready).map(|ready| ready.message.clone()).unwrap_or_default(),
-    })
+    };
+    if let Some(sets) = &status.sets {
+        synod_controller::sets::add_to_wire(sets, &mut described);
+    }
+    Some(described)
 }
 
 /// The Services of the partitions, if they have a port for Atomix clients.
@@ -188,6 +196,7 @@ fn partition(partition: &PartitionStatus) -> wire::Partition {
         leader: partition.leader.as_deref().map_or(0, id),
         term: partition.term,
         members: partition.members.iter().map(member).collect(),
+        placement: None,
     }
 }
 

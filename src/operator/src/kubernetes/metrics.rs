@@ -14,7 +14,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
-use synod_api::{PartitionGroup, conditions};
+use synod_api::conditions;
+use synod_api::latest::PartitionGroup;
 use tokio::time::Instant;
 
 use super::group_metrics::GroupMetrics;
@@ -156,6 +157,7 @@ pub fn sample_metrics() -> String {
     metrics.page(&kube::runtime::reflector::store().0);
     metrics.of_each_group.add_condition("group", "Ready", "True", "Reconciled");
     metrics.of_each_group.add_partition("group", 0, true);
+    metrics.of_each_group.add_move("group", 0, false);
     metrics.encode()
 }
 

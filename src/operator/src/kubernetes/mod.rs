@@ -301,7 +301,10 @@ impl Reconcilers<'_> {
         queue.for_each(async |object| object.publish(self.client, recorder).await).await;
     }
 
-    async fn groups(&self, queue: impl futures::Stream<Item = ObjectRef<synod_api::PartitionGroup>> + Send) {
+    async fn groups(
+        &self,
+        queue: impl futures::Stream<Item = ObjectRef<synod_api::latest::PartitionGroup>> + Send,
+    ) {
         self.run(self.cache.groups.clone(), queue, Arc::new(self.group_context()), group::reconcile).await;
     }
 

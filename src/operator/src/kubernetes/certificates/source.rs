@@ -51,11 +51,17 @@ impl Source {
         };
         let trusted = current.map(|current| CaBundle::of(&current.ca)).unwrap_or_default();
         let is_target = current.is_some_and(|current| self.is_origin_of(current, subject, now));
-        let state = current.filter(|it| is_target || it.check(subject, now).is_ok()).map(|_| Current {
+        // Peers already trust the CA of a certificate that only gets other names.
+        let is_renamed = |it: &TlsCredentials| {
+            let Self::Issued(ca) = self else { return false };
+            let of_ca = TlsCredentials { ca: ca.certificate.clone(), ..it.clone() };
+            it.dns_names() != subject.dns().into_iter().collect() && of_ca.check(subject, now).is_ok()
+        };
+        let state = current.filter(|it| is_target || it.check(subject, now).is_ok()).map(|current| Current {
             is_target,
             trusts_target: trusted.contains(&target),
             trusts_others: !target.contains(&trusted),
-            has_propagated: now >= since.saturating_add(PROPAGATION_SECONDS),
+            has_propagated: now >= since.saturating_add(PROPAGATION_SECONDS) || is_renamed(current),
         });
         let (ca, kept) = match next(state) {
             None => return Ok(None),

@@ -7,7 +7,8 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde_json::{Map, Value, json};
-use synod_api::{PartitionGroup, labels, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{labels, names};
 use synod_types::PartitionId;
 
 use super::super::apply::{ApplyError, ManagedObject};

@@ -14,10 +14,12 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::{CanaryStatus, PartitionGroup, UpdateType, conditions, labels, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{CanaryStatus, UpdateType, conditions, labels, names};
 use synod_types::PartitionId;
 
 use super::lookup::PartitionObjects;
+use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use super::pod_state::{pod_state, ready};
 use super::{Context, Scope};
@@ -30,10 +32,10 @@ pub(super) fn order_updates(
     context: &Context,
     scope: &Scope,
     group: &PartitionGroup,
-    objects: &[PartitionObjects],
+    (objects, observed): (&[PartitionObjects], &[ObservedPartition]),
     plans: &mut [Plan],
 ) -> Option<CanaryStatus> {
-    let (first, image) = (objects.first()?, context.image.as_str());
+    let (first, image) = (first_set(objects, observed)?, context.image.as_str());
     let is_updated = hold_for_first(scope, first, plans, Timestamp::now());
     if let Some(canary) = record(group, image) {
         let has_image = first.replicas.iter().all(|it| it.pod.as_deref().is_some_and(|pod| runs(pod, image)));
@@ -57,6 +59,14 @@ pub(super) fn order_updates(
     None
 }
 
+/// The set of partition 0.
+pub(super) fn first_set<'a>(
+    objects: &'a [PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<&'a PartitionObjects> {
+    objects.get(observed.first()?.placement.as_ref().map_or(0, |placement| placement.serving as usize))
+}
+
 /// Holds back the other partitions until the first one is updated. Returns whether it is.
 pub(super) fn hold_for_first(
     scope: &Scope,
@@ -65,7 +75,8 @@ pub(super) fn hold_for_first(
     now: Timestamp,
 ) -> bool {
     let obstacle = obstacle(scope, first, now);
-    if let Some((obstacle, others)) = obstacle.as_ref().zip(plans.get_mut(1..)) {
+    if let Some(obstacle) = &obstacle {
+        let others = (0..).zip(plans).filter(|(id, _)| *id != first.id.get()).map(|(_, plan)| plan);
         hold(others, &Rollout::Wait(format!("waiting until partition 0 is updated: {obstacle}")));
     }
     obstacle.is_none()
@@ -101,7 +112,7 @@ fn ready_since(pod: &Pod) -> Option<i64> {
 }
 
 /// Replaces the steps of these plans that would interrupt a running pod.
-fn hold(plans: &mut [Plan], instead: &Rollout) {
+fn hold<'a>(plans: impl IntoIterator<Item = &'a mut Plan>, instead: &Rollout) {
     for plan in plans {
         if !matches!(plan.rollout, Rollout::Nothing | Rollout::Replace { is_running: false, .. }) {
             plan.rollout = instead.clone();
@@ -137,8 +148,10 @@ fn follows_operator(group: &PartitionGroup) -> bool {
 
 fn has_earlier_pod(context: &Context, group: &PartitionGroup) -> bool {
     let (namespace, name) = (group.namespace().unwrap_or_default(), group.name_any());
+    let set = group.status.as_ref().and_then(|status| Some(status.sets.as_ref()?.partitions.first()?.set));
     (0..group.spec.replicas).any(|ordinal| {
-        let pod = ObjectRef::new(&names::pod(&name, PartitionId(0), ordinal)).within(&namespace);
+        let pod =
+            ObjectRef::new(&names::pod(&name, PartitionId(set.unwrap_or(0)), ordinal)).within(&namespace);
         context.cache.pods.get(&pod).is_some_and(|pod| !runs(&pod, &context.image))
     })
 }

@@ -9,7 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as meta, DeleteOptions
 use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
-use synod_api::{PartitionGroup, REPLICAS_MAX, labels, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{REPLICAS_MAX, labels, names};
 use synod_controller::membership::Action;
 use synod_types::PartitionId;
 
@@ -17,6 +18,7 @@ use super::guard::{Destruction, Partition, permit};
 use super::lookup::{PartitionObjects, ReplicaObjects, belongs_to, has_same_spec};
 use super::pod_state::pod_state;
 use super::retention::unless_changed;
+use super::sets;
 
 /// Executes the destructive steps of a group.
 #[derive(Clone, Copy)]
@@ -63,14 +65,17 @@ impl Destroyer<'_> {
 
     /// Whether a membership action can be executed.
     pub(super) async fn permits(self, partition: Partition<'_>, action: &Action) -> bool {
-        let is_safe =
-            |objects| permit(Destruction::Action(Partition { objects, ..partition }, action)).is_ok();
+        let is_safe = |partition| permit(Destruction::Action(partition, action)).is_ok();
         if !partition.loses_data(action) {
-            return is_safe(partition.objects);
+            return is_safe(partition);
         }
-
-        let current = self.current(partition.objects).await;
-        current.as_ref().is_ok_and(|current| current.as_ref().is_some_and(is_safe))
+        let (id, mut sets) = (partition.objects.id, partition.sets.to_vec());
+        for set in sets.iter_mut().filter(|set| sets::is_on(id, partition.observed, set.id)) {
+            let Ok(Some(current)) = self.current(set).await else { return false };
+            *set = current;
+        }
+        let objects = sets.iter().find(|set| set.id == id).unwrap_or(partition.objects);
+        is_safe(Partition { objects, sets: &sets, ..partition })
     }
 
     /// Removes a pod if it has not changed since it was observed, and returns whether it has. Its StatefulSet creates a new one.

@@ -5,6 +5,7 @@ use synod_api::{Configuration, ProtocolType};
 use super::lookup::PartitionObjects;
 use super::observe::ObservedPartition;
 use super::placement::{Domain, Sharing};
+use super::sets;
 use synod_controller::membership::tolerated_failures;
 
 /// Describes the partition that tolerates the fewest failures. `stored` is the register of a group with protocol `Log`.
@@ -15,8 +16,11 @@ pub(super) fn describe(
     observed: &[ObservedPartition],
 ) -> String {
     // A replica whose claim was deleted does not survive a restart.
-    let tolerated = objects.iter().zip(observed).map(|(objects, observed)| {
-        let deleted = objects.replicas.iter().filter(|it| it.is_claim_deleted()).count();
+    let tolerated = objects.iter().zip(observed).map(|(partition, observed)| {
+        let deleted = sets::hosts(objects, partition.id, observed)
+            .flat_map(|set| &set.replicas)
+            .filter(|it| it.is_claim_deleted())
+            .count();
         Some(tolerated_failures(&observed.observation)?.saturating_sub(deleted))
     });
     let replicas = describe_minimum(protocol, stored, tolerated);

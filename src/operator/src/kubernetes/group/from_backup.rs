@@ -1,8 +1,9 @@
 //! `spec.bootstrap.fromBackup` and `spec.backup.restoreIfExists`: a new group that starts with the data of a backup.
 
 use futures::future::join_all;
+use synod_api::PartitionGroupSpec;
 use synod_api::conditions::reasons;
-use synod_api::{PartitionGroup, PartitionGroupSpec};
+use synod_api::latest::PartitionGroup;
 use synod_controller::backup::variables::RESTORE;
 use synod_controller::backup::{Restore, Restoring, is_failure};
 use synod_controller::decide::bootstrap::needs_decision;

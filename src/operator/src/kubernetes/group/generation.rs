@@ -4,7 +4,8 @@
 //! updates the pods to its own version.
 
 use kube::ResourceExt as _;
-use synod_api::{PartitionGroup, UpdateType, conditions};
+use synod_api::latest::PartitionGroup;
+use synod_api::{UpdateType, conditions};
 
 use super::Scope;
 use super::act::Task;
@@ -30,7 +31,13 @@ pub(super) fn pending(scope: &Scope, group: &PartitionGroup, tasks: &[Task<'_>])
         if let Step::Act { reason, .. } = &plan.step {
             return Some(format!("partition {}: {reason}", objects.id));
         }
+        if let Some(placement) = &partition.observed.placement
+            && let Some(activity) = placement.activity(&plan.step)
+        {
+            return Some(format!("partition {} moves to set {}: {activity}", objects.id, placement.target));
+        }
         let Some(set) = objects.set.as_deref() else {
+            objects.replicas.iter().find(|replica| replica.desired)?;
             return Some(format!("partition {} has no StatefulSet yet", objects.id));
         };
         if set.status.as_ref().and_then(|status| status.observed_generation) != set.metadata.generation {

@@ -6,18 +6,18 @@
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 use synod_api::conditions::{self, reasons};
-use synod_api::{
-    DeletionPolicy, PartitionGroup, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy, labels,
-};
+use synod_api::latest::PartitionGroup;
+use synod_api::{DeletionPolicy, PartitionGroupSpec, PartitionPhase, Primitive, VolumePolicy, labels};
 use synod_controller::membership::{Action, Replica, Step, can_decommission, copies, has_quorum};
+use synod_controller::sets::Placement;
 use synod_types::PartitionId;
 
-use super::Scope;
 use super::lookup::{PartitionObjects, ReplicaObjects, was_never_bound};
 use super::observe::ObservedPartition;
 use super::plan::{Plan, Rollout};
 use super::pod_state::{PodState, pod_state};
 use super::retention::has_data_of;
+use super::{Scope, sets};
 
 /// A step that removes a pod or destroys data.
 #[derive(Clone, Copy)]
@@ -41,13 +41,16 @@ pub(in super::super) enum Destruction<'a> {
     Primitive { primitive: &'a Primitive, is_declared_by_another: bool },
 }
 
-/// What is known about a partition.
+/// What is known about a partition, and about the set with its number.
 #[derive(Clone, Copy)]
 pub(in super::super) struct Partition<'a> {
     pub(super) scope: &'a Scope,
     pub(super) spec: &'a PartitionGroupSpec,
     pub(super) objects: &'a PartitionObjects,
     pub(super) observed: &'a ObservedPartition,
+    /// The same for the whole group. `objects` can be newer.
+    pub(super) sets: &'a [PartitionObjects],
+    pub(super) partitions: &'a [ObservedPartition],
     /// A node of the group that has the current pod template, and does not work.
     pub(super) failing: Option<&'a str>,
 }
@@ -79,7 +82,7 @@ fn require(condition: bool, otherwise: impl Into<String>) -> Result<(), String> 
 
 /// Only a leader shows that a claim which the group has not created was in its use.
 fn is_claim_of(group: &PartitionGroup, partition: PartitionId, claim: &PersistentVolumeClaim) -> bool {
-    let (scope, status) = (Scope::of(group), group.status.clone().unwrap_or_default());
+    let (scope, status) = (Scope::of(group), group.status.clone().unwrap_or_default().base);
     let scope = Scope { data_of: status.adopted_from.unwrap_or(scope.data_of), ..scope };
     let has_other_data = status
         .conditions
@@ -99,20 +102,31 @@ pub(super) fn failing_node(
     objects: &[PartitionObjects],
     observed: &[ObservedPartition],
 ) -> Option<String> {
-    objects.iter().zip(observed).find_map(|(objects, observed)| failing_in(scope, objects, observed))
+    objects.iter().find_map(|objects| failing_in(scope, objects, observed))
 }
 
-fn failing_in(scope: &Scope, objects: &PartitionObjects, observed: &ObservedPartition) -> Option<String> {
+fn failing_in(scope: &Scope, objects: &PartitionObjects, observed: &[ObservedPartition]) -> Option<String> {
     let mut pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
-    pods.find(|pod| pod.exists && !pod.is_outdated && !works(pod, observed)).map(|pod| pod.node)
+    pods.find(|pod| {
+        pod.exists && !pod.is_outdated && !pod.is_ready && !runs_without_quorum(pod, objects.id, observed)
+    })
+    .map(|pod| pod.node)
 }
 
-/// No pod can become ready in a partition without a quorum. There, it is enough that the replica runs.
-fn works(pod: &PodState, ObservedPartition { observation, .. }: &ObservedPartition) -> bool {
-    let replica = observation.node(&pod.node).map(|node| &node.replica);
-    let runs =
-        matches!(replica, Some(Replica::Running(_) | Replica::Waiting { .. } | Replica::Uninitialized));
-    pod.is_ready || (runs && !has_quorum(observation))
+/// No pod can become ready without a vote in a partition that has a quorum. Then it is enough that the node and its replicas run.
+fn runs_without_quorum(pod: &PodState, set: PartitionId, observed: &[ObservedPartition]) -> bool {
+    if sets::hosted(observed, set).next().is_none() {
+        return observed.get(set.get() as usize).is_some_and(|it| it.in_set.contains_key(&pod.node));
+    }
+    sets::hosted(observed, set).all(|ObservedPartition { observation, placement, .. }| {
+        let replica = observation.node(&pod.node).map(|node| &node.replica);
+        let runs =
+            matches!(replica, Some(Replica::Running(_) | Replica::Waiting { .. } | Replica::Uninitialized));
+        let mut members = observation.leader().into_iter().flat_map(|(_, leader)| &leader.members);
+        let is_passed_by_move = placement.as_ref().is_some_and(Placement::is_moving)
+            && !members.any(|it| it.votes && it.node == pod.node);
+        runs && (is_passed_by_move || !has_quorum(observation))
+    })
 }
 
 /// Replaces the steps of a plan that are not safe by the reason.
@@ -138,12 +152,28 @@ impl<'a> Partition<'a> {
         self.scope.node(self.objects.id, replica.ordinal)
     }
 
-    /// The copies of the data on other nodes that no deleted claim takes with it, and how many the partition needs.
-    fn lasting_copies(self, without: &str) -> Option<(usize, usize)> {
-        let is_deleted = |node: &str| {
-            self.objects.replicas.iter().any(|it| it.is_claim_deleted() && self.node(it) == node)
-        };
-        copies(&self.observed.observation, |node| node != without && !is_deleted(node))
+    /// The partitions of the set.
+    pub(super) fn hosted(self) -> impl Iterator<Item = &'a ObservedPartition> + Clone {
+        sets::hosted(self.partitions, self.objects.id)
+    }
+
+    /// The replicas whose claims were deleted, with their nodes, in the sets that host a partition.
+    fn deleted_claims(
+        self,
+        observed: &'a ObservedPartition,
+    ) -> impl Iterator<Item = (String, &'a ReplicaObjects)> {
+        let newest =
+            self.sets.iter().map(move |set| if set.id == self.objects.id { self.objects } else { set });
+        newest.filter(move |set| sets::is_on(self.objects.id, observed, set.id)).flat_map(move |set| {
+            let deleted = set.replicas.iter().filter(|replica| replica.is_claim_deleted());
+            deleted.map(move |replica| (self.scope.node(set.id, replica.ordinal), replica))
+        })
+    }
+
+    /// The copies of a partition on other nodes that no deleted claim takes with it, and how many the partition needs.
+    fn lasting_copies(self, observed: &'a ObservedPartition, without: &str) -> Option<(usize, usize)> {
+        let is_deleted = |node: &str| self.deleted_claims(observed).any(|(deleted, _)| deleted == node);
+        copies(&observed.observation, |node| node != without && !is_deleted(node))
     }
 
     fn can_remove_pod(self, replica: &ReplicaObjects) -> Result<(), String> {
@@ -153,15 +183,18 @@ impl<'a> Partition<'a> {
         let pod = pod_state(self.scope, self.objects, replica);
         let node = &pod.node;
         if replica.is_claim_deleted() || pod.needs_new_claim {
-            let survives = self.lasting_copies(node).is_some_and(|(copies, needed)| copies >= needed);
+            let survives = |it: &'a ObservedPartition| {
+                self.lasting_copies(it, node).is_some_and(|(copies, needed)| copies >= needed)
+                    && it.usage.is_intact()
+            };
             require(
-                survives && self.observed.usage.is_intact(),
+                self.hosted().all(survives),
                 format!(
                     "keeping {node}: its volume would be deleted, and too few other members have the data"
                 ),
             )?;
         }
-        match self.observed.observation.node(node).map(|node| &node.replica) {
+        match sets::typical_replica(self.hosted(), node) {
             Some(Replica::Uninitialized | Replica::Waiting { .. }) => Ok(()),
             Some(Replica::Running(_)) => self.are_others_ready(&pod),
             _ if !pod.has_worked => Ok(()),
@@ -184,7 +217,7 @@ impl<'a> Partition<'a> {
     /// A replica that does not run can return with a template that has worked, but maybe not with the current one.
     fn can_give_up_revision(self, pod: &PodState, might_be_paused: bool) -> Result<(), String> {
         let node = &pod.node;
-        let failing = failing_in(self.scope, self.objects, self.observed);
+        let failing = failing_in(self.scope, self.objects, self.partitions);
         let missing = self.others(pod).find(|other| !other.exists).map(|other| other.node);
         if let Some(failing) = failing.as_deref().or(missing.as_deref()).or(self.failing) {
             return Err(format!(
@@ -193,8 +226,9 @@ impl<'a> Partition<'a> {
             ));
         }
         let is_proven = self.others(pod).any(|other| !other.is_outdated);
-        let is_spare = copies(&self.observed.observation, |other| other != node)
-            .is_some_and(|(copies, needed)| copies >= needed);
+        let is_spare = self.hosted().all(|it| {
+            copies(&it.observation, |other| other != node).is_some_and(|(copies, needed)| copies >= needed)
+        });
         require(
             !might_be_paused || is_proven || is_spare,
             format!(
@@ -204,16 +238,21 @@ impl<'a> Partition<'a> {
     }
 
     fn can_delete_claim(self, replica: &ReplicaObjects) -> Result<(), String> {
-        let (observation, node) = (&self.observed.observation, self.node(replica));
+        let node = self.node(replica);
         require(self.spec.storage.when_scaled == VolumePolicy::Delete, "the group keeps its volumes")?;
         require(
             replica.claim.as_deref().is_some_and(|it| has_data_of(it, self.scope)),
             "the volume has other data",
         )?;
         // Only a leader shows that a member has left, and that others have the data.
-        let has_left = observation.leader().is_some() && can_decommission(observation, None, &node);
-        require(!replica.desired && has_left, format!("{node} might be a member"))?;
-        self.is_no_claim_deleted()
+        let is_shared = self.observed.placement.is_some();
+        for observed in if is_shared { self.partitions } else { std::slice::from_ref(self.observed) } {
+            let observation = &observed.observation;
+            let has_left = observation.leader().is_some() && can_decommission(observation, None, &node);
+            require(!replica.desired && has_left, format!("{node} might be a member"))?;
+            self.is_no_claim_deleted(observed)?;
+        }
+        Ok(())
     }
 
     /// Whether an action gives up a copy of the data.
@@ -230,14 +269,18 @@ impl<'a> Partition<'a> {
         let observation = &self.observed.observation;
         match action {
             Action::Discard { node, .. } => require(
-                self.lasting_copies(node).is_some_and(|(copies, _)| copies > 0),
+                self.lasting_copies(self.observed, node).is_some_and(|(copies, _)| copies > 0),
                 format!("keeping the data of {node}: the volume claims of all other members were deleted"),
             ),
             Action::Remove { member, .. } => {
                 let votes = observation
                     .leader()
                     .is_some_and(|(_, it)| it.members.iter().any(|it| it.id == *member && it.votes));
-                if votes && self.loses_data(action) { self.is_no_claim_deleted() } else { Ok(()) }
+                if votes && self.loses_data(action) {
+                    self.is_no_claim_deleted(self.observed)
+                } else {
+                    Ok(())
+                }
             }
             // The user has accepted the loss in `spec.recovery`.
             Action::Recover { .. }
@@ -252,10 +295,12 @@ impl<'a> Partition<'a> {
     }
 
     /// A group shrinks only to members that keep their data.
-    fn is_no_claim_deleted(self) -> Result<(), String> {
-        let deleted = self.objects.replicas.iter().find(|it| it.desired && it.is_claim_deleted());
-        deleted.map_or(Ok(()), |it| {
-            Err(format!("not scaling down, because the volume claim of {} was deleted", self.node(it)))
+    fn is_no_claim_deleted(self, observed: &'a ObservedPartition) -> Result<(), String> {
+        let is_desired = |node: &str| observed.observation.node(node).is_some_and(|node| node.desired);
+        let deleted =
+            self.deleted_claims(observed).find(|(node, replica)| replica.desired && is_desired(node));
+        deleted.map_or(Ok(()), |(node, _)| {
+            Err(format!("not scaling down, because the volume claim of {node} was deleted"))
         })
     }
 }

@@ -9,26 +9,35 @@ use synod_types::Limits;
 use super::super::difference::thousandths;
 use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
-use super::{CONTAINER, volumes};
+use super::{CONTAINER, sets, volumes};
 use synod_controller::membership::Observation;
 
-/// The limits with which a partition with these pods starts.
+/// The replicas of the observed nodes, in their order.
+fn replicas<'a>(
+    objects: &'a [PartitionObjects],
+    observation: &'a Observation,
+) -> impl Iterator<Item = Option<&'a ReplicaObjects>> {
+    observation.nodes.iter().map(|node| Some(sets::replica_of(objects, &node.name)?.1))
+}
+
+/// The limits with which a partition with these pods starts. `objects` has those of all sets.
 pub(super) fn limits(
     spec: &PartitionGroupSpec,
-    objects: &PartitionObjects,
+    objects: &[PartitionObjects],
     observation: &Observation,
 ) -> Limits {
-    limits::of(spec, observation, &objects.replicas.iter().map(resources_of).collect::<Vec<_>>())
+    let resources: Vec<_> = replicas(objects, observation).map(|replica| resources_of(replica?)).collect();
+    limits::of(spec, observation, &resources)
 }
 
 /// The limits of a running partition with these pods and volumes.
 pub(super) fn target(
     spec: &PartitionGroupSpec,
-    objects: &PartitionObjects,
+    objects: &[PartitionObjects],
     observed: &ObservedPartition,
 ) -> Target {
-    let volumes: Vec<_> = objects.replicas.iter().map(volume_of).collect();
     let ObservedPartition { observation, usage, .. } = observed;
+    let volumes: Vec<_> = replicas(objects, observation).map(|replica| volume_of(replica?)).collect();
     Target::new(spec, limits(spec, objects, observation), (observation, usage), &volumes)
 }
 
@@ -52,9 +61,10 @@ pub(super) fn memory_problem(
     });
     let (objects, observed) = at_risk.max_by_key(|(_, observed)| observed.state_bytes)?;
     Some(format!(
-        "spec.pod.resources.limits.memory: {} allows a state of {limit} bytes, but partition {} has more: use more \
+        "spec.pod.resources.limits.memory: {} allows a state of {limit} bytes, but {} {} has more: use more \
          than {}, or set spec.limits.stateBytes",
         mebibytes(memory),
+        if observed.placement.is_some() { "set" } else { "partition" },
         objects.id,
         mebibytes(limits::needed_memory(spec, observed.state_bytes)),
     ))

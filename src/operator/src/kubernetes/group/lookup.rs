@@ -6,15 +6,17 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource, ResourceExt as _};
-use synod_api::{PartitionGroup, REPLICAS_MAX, VolumePolicy, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{REPLICAS_MAX, VolumePolicy, names};
 use synod_types::PartitionId;
 
 use super::super::cache::Cache;
 use super::bootstrap::read_configuration;
+use super::sets;
 use synod_controller::membership::BootstrapConfiguration;
 
-/// The Kubernetes objects of one partition.
-#[derive(Clone)]
+/// The Kubernetes objects of one partition: its bootstrap configuration, and the StatefulSet with its number.
+#[derive(Clone, Debug)]
 pub(super) struct PartitionObjects {
     pub(super) id: PartitionId,
     pub(super) set: Option<Arc<StatefulSet>>,
@@ -33,7 +35,7 @@ impl PartitionObjects {
 }
 
 /// The Kubernetes objects of one replica.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) struct ReplicaObjects {
     pub(super) ordinal: u32,
     pub(super) pod: Option<Arc<Pod>>,
@@ -85,12 +87,22 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
     let namespace = group.namespace().unwrap_or_default();
     let name = group.name_any();
     let uid = group.uid().unwrap_or_default();
+    let targets = sets::of(group).map(|sets| sets.targets());
     let find = |id: PartitionId| {
         let partition = names::partition(&name, id);
         let set = cache.sets.get(&ObjectRef::new(&partition).within(&namespace));
         let set = set.filter(|set| belongs_to(&**set, &uid));
         let set_uid = set.as_ref().and_then(|set| set.uid()).unwrap_or_default();
         let existing = set.as_ref().map_or_else(|| pods_with_members(group, id), |set| replica_count(set));
+        let has_claim = |ordinal| {
+            cache
+                .claims
+                .get(&ObjectRef::new(&names::volume_claim(&name, id, ordinal)).within(&namespace))
+                .is_some()
+        };
+        let is_used = targets
+            .as_ref()
+            .is_none_or(|targets| is_used(group, targets, id, (0..REPLICAS_MAX).any(has_claim)));
         let config_map = cache.configurations.get(&ObjectRef::new(&partition).within(&namespace));
         let config_map = config_map.filter(|config_map| belongs_to(&**config_map, &uid));
         let replica = |ordinal| {
@@ -106,7 +118,8 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
                 warning: None,
             }
         };
-        let replicas = (0..existing.max(group.spec.replicas)).map(replica).collect();
+        let replicas =
+            (0..existing.max(if is_used { group.spec.replicas } else { 0 })).map(replica).collect();
         PartitionObjects {
             id,
             replicas,
@@ -118,12 +131,22 @@ pub(super) fn find_objects(cache: &Cache, group: &PartitionGroup) -> Vec<Partiti
     (0..group.spec.partitions).map(PartitionId).map(find).collect()
 }
 
+/// Whether a set might need pods, before any of them is observed. `targets` has the desired set of each partition.
+pub(super) fn is_used(group: &PartitionGroup, targets: &[u32], set: PartitionId, has_claims: bool) -> bool {
+    targets.contains(&set.get())
+        || pods_with_members(group, set) > 0
+        || (has_claims && sets::is_starting(group))
+}
+
 /// The number of pods that a new StatefulSet needs for the members in the status.
 fn pods_with_members(group: &PartitionGroup, id: PartitionId) -> u32 {
-    let partitions = group.status.iter().flat_map(|status| &status.partitions);
-    let members = partitions.filter(|it| it.id == id.get()).flat_map(|partition| &partition.members);
-    let ordinals = members.filter_map(|member| member.node.rsplit('-').next()?.parse::<u32>().ok());
-    ordinals.filter(|ordinal| *ordinal < REPLICAS_MAX).max().map_or(0, |last| last + 1)
+    let Some(status) = &group.status else { return 0 };
+    let partitions = status.partitions.iter().filter(|it| status.sets.is_some() || it.id == id.get());
+    let pods = partitions
+        .flat_map(|partition| &partition.members)
+        .filter_map(|member| sets::parse_pod(&member.node));
+    let ordinals = pods.filter(|(set, ordinal)| *set == id && *ordinal < REPLICAS_MAX);
+    ordinals.map(|(_, ordinal)| ordinal + 1).max().unwrap_or(0)
 }
 
 /// Whether these are versions of one StatefulSet with the same spec.

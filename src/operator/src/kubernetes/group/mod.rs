@@ -40,6 +40,7 @@ pub(super) mod registers;
 mod replacement;
 mod restore;
 mod retention;
+mod sets;
 #[cfg(test)]
 mod simulation;
 mod status;
@@ -59,7 +60,8 @@ use kube::runtime::events::{Event, EventType, Recorder};
 use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::{self, reasons};
-use synod_api::{PartitionGroup, PartitionGroupSpec, PartitionGroupStatus, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{PartitionGroupSpec, PartitionGroupStatus, latest, names};
 use synod_types::{FeatureLevel, MemberId, PartitionId};
 
 use self::act::{Rejected, Task};
@@ -71,7 +73,7 @@ use self::guard::Partition;
 use self::lookup::{PartitionObjects, find_objects};
 pub(super) use self::observe::{Connections, GroupStalls};
 use self::observe::{ObservedPartition, observe};
-use self::plan::{Plan, PlanInputs, plan};
+use self::plan::{Plan, PlanInputs, plan, plan_sets};
 use self::status::Report;
 use self::write::Writes;
 use super::ClusterSettings;
@@ -225,8 +227,9 @@ async fn reconcile_objects(
     events::add_warnings(&context.client, &context.events, &scope, &mut objects).await;
     let mut certificates = renew_certificates(context, &scope, group, invalid.is_some()).await;
     let certificate_error = certificates.error.take().map(GroupError::from);
-    let mut observed = observe(&scope, context, &objects, &certificates).await;
+    let mut observed = observe(&scope, context, &objects, &certificates, sets::of(group).is_some()).await;
     forget_lost_configurations(context, group, &mut observed);
+    let layout = sets::place(&scope, group, &mut objects, &mut observed);
     let rejected = invalid.or_else(|| limits::memory_problem(&group.spec, &objects, &observed));
     let is_read_only = group.spec.paused || rejected.is_some();
     let can_create_sets = kept_volumes.is_none();
@@ -236,7 +239,7 @@ async fn reconcile_objects(
     }
     let mut plans = plan_all(&scope, group, &objects, &observed);
     FromBackup::new(context, &scope, group).advance(&objects, &observed, &mut plans, is_read_only).await;
-    let canary = canary::order_updates(context, &scope, group, &objects, &mut plans);
+    let canary = canary::order_updates(context, &scope, group, (&objects, &observed), &mut plans);
     let failing = guard::failing_node(&scope, &objects, &observed);
     let tasks = guarded_tasks((&scope, &group.spec, failing.as_deref()), &objects, &observed, &mut plans);
     let writes =
@@ -262,6 +265,7 @@ async fn reconcile_objects(
         observed: &observed,
         plans: &plans,
         certificates: &certificates,
+        layout: layout.as_ref(),
         rejected,
         kept_volumes,
         volume_problem,
@@ -269,10 +273,15 @@ async fn reconcile_objects(
         pending: changes.pending,
         now: Timestamp::now(),
     };
-    let status = PartitionGroupStatus { canary, ..backup::status(context, &report).await };
+    let mut status = latest::PartitionGroupStatus::from(PartitionGroupStatus {
+        canary,
+        ..backup::status(context, &report).await
+    });
+    status.sets = sets::status(&report);
+    let is_moving = status.sets.as_ref().is_some_and(|sets| sets.moving > 0);
     let is_written = write_status(context, group, status).await?;
     // After a conflict, retry soon: a change that does not affect the spec triggers no reconciliation.
-    let delay = if is_written { delay(changes.acted, &plans) } else { jittered(UNSETTLED) };
+    let delay = if is_written { delay(changes.acted, is_moving, &plans) } else { jittered(UNSETTLED) };
     error.map_or(Ok(Next::requeue(delay)), Err)
 }
 
@@ -338,9 +347,9 @@ fn guarded_tasks<'a>(
     observed: &'a [ObservedPartition],
     plans: &'a mut [Plan],
 ) -> Vec<Task<'a>> {
-    let partitions = objects.iter().zip(observed).zip(plans);
-    let tasks = partitions.map(|((objects, observed), plan)| {
-        let partition = Partition { scope, spec, objects, observed, failing };
+    let (sets, partitions) = (objects, observed);
+    let tasks = sets.iter().zip(partitions).zip(plans).map(|((objects, observed), plan)| {
+        let partition = Partition { scope, spec, objects, observed, sets, partitions, failing };
         guard::restrict(partition, plan);
         Task { partition, plan }
     });
@@ -357,6 +366,7 @@ fn unused_data(
         .iter()
         .zip(observed)
         .find_map(|(objects, observed)| restore::unused_data(scope, objects, observed))
+        .or_else(|| restore::shared_data(scope, observed))
 }
 
 /// A partition without a primary cannot rely on a configuration that the status has lost, or that is not verified.
@@ -372,9 +382,9 @@ fn forget_lost_configurations(context: &Context, group: &PartitionGroup, observe
     }
 }
 
-fn delay(acted: bool, plans: &[Plan]) -> Duration {
+fn delay(acted: bool, is_moving: bool, plans: &[Plan]) -> Duration {
     let is_settled = |plan: &Plan| plan.step == Step::Nothing && plan.rollout.is_idle();
-    match (acted, plans.iter().all(is_settled)) {
+    match (acted, !is_moving && plans.iter().all(is_settled)) {
         (true, _) => AFTER_STEP,
         (false, false) => jittered(UNSETTLED),
         (false, true) => jittered(SETTLED),
@@ -397,22 +407,32 @@ fn plan_all(
     let level_max = if is_updating { Some(FeatureLevel::FIRST) } else { group.spec.feature_level_max() };
     let expects_data =
         scope.data_of != scope.uid && !restore::backup_stands_in(&group.spec, objects, observed);
+    let (all, is_shared) = (objects, observed.iter().any(|it| it.placement.is_some()));
     let plan_one = |(objects, observed): (&PartitionObjects, &ObservedPartition)| {
         let is_this = |id: u32| id == objects.id.get();
         let bootstrapped = expects_data
             || known.iter().any(|partition| is_this(partition.id) && partition.bootstrapped_at.is_some());
         let recovery = group.spec.recovery.iter().find(|recovery| is_this(recovery.partition));
         let survivor = recovery.and_then(|recovery| recovery.survivor.parse().ok()).map(MemberId);
-        let inputs = PlanInputs { update, bootstrapped, survivor, level_max };
+        let inputs =
+            PlanInputs { sets: if is_shared { all } else { &[] }, update, bootstrapped, survivor, level_max };
         let plan = plan(scope, objects, &observed.observation, inputs);
         if has_unused_data && observed.observation.running().next().is_none() {
             return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
         }
-        let target = limits::target(&group.spec, objects, observed);
-        let step = target.plan(plan.step, &observed.observation, &observed.usage);
+        let step = match &observed.placement {
+            Some(placement) => placement.adapt(plan.step, &observed.observation),
+            None => plan.step,
+        };
+        let target = limits::target(&group.spec, all, observed);
+        let step = target.plan(step, &observed.observation, &observed.usage);
         Plan { step, message_bytes: target.message_bytes, ..plan }
     };
-    objects.iter().zip(observed).map(plan_one).collect()
+    let mut plans: Vec<_> = objects.iter().zip(observed).map(plan_one).collect();
+    if is_shared {
+        plan_sets(scope, (objects, observed), update, &mut plans);
+    }
+    plans
 }
 
 /// Decides on the bootstrap configuration of new partitions and stores it. If the configuration of a running partition
@@ -435,7 +455,8 @@ async fn bootstrap(
     let (spec, restores) = (&group.spec, FromBackup::new(context, scope, group));
     let (mut restore, mut has_begun) =
         (from_backup::decided(objects).cloned(), from_backup::has_begun(objects));
-    for ((partition, plan), observed) in objects.iter_mut().zip(plans).zip(observed) {
+    let limits: Vec<_> = observed.iter().map(|it| limits::limits(spec, objects, &it.observation)).collect();
+    for (((partition, plan), observed), limits) in objects.iter_mut().zip(plans).zip(observed).zip(limits) {
         let has_leader = observed.observation.leader().is_some();
         let members = match plan.step {
             Step::Bootstrap { initial_members } => initial_members,
@@ -450,7 +471,7 @@ async fn bootstrap(
             restore = start.restore;
         }
         let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-        let limits = limits::limits(spec, partition, &observed.observation);
+
         let new = decide::bootstrap::configuration(spec, &members, &limits, restore.as_ref(), now_ms)?;
         let stored = store.create_or_read(partition.id, &new).await?;
         // Another operator might have decided first.
@@ -469,14 +490,14 @@ fn owner(group: &PartitionGroup) -> OwnerReference {
 async fn write_status(
     context: &Context,
     group: &PartitionGroup,
-    status: PartitionGroupStatus,
+    mut status: latest::PartitionGroupStatus,
 ) -> Result<bool, GroupError> {
     if group.status.as_ref() == Some(&status) {
         return Ok(true);
     }
     // Only `registers` writes this field.
-    let status = PartitionGroupStatus { configurations: Vec::new(), ..status };
-    let changed = status::changed_conditions(group.status.as_ref(), &status);
+    status.configurations.clear();
+    let changed = status::changed_conditions(group.status.as_deref(), &status);
     let api: Api<PartitionGroup> =
         Api::namespaced(context.client.clone(), &group.namespace().unwrap_or_default());
     // With the version that was read, so that a status from old data does not replace a newer one.
@@ -492,7 +513,7 @@ async fn write_status(
         Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => return Ok(false),
         Err(error) => return Err(GroupError::Status(error)),
     }
-    let recovered = status::recoveries(group.status.as_ref(), &status);
+    let recovered = status::recoveries(group.status.as_deref(), &status);
     let recovered = recovered.into_iter().map(|(partition, survivor)| Event {
         type_: EventType::Warning,
         reason: "Recovered".to_owned(),
@@ -524,7 +545,10 @@ fn event_of(condition: Condition) -> Event {
     let is_problem =
         should_be_true != (condition.status == "True") || condition.reason == reasons::EARLIER_BACKUP;
     let is_neutral = matches!(condition.type_.as_str(), conditions::PROGRESSING | conditions::PAUSED)
-        || matches!(condition.reason.as_str(), reasons::APPLYING | reasons::RESTORING | reasons::STARTING);
+        || matches!(
+            condition.reason.as_str(),
+            reasons::APPLYING | reasons::MOVING | reasons::RESTORING | reasons::STARTING
+        );
     Event {
         type_: if is_problem && !is_neutral { EventType::Warning } else { EventType::Normal },
         reason: condition.reason,

@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use synod_api::names;
+use synod_controller::sets::Placement;
 use synod_proto::admin::v1::{BackupStatus, StatusResponse, StoredReplica};
 use synod_types::PartitionId;
 
@@ -25,7 +26,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent status requests per group.
 const CONCURRENT_REQUESTS: usize = 64;
 
-/// The observed state of one partition.
+/// The observed state of one partition, and of the pods of the StatefulSet with its number.
 #[derive(Debug, Default)]
 pub(super) struct ObservedPartition {
     pub(super) observation: Observation,
@@ -40,16 +41,21 @@ pub(super) struct ObservedPartition {
     pub(super) stored: Vec<(u32, StoredReplica)>,
     /// Why a TLS handshake with a pod has failed.
     pub(super) tls_error: Option<String>,
-    /// The size of the largest state of a replica.
+    /// The largest size of the states in a pod of the StatefulSet.
     pub(super) state_bytes: u64,
+    /// For each of these pods that responds, whether it runs as the node of a set.
+    pub(super) in_set: BTreeMap<String, bool>,
+    /// Set if the partitions share sets.
+    pub(super) placement: Option<Placement>,
     /// The state of the backup, by the nodes that report one.
     pub(super) backups: BTreeMap<String, BackupStatus>,
 }
 
 /// Where a pod runs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Location {
-    pub(super) ordinal: u32,
+    /// The set and the ordinal of the pod.
+    pub(super) pod: (PartitionId, u32),
     /// Name of the Kubernetes node.
     pub(super) node: String,
     pub(super) zone: Option<String>,
@@ -113,12 +119,13 @@ impl GroupStalls {
     }
 }
 
-/// Requests the status of all replicas of a group.
+/// Requests the status of all pods of a group. If the partitions share sets, each of them can be on any pod.
 pub(super) async fn observe(
     scope: &Scope,
     context: &Context,
     objects: &[PartitionObjects],
     certificates: &Certificates,
+    is_shared: bool,
 ) -> Vec<ObservedPartition> {
     let mut requests = Vec::new();
     for (partition, replica) in
@@ -128,20 +135,26 @@ pub(super) async fn observe(
         requests.push(request_status(channel, scope.node(partition.id, replica.ordinal)));
     }
     let mut responses = futures::stream::iter(requests).buffered(CONCURRENT_REQUESTS);
-    let mut observed = Vec::with_capacity(objects.len());
-    for partition in objects {
-        let mut state = ObservedPartition::default();
-        for replica in &partition.replicas {
+    let mut observed: Vec<_> = objects.iter().map(|_| ObservedPartition::default()).collect();
+    for (position, set) in objects.iter().enumerate() {
+        for replica in &set.replicas {
             let (channel, status, tls_error) = responses.next().await.unwrap_or_default();
-            state.tls_error = state.tls_error.or(tls_error);
-            state.add(scope, partition, replica, channel, status);
-            if let Some(node) = replica.pod.as_ref().and_then(|pod| pod.spec.as_ref()?.node_name.clone()) {
-                let location =
-                    Location { ordinal: replica.ordinal, zone: context.cache.zone_of(&node), node };
-                state.locations.insert(scope.node(partition.id, replica.ordinal), location);
+            let name = scope.node(set.id, replica.ordinal);
+            let location =
+                replica.pod.as_ref().and_then(|pod| pod.spec.as_ref()?.node_name.clone()).map(|node| {
+                    Location { pod: (set.id, replica.ordinal), zone: context.cache.zone_of(&node), node }
+                });
+            let concerned = if is_shared { 0..objects.len() } else { position..position + 1 };
+            for (partition, state) in
+                objects.iter().zip(&mut observed).take(concerned.end).skip(concerned.start)
+            {
+                state.add(scope, partition.id, (set.id, replica), channel.clone(), status.as_ref());
+                state.locations.extend(location.clone().map(|location| (name.clone(), location)));
+            }
+            if let Some(state) = observed.get_mut(position) {
+                state.add_pod(name, replica.ordinal, status, tls_error);
             }
         }
-        observed.push(state);
     }
     context.stalls.update(scope, &mut observed);
     observed
@@ -163,17 +176,19 @@ async fn request_status(
     }
 }
 
-/// The connections to the running pods of a partition.
+/// The connections to the running pods of some sets.
 pub(super) fn connect(
     scope: &Scope,
     connections: &Connections,
-    partition: &PartitionObjects,
+    sets: &[PartitionObjects],
     certificates: &Certificates,
 ) -> Nodes {
     let mut nodes = Nodes::default();
-    for replica in &partition.replicas {
-        if let Some(channel) = connection(scope, connections, partition.id, replica, certificates) {
-            nodes.insert(scope.node(partition.id, replica.ordinal), channel);
+    for set in sets {
+        for replica in &set.replicas {
+            if let Some(channel) = connection(scope, connections, set.id, replica, certificates) {
+                nodes.insert(scope.node(set.id, replica.ordinal), channel);
+            }
         }
     }
     nodes
@@ -216,32 +231,44 @@ impl ObservedPartition {
     fn add(
         &mut self,
         scope: &Scope,
-        partition: &PartitionObjects,
-        replica: &ReplicaObjects,
+        partition: PartitionId,
+        (set, replica): (PartitionId, &ReplicaObjects),
         channel: Option<AdminChannel>,
-        status: Option<StatusResponse>,
+        status: Option<&StatusResponse>,
     ) {
-        let name = scope.node(partition.id, replica.ordinal);
-        let host = host(scope, partition.id, replica.ordinal);
-        let of_status = |status| Replica::of_status(status, &scope.label(), partition.id);
+        let (name, host, group) =
+            (scope.node(set, replica.ordinal), host(scope, set, replica.ordinal), scope.label());
+        let of_status = |status| Replica::of_status(status, &group, partition);
         self.observation.nodes.push(Node {
             name: name.clone(),
             peer_address: format!("{host}:{PEER_PORT}"),
             client_address: format!("{host}:{CLIENT_PORT}"),
             desired: replica.desired,
-            replica: status.as_ref().map_or(Replica::Unreachable, of_status),
+            replica: status.map_or(Replica::Unreachable, of_status),
         });
         if let Some(channel) = channel {
             self.nodes.insert(&name, channel);
         }
         if let Some(status) = status {
-            self.usage.add(&name, &status, &scope.label(), partition.id);
-            self.backups
-                .extend(status.replicas.iter().find_map(|it| Some((name.clone(), it.backup.clone()?))));
-            self.versions.insert(name, status.version);
-            self.stored.extend(status.stored_replicas.into_iter().map(|stored| (replica.ordinal, stored)));
-            self.state_bytes =
-                status.replicas.iter().map(|it| it.state_bytes).fold(self.state_bytes, u64::max);
+            self.usage.add(&name, status, &group, partition);
+            let own = status.replicas.iter().find(|it| it.partition == partition.get());
+            self.backups.extend(own.and_then(|it| Some((name.clone(), it.backup.clone()?))));
+            self.versions.insert(name, status.version.clone());
         }
+    }
+
+    /// Adds what a pod of the StatefulSet reports about itself.
+    fn add_pod(
+        &mut self,
+        name: String,
+        ordinal: u32,
+        status: Option<StatusResponse>,
+        tls_error: Option<String>,
+    ) {
+        self.tls_error = self.tls_error.take().or(tls_error);
+        let Some(status) = status else { return };
+        self.in_set.insert(name, status.is_in_set);
+        self.stored.extend(status.stored_replicas.into_iter().map(|stored| (ordinal, stored)));
+        self.state_bytes = self.state_bytes.max(status.replicas.iter().map(|it| it.state_bytes).sum());
     }
 }

@@ -37,12 +37,11 @@ pub(super) struct Sharing<'a> {
     /// How many domains it can lose.
     pub(super) tolerated: usize,
     partition: PartitionId,
-    observed: &'a ObservedPartition,
     domain: Domain,
     /// The domain with the most voters.
     name: &'a str,
-    /// The ordinals of these voters.
-    ordinals: Vec<u32>,
+    /// The sets and ordinals of these voters.
+    ordinals: Vec<(PartitionId, u32)>,
 }
 
 impl<'a> Sharing<'a> {
@@ -63,7 +62,7 @@ impl<'a> Sharing<'a> {
                 && let Some(location) = observed.locations.get(&voter.node)
                 && let Some(name) = domain.of(location)
             {
-                domains.entry(name).or_default().push(location.ordinal);
+                domains.entry(name).or_default().push(location.pod);
             }
         }
         let mut domains: Vec<_> = domains.into_iter().collect();
@@ -74,7 +73,7 @@ impl<'a> Sharing<'a> {
             lost > replicas
         })?;
         let (name, ordinals) = domains.into_iter().next()?;
-        (tolerated < replicas).then_some(Self { tolerated, partition, observed, domain, name, ordinals })
+        (tolerated < replicas).then_some(Self { tolerated, partition, domain, name, ordinals })
     }
 
     /// For example "zone a has 2 replicas of partition 0".
@@ -87,13 +86,12 @@ impl<'a> Sharing<'a> {
 /// The problem, with the fix, if the loss of one Kubernetes node can stop a partition that tolerates the loss of a replica.
 pub(super) fn shared_node(scope: &Scope, observed: &[ObservedPartition]) -> Option<String> {
     let sharing = Sharing::worst(observed, Domain::Node).filter(|sharing| sharing.tolerated == 0)?;
-    let Sharing { partition, observed, ordinals, .. } = &sharing;
-    let ordinal = *ordinals.iter().max()?;
-    let command = replacement::command(scope, *partition, ordinal, &observed.observation)?;
+    let (set, ordinal) = *sharing.ordinals.iter().max()?;
+    let command = replacement::command(scope, set, ordinal, observed)?;
     Some(format!(
         "{}, which stops if the node fails: when another node can run a replica, delete pod {}; if its volume is \
          local, replace the member with {command}",
         sharing.describe(),
-        synod_api::names::pod(&scope.name, *partition, ordinal)
+        synod_api::names::pod(&scope.name, set, ordinal)
     ))
 }

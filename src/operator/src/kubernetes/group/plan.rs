@@ -5,9 +5,10 @@
 use synod_api::UpdateType;
 use synod_types::{FeatureLevel, MemberId};
 
-use super::Scope;
 use super::lookup::{PartitionObjects, ReplicaObjects};
+use super::observe::ObservedPartition;
 use super::pod_state::{PodState, pod_state};
+use super::{Scope, sets};
 use synod_controller::membership::{
     Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
     most_up_to_date, plan_recovery, plan_restart, plan_up_to,
@@ -62,7 +63,9 @@ impl Rollout {
 
 /// Inputs from the spec and the previous status.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct PlanInputs {
+pub(super) struct PlanInputs<'a> {
+    /// The objects of all sets, if the partitions share them.
+    pub(super) sets: &'a [PartitionObjects],
     pub(super) update: UpdateType,
     /// Whether the status says that the partition was bootstrapped.
     pub(super) bootstrapped: bool,
@@ -82,9 +85,9 @@ pub(super) fn plan(
     scope: &Scope,
     objects: &PartitionObjects,
     observation: &Observation,
-    inputs: PlanInputs,
+    inputs: PlanInputs<'_>,
 ) -> Plan {
-    let PlanInputs { update, bootstrapped, survivor, level_max } = inputs;
+    let PlanInputs { sets, update, bootstrapped, survivor, level_max } = inputs;
     let bootstrap_configuration = match &objects.bootstrap_configuration {
         Ok(bootstrap_configuration) => bootstrap_configuration.as_ref(),
         Err(problem) => return unreadable(objects, problem),
@@ -101,7 +104,8 @@ pub(super) fn plan(
         };
     }
     if matches!(step, Step::Stuck { .. } | Step::Wait(_)) && observation.leader().is_none() {
-        step = leaderless(scope, objects, observation, survivor, step);
+        let sets = if sets.is_empty() { std::slice::from_ref(objects) } else { sets };
+        step = leaderless(scope, sets, observation, survivor, step);
     }
     let rollout = match update {
         UpdateType::Rolling => plan_rollout(observation, &step, &pods),
@@ -119,7 +123,7 @@ pub(super) fn plan(
 /// best survivor and the way to recover from it to the message.
 fn leaderless(
     scope: &Scope,
-    objects: &PartitionObjects,
+    sets: &[PartitionObjects],
     observation: &Observation,
     survivor: Option<MemberId>,
     step: Step,
@@ -129,7 +133,8 @@ fn leaderless(
     }
     if let Some(survivor) = survivor {
         let replica_of = |node: &Node| {
-            objects.replicas.iter().find(|replica| scope.node(objects.id, replica.ordinal) == node.name)
+            sets.iter()
+                .find_map(|set| set.replicas.iter().find(|it| scope.node(set.id, it.ordinal) == node.name))
         };
         return plan_recovery(observation, survivor, |node| {
             replica_of(node).is_some_and(ReplicaObjects::is_empty)
@@ -184,17 +189,76 @@ fn pods_needed(
     objects.replicas.iter().rev().find(is_needed).map_or(0, |replica| replica.ordinal + 1)
 }
 
-/// Plans the next replacement of an outdated pod: first pods that are not running, then followers by increasing log
-/// position, then the leader. Pods are replaced one at a time, and a running one only if all others are ready.
-fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Rollout {
+/// Replaces the rollout and the number of pods in the plans of partitions that share sets by those of the sets.
+pub(super) fn plan_sets(
+    scope: &Scope,
+    (objects, observed): (&[PartitionObjects], &[ObservedPartition]),
+    update: UpdateType,
+    plans: &mut [Plan],
+) {
+    let steps: Vec<_> = plans.iter().map(|plan| plan.step.clone()).collect();
+    for (set, plan) in objects.iter().zip(plans) {
+        let partitions = || objects.iter().zip(observed).zip(&steps);
+        let is_needed = |replica: &&ReplicaObjects| {
+            let node = scope.node(set.id, replica.ordinal);
+            replica.desired || partitions().any(|((objects, observed), step)| {
+                let is_discarded =
+                    matches!(step, Step::Act { action: Action::Discard { node: it, .. }, .. } if *it == node);
+                let can_go =
+                    |stored: &Option<_>| can_decommission(&observed.observation, stored.as_ref(), &node);
+                is_discarded || !objects.bootstrap_configuration.as_ref().is_ok_and(can_go)
+            })
+        };
+        plan.pods = set.replicas.iter().rev().find(is_needed).map_or(0, |replica| replica.ordinal + 1);
+        let hosted =
+            partitions().filter(|((objects, observed), _)| sets::is_on(objects.id, observed, set.id));
+        let hosted: Vec<_> = hosted.map(|((_, observed), step)| (observed, step)).collect();
+        let pods: Vec<_> =
+            set.replicas.iter().take(plan.pods as usize).map(|it| pod_state(scope, set, it)).collect();
+        plan.rollout = match update {
+            UpdateType::Rolling => plan_set_rollout(&hosted, &pods),
+            UpdateType::OnDelete => Rollout::Nothing,
+        };
+    }
+}
+
+/// As [`plan_rollout`], for the pods of a set. A node hands over all of its partitions when it stops, so it needs no transfer.
+fn plan_set_rollout(hosted: &[(&ObservedPartition, &Step)], pods: &[PodState]) -> Rollout {
+    let partitions = || hosted.iter().map(|(observed, _)| *observed);
+    let is_settled = hosted.iter().all(|(_, step)| **step == Step::Nothing);
+    if let Some(rollout) =
+        before_running_pods(pods, |node| sets::typical_replica(partitions(), node), is_settled)
+    {
+        return rollout;
+    }
+    let leads = |node: &str| {
+        partitions().filter(|it| it.observation.leader().is_some_and(|(it, _)| it.name == node)).count()
+    };
+    let Some(next) = pods.iter().filter(|pod| pod.is_outdated).min_by_key(|pod| leads(&pod.node)) else {
+        return Rollout::Nothing;
+    };
+    let obstacle = partitions().find_map(|it| match plan_restart(&it.observation, &next.node, |_| false) {
+        Restart::Now | Restart::TransferFirst(_) => None,
+        Restart::NotYet(why) => Some(why),
+    });
+    let reason = format!("{} differs from the spec", next.node);
+    obstacle.map_or(Rollout::Replace { ordinal: next.ordinal, is_running: true, reason }, Rollout::Wait)
+}
+
+/// The step of an update, unless it is the turn of a pod that runs. `is_settled`: no member must change.
+fn before_running_pods<'a>(
+    pods: &[PodState],
+    replica_on: impl Fn(&str) -> Option<&'a Replica>,
+    is_settled: bool,
+) -> Option<Rollout> {
     let outdated: Vec<_> = pods.iter().filter(|pod| pod.is_outdated).collect();
     if outdated.is_empty() {
-        return Rollout::Nothing;
+        return Some(Rollout::Nothing);
     }
     if let Some(missing) = pods.iter().find(|pod| !pod.exists) {
-        return Rollout::Wait(format!("{} is being replaced", missing.node));
+        return Some(Rollout::Wait(format!("{} is being replaced", missing.node)));
     }
-    let is_running = |pod: &PodState| match observation.node(&pod.node).map(|node| &node.replica) {
+    let is_running = |pod: &PodState| match replica_on(&pod.node) {
         // The new version can be what it needs.
         Some(Replica::Stalled { .. } | Replica::Failed { .. }) => false,
         Some(Replica::Unreachable) | None => pod.is_ready,
@@ -202,28 +266,36 @@ fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Ro
     };
     // Those that might return by themselves are late, and those whose data would go with them are last.
     let stopped = outdated.iter().filter(|pod| !is_running(pod));
-    let is_silent =
-        |pod: &PodState| observation.node(&pod.node).is_none_or(|it| it.replica == Replica::Unreachable);
+    let is_silent = |pod: &PodState| replica_on(&pod.node).is_none_or(|it| *it == Replica::Unreachable);
     if let Some(pod) =
         stopped.min_by_key(|pod| (pod.is_claim_deleted, pod.has_worked, pod.is_started && is_silent(pod)))
     {
         let reason = format!("{} is not running and differs from the spec", pod.node);
-        return Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason };
+        return Some(Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason });
     }
-    if *step != Step::Nothing {
-        return Rollout::Wait("waiting for membership changes".to_owned());
+    if !is_settled {
+        return Some(Rollout::Wait("waiting for membership changes".to_owned()));
     }
-    if let Some(pod) = pods.iter().find(|pod| !pod.is_ready) {
-        return Rollout::Wait(format!("{} is not ready", pod.node));
+    pods.iter().find(|pod| !pod.is_ready).map(|pod| Rollout::Wait(format!("{} is not ready", pod.node)))
+}
+
+/// Plans the next replacement of an outdated pod: first pods that are not running, then followers by increasing log
+/// position, then the leader. Pods are replaced one at a time, and a running one only if all others are ready.
+fn plan_rollout(observation: &Observation, step: &Step, pods: &[PodState]) -> Rollout {
+    let replica_on = |node: &str| observation.node(node).map(|node| &node.replica);
+    if let Some(rollout) = before_running_pods(pods, replica_on, *step == Step::Nothing) {
+        return rollout;
     }
     let leader = observation.leader();
-    let order = |pod: &&&PodState| {
+    let order = |pod: &&PodState| {
         let member =
             leader.and_then(|(_, leader)| leader.members.iter().find(|member| member.node == pod.node));
         let is_leader = member.map(|member| member.id) == leader.map(|(_, leader)| leader.member);
         (is_leader, member.map(|member| (member.matched, member.id)))
     };
-    let Some(next) = outdated.iter().min_by_key(order) else { return Rollout::Nothing };
+    let Some(next) = pods.iter().filter(|pod| pod.is_outdated).min_by_key(order) else {
+        return Rollout::Nothing;
+    };
     let is_current = |node: &str| pods.iter().any(|pod| pod.node == node && !pod.is_outdated);
     match plan_restart(observation, &next.node, is_current) {
         Restart::Now => {

@@ -19,13 +19,14 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
 use synod_api::conditions::reasons;
-use synod_api::{Configuration, PartitionGroup, ProtocolType};
+use synod_api::latest::PartitionGroup;
+use synod_api::{Configuration, ProtocolType};
 use tokio::time::{interval, sleep, timeout};
 
 use super::super::cache::GroupQueue;
 use super::lookup::find_objects;
 use super::observe::{Connections, connect};
-use super::{Context, Scope, certificates};
+use super::{Context, Scope, certificates, sets};
 use synod_controller::membership::Nodes;
 use synod_controller::membership::register::{self, Poller, Verified};
 
@@ -121,10 +122,11 @@ impl<'a> Register<'a> {
             let now = Timestamp::now().as_second();
             let certificates = certificates::reconcile(self.context, &self.scope, &group, true, now).await;
             let objects = find_objects(&self.context.cache, &group);
-            let nodes: Vec<_> = objects
-                .iter()
-                .map(|partition| connect(&self.scope, &connections, partition, &certificates))
-                .collect();
+            let connect = |sets| connect(&self.scope, &connections, sets, &certificates);
+            let nodes: Vec<_> = match sets::of(&group) {
+                Some(_) => vec![connect(&objects); objects.len()],
+                None => objects.chunks(1).map(connect).collect(),
+            };
             for _ in 0..POLLS_PER_LOOKUP {
                 self.poll(&nodes).await;
             }

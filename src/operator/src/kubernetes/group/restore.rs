@@ -8,8 +8,10 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
-use synod_api::{PartitionGroup, PartitionGroupSpec, ProtocolSpec, labels, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{PartitionGroupSpec, ProtocolSpec, labels, names};
 use synod_proto::admin::v1::StoredReplica;
+use synod_types::PartitionId;
 
 use super::lookup::{PartitionObjects, was_never_bound};
 use super::observe::ObservedPartition;
@@ -62,6 +64,26 @@ fn is_going(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some() || !claim.owner_references().is_empty()
 }
 
+/// Why a group without `spec.sets` must not start a partition: its data is on the volumes of another one.
+pub(super) fn shared_data(scope: &Scope, observed: &[ObservedPartition]) -> Option<String> {
+    let lacks_data =
+        |id: u32| observed.get(id as usize).is_some_and(|it| it.observation.running().next().is_none());
+    (0..).zip(observed).filter(|(_, it)| it.placement.is_none()).find_map(|(set, observed)| {
+        let own = observed
+            .stored
+            .iter()
+            .filter(|(_, it)| it.directory == scope.data_of && it.group == scope.label());
+        own.clone().find(|(_, it)| it.partition == set)?;
+        let (ordinal, stored) =
+            own.into_iter().find(|(_, it)| it.partition != set && lacks_data(it.partition))?;
+        let claim = names::volume_claim(&scope.name, PartitionId(set), *ordinal);
+        Some(format!(
+            "{claim} also has the data of partition {}: set spec.sets, to any number",
+            stored.partition
+        ))
+    })
+}
+
 /// Why a partition must not start, with the fix: none of its replicas has data, but a volume has other data.
 pub(super) fn unused_data(
     scope: &Scope,
@@ -69,7 +91,9 @@ pub(super) fn unused_data(
     observed: &ObservedPartition,
 ) -> Option<String> {
     let is_own = |it: &StoredReplica| {
-        it.directory == scope.data_of && it.group == scope.label() && it.partition == objects.id.get()
+        it.directory == scope.data_of
+            && it.group == scope.label()
+            && (observed.placement.is_some() || it.partition == objects.id.get())
     };
     let mut desired =
         observed.observation.nodes.iter().filter(|node| node.desired || node.running().is_some());
@@ -86,7 +110,7 @@ pub(super) fn unused_data(
              or namespace: restore the volumes there, and create that group with spec.storage.restoreFrom: {directory}; \
              to start empty, use other volumes"
         )
-    } else if *partition != objects.id.get() {
+    } else if *partition != objects.id.get() && observed.placement.is_none() {
         format!(
             "{claim} has the data of partition {partition}: bind each volume to the claim that it had before"
         )

@@ -10,7 +10,8 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
-use synod_api::{PartitionGroup, REPLICAS_MAX, VolumePolicy, labels, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{REPLICAS_MAX, VolumePolicy, labels, names};
 
 use super::super::finalizer;
 use super::destroy::Destroyer;

@@ -5,9 +5,8 @@ mod conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::reasons;
-use synod_api::{
-    MemberStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RecoverySpec, labels,
-};
+use synod_api::latest::PartitionGroup;
+use synod_api::{MemberStatus, PartitionGroupStatus, PartitionPhase, PartitionStatus, RecoverySpec, labels};
 use synod_proto::controller::v1 as wire;
 
 use super::super::condition::merge;
@@ -16,13 +15,14 @@ use super::lookup::{PartitionObjects, ReplicaObjects};
 use super::observe::ObservedPartition;
 use super::plan::Plan;
 use super::pod_problem::{deleted_claim, pod_problem};
-use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement};
+use super::{Scope, fault_tolerance, from_backup, generation, registers, replacement, sets};
 use synod_controller::decide;
 use synod_controller::membership::{
     Action, CAUGHT_UP_ENTRIES, Observation, Replica, Step, has_quorum, snapshot_problems, state_difference,
 };
 use synod_controller::message::{self, Problem};
 use synod_controller::service::{GroupView, PartitionView};
+use synod_controller::sets::{Layout, Obstacle};
 
 /// The inputs for the status.
 pub(super) struct Report<'a> {
@@ -32,6 +32,8 @@ pub(super) struct Report<'a> {
     pub(super) observed: &'a [ObservedPartition],
     pub(super) plans: &'a [Plan],
     pub(super) certificates: &'a Certificates,
+    /// Set if the partitions share sets.
+    pub(super) layout: Option<&'a Layout>,
     /// Why the spec is invalid.
     pub(super) rejected: Option<String>,
     /// Why the pods cannot start on the existing volumes, with the fix.
@@ -49,7 +51,7 @@ impl Report<'_> {
     /// Builds the current status.
     pub(super) fn status(&self) -> PartitionGroupStatus {
         let spec = &self.group.spec;
-        let before = self.group.status.clone().unwrap_or_default();
+        let before = self.group.status.clone().unwrap_or_default().base;
         let (view, problems) = self.view();
         let partitions: Vec<_> = view
             .partitions
@@ -108,7 +110,9 @@ impl Report<'_> {
         if generation::was_applied(self.group) {
             return None;
         }
-        let obstacle = [&self.rejected, &self.write_error, &self.volume_problem].into_iter().flatten().next();
+        let refusal = self.layout.map_or(&None, |layout| &layout.refusal);
+        let obstacle =
+            [&self.rejected, refusal, &self.write_error, &self.volume_problem].into_iter().flatten().next();
         match (obstacle, &self.pending) {
             (Some(obstacle), _) => Some((reasons::NOT_APPLIED, truncated(obstacle))),
             (None, Some(pending)) if self.group.spec.paused => {
@@ -118,19 +122,17 @@ impl Report<'_> {
         }
     }
 
-    /// The problem of the pod of a replica in the partition at this position.
-    fn problem_of_pod(&self, position: usize, replica: &ReplicaObjects) -> Option<String> {
-        let (objects, observed) = self.objects.get(position).zip(self.observed.get(position))?;
-        let replace = replacement::command(self.scope, objects.id, replica.ordinal, &observed.observation);
+    /// The problem of the pod of a replica in a set.
+    fn problem_of_pod(&self, set: &PartitionObjects, replica: &ReplicaObjects) -> Option<String> {
+        let replace = replacement::command(self.scope, set.id, replica.ordinal, self.observed);
         pod_problem(replica, replace.as_deref(), self.now)
     }
 
     /// The first claim of a desired replica that was deleted, with the fix.
     fn deleted_claim(&self) -> Option<String> {
-        self.objects.iter().zip(self.observed).find_map(|(objects, observed)| {
+        self.objects.iter().find_map(|objects| {
             objects.replicas.iter().filter(|it| it.desired && it.is_claim_deleted()).find_map(|replica| {
-                let replace =
-                    replacement::command(self.scope, objects.id, replica.ordinal, &observed.observation);
+                let replace = replacement::command(self.scope, objects.id, replica.ordinal, self.observed);
                 deleted_claim(replica, replica.pod.as_deref()?, replace.as_deref())
             })
         })
@@ -236,13 +238,8 @@ impl Report<'_> {
     fn member(&self, position: usize, member: &wire::Member) -> MemberStatus {
         let prefix = format!("{}/", self.scope.namespace);
         let name = member.node.strip_prefix(&prefix).unwrap_or(&member.node);
-        let pod_problem = self.objects.get(position).and_then(|objects| {
-            let replica = objects
-                .replicas
-                .iter()
-                .find(|replica| self.scope.node(objects.id, replica.ordinal) == member.node);
-            self.problem_of_pod(position, replica?)
-        });
+        let pod = sets::replica_of(self.objects, &member.node).filter(|_| !member.message.is_empty());
+        let pod_problem = pod.and_then(|(set, replica)| self.problem_of_pod(set, replica));
         let status = decide::status::member(member);
         let versions = self.observed.get(position).map(|observed| &observed.versions);
         MemberStatus {
@@ -290,6 +287,8 @@ impl Report<'_> {
             from_backup::reason(&self.group.spec, self.objects, self.plans).unwrap_or(reasons::BOOTSTRAPPING)
         } else if is_any(PartitionPhase::Electing) {
             reasons::NO_LEADER
+        } else if self.observed.iter().flat_map(|it| &it.placement).any(|it| it.is_moving()) {
+            reasons::MOVING
         } else if is_rolling {
             reasons::ROLLING
         } else if is_scaling {
@@ -301,14 +300,25 @@ impl Report<'_> {
         }
     }
 
+    /// The next move, and what it does or waits for. The problem of a pod on its target goes first.
+    fn next_move(&self) -> Option<String> {
+        let all = (0..).zip(&self.layout?.placements).zip(self.plans);
+        let moves =
+            all.filter_map(|((id, placement), plan)| Some((id, placement, placement.activity(&plan.step)?)));
+        let (id, placement, activity): (u32, _, _) =
+            moves.min_by_key(|(_, it, _)| matches!(it.obstacle, Some(Obstacle::Queued(_))))?;
+        let target = self.objects.get(placement.target as usize)?;
+        let pod_problem = target.replicas.iter().find_map(|replica| self.problem_of_pod(target, replica));
+        Some(format!("partition {id} moves to set {}: {}", placement.target, pod_problem.unwrap_or(activity)))
+    }
+
     /// The first problem of a pod, if a member is not ready.
     fn pod_problem(&self, partitions: &[PartitionStatus]) -> Option<String> {
         let mut members = partitions.iter().flat_map(|partition| &partition.members);
-        let objects = self.objects.iter().enumerate();
-        let mut pods = objects.flat_map(|(position, it)| it.replicas.iter().map(move |pod| (position, pod)));
+        let mut pods = self.objects.iter().flat_map(|set| set.replicas.iter().map(move |pod| (set, pod)));
         members
             .any(|member| !member.ready)
-            .then(|| pods.find_map(|(position, replica)| self.problem_of_pod(position, replica)))
+            .then(|| pods.find_map(|(set, replica)| self.problem_of_pod(set, replica)))
             .flatten()
     }
 }

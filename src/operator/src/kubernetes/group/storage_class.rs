@@ -41,9 +41,9 @@ pub(super) fn problem(
     objects: &[PartitionObjects],
     observed: &[ObservedPartition],
 ) -> Option<String> {
-    objects.iter().zip(observed).find_map(|(objects, ObservedPartition { observation, .. })| {
+    objects.iter().find_map(|objects| {
         let replica = objects.replicas.iter().find(|it| differs(objects, it) && !it.is_empty())?;
-        let fix = match replacement::command(scope, objects.id, replica.ordinal, observation) {
+        let fix = match replacement::command(scope, objects.id, replica.ordinal, observed) {
             _ if spec.replicas == 1 => "scale the group to 3 replicas".to_owned(),
             _ if objects.moves_volumes && spec.update_policy.update_type == UpdateType::Rolling => {
                 return None;

@@ -30,7 +30,7 @@ pub(super) async fn resize(
 ) -> Option<String> {
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &scope.namespace);
     let mut problem = None;
-    for (partition, observed) in objects.iter().zip(observed) {
+    for partition in objects {
         for replica in &partition.replicas {
             // An unbound claim cannot be changed.
             let Some(claim) = replica.claim_in("Bound") else { continue };
@@ -49,8 +49,7 @@ pub(super) async fn resize(
                 && let Some(why) = failure
             {
                 let has_size = partition.set.as_deref().is_some_and(|set| creates_claims_of(set, size));
-                let replace =
-                    replacement::command(scope, partition.id, replica.ordinal, &observed.observation);
+                let replace = replacement::command(scope, partition.id, replica.ordinal, observed);
                 problem = Some(describe(claim, size, &why, replace.filter(|_| has_size)));
             }
         }

@@ -2,14 +2,20 @@
 
 use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
-use synod_api::{PartitionGroup, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::names;
+use synod_controller::membership::tolerated_failures;
+use synod_controller::sets::Placement;
+use synod_types::PartitionId;
 
 use super::super::apply::{ApplyError, Writer};
 use super::act::{self, Task};
-use super::build::{self, PartitionSize};
+use super::build::{self, PartitionSize, Shared};
 use super::certificates::Certificates;
 use super::destroy::Destroyer;
+use super::guard::Partition;
 use super::lookup::{PartitionObjects, has_same_spec, replica_count};
+use super::observe::ObservedPartition;
 use super::{Context, GroupError, Scope, claim_metadata, owner, restore, retention, storage_class, volumes};
 
 /// The writes of one reconciliation.
@@ -20,6 +26,21 @@ pub(super) struct Writes<'a> {
     pub(super) tasks: &'a [Task<'a>],
     pub(super) certificates: &'a Certificates,
     pub(super) can_create_sets: bool,
+}
+
+/// `None` in a group without sets.
+pub(super) fn shared(partition: Partition<'_>) -> Option<Shared> {
+    let Partition { spec, objects, observed, .. } = partition;
+    // With two sets, each budget would allow an eviction.
+    let can_spare = |it: &ObservedPartition| {
+        !it.placement.as_ref().is_some_and(Placement::is_moving)
+            && (spec.replicas == 1 || tolerated_failures(&it.observation) > Some(0))
+    };
+    Some(Shared {
+        serving: PartitionId(observed.placement.as_ref()?.serving),
+        exists: objects.set.is_some() || !objects.replicas.is_empty(),
+        allows_evictions: partition.hosted().all(can_spare),
+    })
 }
 
 impl Writes<'_> {
@@ -64,11 +85,14 @@ impl Writes<'_> {
         let spec = build::with_operator_defaults(spec, &context.image, &context.cluster);
         let sizes: Vec<_> = tasks.iter().map(|task| self.size(task, can_shrink)).collect();
         let mut desired = build::build(scope, &spec, &context.image, &context.operator_namespace, &sizes);
+        if let Some(shared) = tasks.iter().map(|task| shared(task.partition)).collect::<Option<Vec<_>>>() {
+            build::share(&mut desired, scope, &group.spec, &shared);
+        }
         // Pods without a certificate Secret could not start, and the kubelet would retry them with increasing delays.
         let is_startable = |task: &Task<'_>| {
             let objects = task.partition.objects;
             !certificates.without_certificate.contains(&objects.id)
-                && (can_create_sets || objects.set.is_some())
+                && ((can_create_sets && !objects.replicas.is_empty()) || objects.set.is_some())
         };
         desired.sets = desired
             .sets
@@ -106,6 +130,7 @@ impl Writes<'_> {
         let is_current = volumes::creates_claims_of(set, &storage.size)
             && storage_class::of_set(set) == storage.storage_class_name.as_deref();
         !is_current
+            && objects.replicas.iter().any(|replica| replica.desired)
             && replica_count(set) <= group.spec.replicas
             && *recorded == scope.data_of
             && self.can_create_sets

@@ -7,6 +7,7 @@ mod pods;
 mod requests;
 mod service_settings;
 mod sets;
+mod shared;
 mod spread;
 
 #[cfg(test)]
@@ -27,6 +28,7 @@ use synod_types::PartitionId;
 pub(super) use self::backup::verification_job;
 pub(super) use self::defaults::with_operator_defaults;
 pub(super) use self::requests::with_default_requests;
+pub(super) use self::shared::{Shared, share};
 use super::{ADMIN_PORT, ATOMIX_2019_PORT, CLIENT_PORT, ETCD_PORT, METRICS_PORT, PEER_PORT, Scope};
 
 /// The desired objects of a group.

@@ -342,7 +342,7 @@ fn restored_group_uses_the_data_of_the_deleted_one() {
     let spec = spec(&format!("{{partitions: 2, storage: {{restoreFrom: {uid}}}}}"));
     let metadata =
         ObjectMeta { name: Some("sample".into()), uid: Some("new".into()), ..ObjectMeta::default() };
-    let scope = Scope::of(&synod_api::PartitionGroup { metadata, spec: spec.clone(), status: None });
+    let scope = Scope::of(&synod_api::PartitionGroup { metadata, spec: spec.clone(), status: None }.into());
     let partitions =
         [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: false }];
     let set = json_of(&build(&scope, &spec, "image", "synod-system", &partitions).sets[0]);
@@ -487,4 +487,34 @@ fn claim_template_without_annotations_gets_none_because_it_is_immutable() {
         [PartitionSize { id: PartitionId(0), pods: 3, claimed: None, class: None, is_unannotated: true }];
     let set = json_of(&build(&scope, &spec("{partitions: 1}"), "image", "synod-system", &partitions).sets[0]);
     assert_eq!(set["spec"]["volumeClaimTemplates"][0]["metadata"].get("annotations"), None);
+}
+
+#[test]
+fn partitions_of_a_set_keep_their_services_and_share_its_other_objects() {
+    let scope =
+        Scope { namespace: "shop".into(), name: "sample".into(), uid: "1234".into(), data_of: "1234".into() };
+    let with_sets = |sets, allows_evictions| {
+        let (mut desired, mut spec) =
+            (built("{partitions: 2}"), synod_api::latest::PartitionGroupSpec::from(spec("{partitions: 2}")));
+        spec.sets = Some(sets);
+        let shared = [true, false].map(|exists| Shared { serving: PartitionId(0), exists, allows_evictions });
+        share(&mut desired, &scope, &spec, &shared);
+        desired
+    };
+    let (desired, moving) = (with_sets(1, true), with_sets(2, false));
+    let of_second: Vec<_> = desired
+        .services
+        .iter()
+        .map(json_of)
+        .filter(|it| it["metadata"]["labels"][labels::PARTITION] == "1")
+        .collect();
+    let [service] = &of_second[..] else { panic!("{of_second:?}") };
+    assert_eq!(service["metadata"]["name"], "sample-p1");
+    assert_eq!(service["spec"]["selector"][labels::PARTITION], "0");
+    let unavailable = |it: &DesiredObjects| {
+        Vec::from_iter(it.budgets.iter().map(|it| json_of(it)["spec"]["maxUnavailable"].clone()))
+    };
+    assert_eq!((unavailable(&desired), unavailable(&moving)), (vec![json!(1)], vec![json!(0)]));
+    assert_eq!(desired.sets[0].spec, moving.sets[0].spec, "another number of sets restarts no pod");
+    assert_eq!(environment(&json_of(&desired.sets[0]))["SYNOD_IN_SET"], "true");
 }

@@ -30,7 +30,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::ObjectMeta;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, ResourceExt as _};
-use synod_api::{PartitionGroup, TlsType, labels, names as objects};
+use synod_api::latest::PartitionGroup;
+use synod_api::{TlsType, labels, names as objects};
 use synod_types::PartitionId;
 
 use self::names::{Client, Names};
@@ -91,7 +92,8 @@ pub(super) async fn reconcile(
     };
     let mut store =
         CertificateStore { scope, cache: &context.cache, writer, now, in_use: CaBundle::default() };
-    let mut certificates = Certificates::default();
+    let (mut certificates, shared) =
+        (Certificates::default(), super::sets::of(group).map(|_| group.spec.partitions));
     let ca = if is_read_only { Ok(None) } else { store.ca().await.map(Some) };
     let ca = ca.unwrap_or_else(|error| {
         certificates.error = Some(error);
@@ -105,27 +107,29 @@ pub(super) async fn reconcile(
     let source = match &group.spec.security.tls.secret_name {
         None => authority,
         Some(_) if is_read_only => None,
-        Some(secret) => match store.provided(secret, &partitions).await {
-            Ok((provided, validity)) => {
-                certificates.expiry = expiry(secret, validity, now);
-                // Replicas must accept the certificate of the operator, too.
-                let ca = CaBundle::of(&provided.ca).with(&store.in_use).pem();
-                Some(Source::Provided(TlsCredentials { ca, ..provided }))
+        Some(secret) => {
+            match store.provided(secret, &Names::of(scope, partitions.clone()).in_set(scope, shared)).await {
+                Ok((provided, validity)) => {
+                    certificates.expiry = expiry(secret, validity, now);
+                    // Replicas must accept the certificate of the operator, too.
+                    let ca = CaBundle::of(&provided.ca).with(&store.in_use).pem();
+                    Some(Source::Provided(TlsCredentials { ca, ..provided }))
+                }
+                Err(ProvidedError::Rejected(problem)) => {
+                    certificates.problem = Some(problem);
+                    None
+                }
+                Err(ProvidedError::Apply(error)) => {
+                    certificates.error.get_or_insert(error);
+                    None
+                }
             }
-            Err(ProvidedError::Rejected(problem)) => {
-                certificates.problem = Some(problem);
-                None
-            }
-            Err(ProvidedError::Apply(error)) => {
-                certificates.error.get_or_insert(error);
-                None
-            }
-        },
+        }
     };
     let mut trusted = CaBundle::default();
     for id in partitions {
         let (name, subject) = (objects::tls_secret(&scope.name, id), Names::of(scope, [id]));
-        let subject = subject.in_cluster(&context.cluster, &group.spec);
+        let subject = subject.in_set(scope, shared).in_cluster(&context.cluster, &group.spec);
         let of_partition = labels::of_partition(&scope.name, id);
         let latest =
             store.latest(&name, of_partition, &subject, source.as_ref(), &mut certificates.error).await;
@@ -187,7 +191,7 @@ impl CertificateStore<'_> {
     async fn provided(
         &self,
         name: &str,
-        partitions: &[PartitionId],
+        subject: &Names,
     ) -> Result<(TlsCredentials, Validity), ProvidedError> {
         let api: Api<Secret> = Api::namespaced(self.writer.client.clone(), &self.scope.namespace);
         let secret = api.get_opt(name).await.map_err(|source| {
@@ -204,7 +208,7 @@ impl CertificateStore<'_> {
         })?;
         let rejected = |problem: String| ProvidedError::Rejected(format!("Secret \"{name}\": {problem}"));
         let credentials = TlsCredentials::read(&secret).map_err(rejected)?;
-        let validity = credentials.check(&Names::of(self.scope, partitions.iter().copied()), self.now);
+        let validity = credentials.check(subject, self.now);
         Ok((credentials, validity.map_err(rejected)?))
     }
 

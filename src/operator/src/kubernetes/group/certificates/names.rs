@@ -1,5 +1,7 @@
 //! Names in the certificates of a group. Pure.
 
+use std::collections::BTreeSet;
+
 use synod_api::{PartitionGroupSpec, names};
 use synod_grants::signer_uri;
 use synod_types::PartitionId;
@@ -47,6 +49,16 @@ pub(super) struct Names {
     partitions: Vec<PartitionNames>,
     /// DNS names of the Services, for clients that do not use the Synod client library.
     services: Vec<String>,
+    /// In a group with sets: the names with which nodes reach the partitions.
+    shared: Vec<String>,
+}
+
+/// With more partitions, the certificate of a set has only one form of the name of each other Service. A handshake has a limit.
+const ALL_FORMS_MAX: u32 = 32;
+
+fn forms(service: &str, namespace: &str) -> [String; 4] {
+    let full = format!("{service}.{namespace}.svc");
+    [service.to_owned(), format!("{service}.{namespace}"), format!("{full}.cluster.local"), full]
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,11 +85,18 @@ impl Names {
             }
         };
         let partitions = partitions.into_iter().map(&mut of_partition).collect();
-        let forms = |service: &String| {
-            let full = format!("{service}.{namespace}.svc");
-            [service.clone(), format!("{service}.{namespace}"), format!("{full}.cluster.local"), full]
-        };
-        Self { group_uri, partitions, services: services.iter().flat_map(forms).collect() }
+        let services = services.iter().flat_map(|service| forms(service, namespace)).collect();
+        Self { group_uri, partitions, services, shared: Vec::new() }
+    }
+
+    /// Adds all partitions and their Services, if the group has sets.
+    pub(super) fn in_set(mut self, Scope { namespace, name, .. }: &Scope, partitions: Option<u32>) -> Self {
+        for service in (0..partitions.unwrap_or(0)).map(|id| names::partition(name, PartitionId(id))) {
+            let [others @ .., full] = forms(&service, namespace);
+            self.services.extend(others.into_iter().filter(|_| partitions <= Some(ALL_FORMS_MAX)));
+            self.shared.push(full);
+        }
+        self
     }
 
     /// Adds the names in the domain of the cluster, and those for clients outside of it.
@@ -93,16 +112,20 @@ impl Subject for Names {
         let replicas = self.partitions.iter().flat_map(|partition| {
             [partition.wildcard.clone(), format!("{}.cluster.local", partition.wildcard)]
         });
-        replicas.chain(self.services.iter().cloned()).collect()
+        let mut known = BTreeSet::new();
+        let all = replicas.chain(self.services.iter().chain(&self.shared).cloned());
+        all.filter(|name| known.insert(name.clone())).collect()
     }
 
     fn uris(&self) -> Vec<String> {
-        self.partitions.iter().map(|partition| partition.uri.clone()).collect()
+        let all = (!self.shared.is_empty()).then(|| format!("{}/partitions", self.group_uri));
+        self.partitions.iter().map(|partition| partition.uri.clone()).chain(all).collect()
     }
 
-    /// Service names are optional.
+    /// Service names are optional, unless one certificate is for all sets.
     fn missing(&self, has_dns_name: &dyn Fn(&str) -> bool, uris: &[&str]) -> Vec<String> {
-        let mut missing = Vec::new();
+        let required = self.shared.iter().filter(|name| self.partitions.len() > 1 && !has_dns_name(name));
+        let mut missing: Vec<_> = required.map(|name| format!("the DNS name {name}")).collect();
         for PartitionNames { uri, wildcard, replica } in &self.partitions {
             if !has_dns_name(replica) {
                 missing.push(format!("the DNS name {wildcard}"));

@@ -267,3 +267,12 @@ fn next_version_changes_the_ca_in_steps_unless_the_certificate_has_expired() {
     let expired = UserCa::new().issue(Request { days: (-9, -1), ..Request::default() });
     assert!(next(&expired, NOW, NOW).unwrap() == new, "no client accepts the old certificate anyway");
 }
+
+#[test]
+fn bug_new_group_that_adopts_sets_gets_their_certificate_at_once() {
+    let (source, shared) = (issued(), names_of(&[0]).in_set(&scope(), Some(2)));
+    let before = source.next_version(None, 0, &names_of(&[0]), NOW).unwrap().unwrap();
+    let after = source.next_version(Some(&before), NOW, &shared, NOW + 1).unwrap().unwrap();
+    assert!(after.certificate != before.certificate && after.ca == before.ca);
+    assert!(source.next_version(Some(&after), NOW + 1, &shared, NOW + 2).unwrap().is_none());
+}

@@ -1,5 +1,5 @@
-//! Runs the decisions of the operator against a [model](world), during random edits, scaling, deletions, bad images and pauses, and with an
-//! outdated cache. The decisions keep no state, so each reconciliation is also that of a restarted operator.
+//! Runs the decisions of the operator against a [model](world), during random edits, scaling, moves, deletions, bad images and pauses, and
+//! with an outdated cache. The decisions keep no state, so each reconciliation is also that of a restarted operator.
 //!
 //! `SYNOD_OPERATOR_SEEDS` searches longer.
 
@@ -8,7 +8,7 @@ mod world;
 
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::{self, reasons};
-use synod_api::{PartitionGroupStatus, VolumePolicy};
+use synod_api::{PartitionGroupStatus, VolumePolicy, latest};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -20,10 +20,13 @@ use super::guard::{self, Destruction, Partition, permit};
 use super::plan::Rollout;
 use super::pod_state::pod_state;
 use super::status::Report;
-use super::{canary, generation, guarded_tasks, plan_all};
+use super::{canary, generation, guarded_tasks, plan_all, sets};
 
 const FAULTY_TURNS: usize = 40;
 const QUIET_TURNS: usize = 150;
+
+/// Of a group whose number of sets changes.
+const SHARED_PARTITIONS: u32 = 3;
 
 struct Run {
     seed: u64,
@@ -34,6 +37,8 @@ struct Run {
     /// Only some runs have them, because certificates are slow.
     secrets: Option<Secrets>,
     has_guard: bool,
+    /// Set if the number of sets changes: how often that has sent a partition back that was on two sets.
+    reversals: Option<usize>,
     trace: Vec<String>,
 }
 
@@ -45,7 +50,36 @@ impl Run {
             seed.is_multiple_of(3),
         );
         let secrets = seed.is_multiple_of(11).then(Secrets::default);
-        Self { seed, draws: 0, cached: world.clone(), world, secrets, has_guard, trace: Vec::new() }
+        Self {
+            seed,
+            draws: 0,
+            cached: world.clone(),
+            world,
+            secrets,
+            has_guard,
+            reversals: None,
+            trace: Vec::new(),
+        }
+    }
+
+    /// A group that adopts `spec.sets`, and changes it during the faults.
+    fn with_sets(seed: u64) -> Self {
+        let world = World::new(SHARED_PARTITIONS, [3, 1, 3, 3][seed as usize % 4], seed.is_multiple_of(3));
+        Self { cached: world.clone(), world, secrets: None, reversals: Some(0), ..Self::new(seed, true) }
+    }
+
+    fn change_sets(&mut self) {
+        let (count, before) = (1 + self.below(SHARED_PARTITIONS as usize) as u32, self.world.targets());
+        if self.world.group.spec.sets.replace(count).is_none() {
+            self.world.sets_since = Some(self.world.revisions.len());
+            self.world.revisions.push(Image::Works);
+        }
+        *self.world.group.metadata.generation.get_or_insert_default() += 1;
+        for ((partition, old), new) in self.world.partitions.iter().zip(before).zip(self.world.targets()) {
+            let is_on = |set: u32| partition.members.iter().any(|it| it.set == set as usize);
+            *self.reversals.get_or_insert_default() += usize::from(old != new && is_on(old) && is_on(new));
+        }
+        self.trace.push(format!("{count} sets"));
     }
 
     fn below(&mut self, end: usize) -> usize {
@@ -59,10 +93,17 @@ impl Run {
     }
 
     fn inject_fault(&mut self) {
-        let (id, ordinal) =
-            (self.below(self.world.partitions.len()), self.below(self.world.partitions[0].pods));
+        if self.reversals.is_some() {
+            // With fewer faults, moves get far enough to be reversed.
+            match self.below(15) {
+                0 => return self.change_sets(),
+                1..4 => {}
+                _ => return,
+            }
+        }
+        let (id, ordinal) = (self.below(self.world.sets.len()), self.below(self.world.sets[0].pods));
         let (kind, class) = (self.below(40), ["a", "b", MISTYPED][self.below(3)]);
-        let slot = &mut self.world.partitions[id].slots[ordinal];
+        let slot = &mut self.world.sets[id].slots[ordinal];
         let name = match kind {
             0..13 => slot.pod.as_mut().map(|pod| {
                 pod.is_paused = kind < 5;
@@ -100,7 +141,7 @@ impl Run {
     }
 
     fn end_faults(&mut self) {
-        let slots = self.world.partitions.iter_mut().flat_map(|partition| &mut partition.slots);
+        let slots = self.world.sets.iter_mut().flat_map(|set| &mut set.slots);
         slots.filter_map(|slot| slot.pod.as_mut()).for_each(|pod| pod.is_paused = false);
         self.edit(Image::Works);
         self.world.class = "b";
@@ -112,11 +153,12 @@ impl Run {
         let (scope, group, now) =
             (scope(), self.cached.group.clone(), Timestamp::from_second(self.world.now).unwrap());
         let ids = 0..self.world.partitions.len();
-        let objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
+        let mut objects: Vec<_> = ids.clone().map(|id| self.cached.objects(id)).collect();
         let is_trusted = self.secrets.as_mut().is_none_or(|secrets| secrets.reconcile(self.world.now));
-        let observed: Vec<_> = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
+        let mut observed: Vec<_> = ids.map(|id| self.world.observe(id, &self.cached, is_trusted)).collect();
+        let layout = sets::place(&scope, &group, &mut objects, &mut observed);
         let mut plans = plan_all(&scope, &group, &objects, &observed);
-        canary::hold_for_first(&scope, &objects[0], &mut plans, now);
+        canary::hold_for_first(&scope, canary::first_set(&objects, &observed).unwrap(), &mut plans, now);
         let (failing, proposed) = (guard::failing_node(&scope, &objects, &observed), plans.clone());
         let mut tasks =
             guarded_tasks((&scope, &group.spec, failing.as_deref()), &objects, &observed, &mut plans);
@@ -138,6 +180,7 @@ impl Run {
             observed,
             plans,
             certificates,
+            layout: layout.as_ref(),
             rejected,
             kept_volumes,
             volume_problem,
@@ -146,29 +189,38 @@ impl Run {
             now,
         };
         let status = report.status();
-        self.world.group.status = Some(status.clone());
+        let mut stored = latest::PartitionGroupStatus::from(status.clone());
+        stored.sets = sets::status(&report);
+        self.world.group.status = Some(stored);
         check_status(&before, &self.cached, &status).map(|()| status)
     }
 
     /// Follows `destroy`, and the API server.
     fn execute(&mut self, id: usize, task: &Task<'_>) -> Result<(), String> {
         let Task { partition, plan } = task;
-        if self.world.partitions[id].set.1 != self.world.class {
-            self.world.partitions[id].set = (self.world.next_id(), self.world.class);
+        if self.world.sets[id].created.1 != self.world.class {
+            self.world.sets[id].created = (self.world.next_id(), self.world.class);
         }
-        let (current, before) = (&self.world.objects(id), self.world.clone());
+        let (mut current, before) = (self.world.objects(id), self.world.clone());
+        for replica in &mut current.replicas {
+            replica.desired &= partition.objects.replica(replica.ordinal).is_none_or(|it| it.desired);
+        }
         let is_current = current.set == partition.objects.set
             && self.world.group.metadata.generation == self.cached.group.metadata.generation;
         let permits = |destruction| is_current && permit(destruction).is_ok();
-        let fresh = Partition { objects: current, ..*partition };
+        let fresh = Partition { objects: &current, ..*partition };
         if is_current {
             for ordinal in (plan.pods..).take(SLOTS).filter(|it| permits(Destruction::Claim(fresh, *it))) {
-                self.world.partitions[id].slots[ordinal as usize]
+                self.world.sets[id].slots[ordinal as usize]
                     .claim
                     .iter_mut()
                     .for_each(|it| it.is_deleted = true);
             }
-            self.world.partitions[id].pods = plan.pods as usize;
+            self.world.sets[id].pods = plan.pods as usize;
+            let mut members = self.world.partitions.iter().flat_map(|partition| &partition.members);
+            if members.any(|it| it.set == id && it.ordinal >= plan.pods as usize) {
+                return Err("scale: a member loses its pod".to_owned());
+            }
         }
         if let Some((action, _)) = task.action()
             && (!partition.loses_data(action) || permits(Destruction::Action(fresh, action)))
@@ -176,15 +228,16 @@ impl Run {
             self.trace.push(format!("operator: {action:?}"));
             self.world.carry_out(id, action);
         }
-        if before.partitions[id].lasting() > 0 && self.world.partitions[id].lasting() == 0 {
+        let ids = 0..self.world.partitions.len();
+        if ids.clone().any(|id| before.lasting(id) > 0 && self.world.lasting(id) == 0) {
             return Err("last copy: no member keeps the data".to_owned());
         }
         let Rollout::Replace { ordinal, is_running, reason } = &plan.rollout else { return Ok(()) };
         let (objects, at) = (&self.world.objects(id), *ordinal as usize);
-        let (current, cached) = (&self.world.partitions[id], &self.cached.partitions[id]);
-        let uid = |partition: &world::Partition| partition.slots[at].pod.as_ref().map(|pod| pod.uid);
+        let (current, cached) = (&self.world.sets[id], &self.cached.sets[id]);
+        let uid = |set: &world::Set| set.slots[at].pod.as_ref().map(|pod| pod.uid);
         let is_unchanged = uid(current) == uid(cached) && objects.set == partition.objects.set;
-        let has_budget = !is_running || (0..current.pods).all(|it| self.world.is_ready(current, it));
+        let has_budget = !is_running || (0..current.pods).all(|it| self.world.is_ready(id, it));
         let is_permitted = !self.has_guard
             || permit(Destruction::Pod(Partition { objects, ..*partition }, *ordinal)).is_ok();
         if !(is_unchanged && has_budget && is_permitted) {
@@ -193,11 +246,11 @@ impl Run {
         self.trace.push(format!("operator: {reason}"));
         let needs_new_claim = pod_state(partition.scope, objects, &objects.replicas[at]).needs_new_claim;
         let before = self.world.clone();
-        let slot = &mut self.world.partitions[id].slots[at];
+        let slot = &mut self.world.sets[id].slots[at];
         slot.claim.iter_mut().for_each(|claim| claim.is_deleted |= needs_new_claim);
         slot.remove_pod();
-        check_removal(&before, &self.world, id)?;
-        let slot = &before.partitions[id].slots[at];
+        ids.clone().try_for_each(|id| check_removal(&before, &self.world, id))?;
+        let slot = &before.sets[id].slots[at];
         let is_paused =
             before.is_started(slot) && slot.pod.as_ref().is_some_and(|it| it.is_paused && it.was_ready);
         if is_paused && self.cached.has_failed_update() {
@@ -212,7 +265,8 @@ impl Run {
             self.reconcile()?;
             self.cached = self.world.clone();
         }
-        for _ in 0..FAULTY_TURNS {
+        let length = if self.reversals.is_some() { 3 } else { 1 };
+        for _ in 0..length * FAULTY_TURNS {
             self.inject_fault();
             if self.below(4) > 0 {
                 self.world.advance();
@@ -224,7 +278,7 @@ impl Run {
         }
         self.end_faults();
         let mut status = PartitionGroupStatus::default();
-        for _ in 0..QUIET_TURNS {
+        for _ in 0..length * QUIET_TURNS {
             self.world.advance();
             self.cached = self.world.clone();
             self.secrets.iter_mut().for_each(Secrets::mount);
@@ -244,14 +298,14 @@ fn is_ready(status: &PartitionGroupStatus) -> bool {
 /// The operator has removed a pod.
 fn check_removal(before: &World, after: &World, id: usize) -> Result<(), String> {
     let (old, new) = (&before.partitions[id], &after.partitions[id]);
-    if new.copies().count() < old.copies().count() && new.lasting() < new.majority() {
+    if after.copies(id).count() < before.copies(id).count() && after.lasting(id) < new.majority() {
         return Err("last copy: the data is left on no majority".to_owned());
     }
     // Those that work when all pauses have ended, and Kubernetes has created the missing pods.
     let returning = |world: &World| {
         let mut world = world.clone();
         world.advance();
-        world.partitions[id].copies().filter(|slot| world.is_started(slot)).count()
+        world.copies(id).filter(|it| world.is_started(world.slot(it))).count()
     };
     // A single replica must be interrupted, and nothing shows in advance whether its new image works.
     if old.majority() > 1 && returning(before) >= old.majority() && returning(after) < new.majority() {
@@ -264,12 +318,12 @@ fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) ->
     let tolerated =
         status.fault_tolerance.strip_prefix("the loss of ").map(|it| it[..1].parse::<usize>().unwrap());
     let replicas = cached.replicas();
-    for (partition, cached) in world.partitions.iter().zip(&cached.partitions) {
-        let ready = (0..SLOTS).filter(|ordinal| world.is_ready(partition, *ordinal));
+    for (id, partition) in world.partitions.iter().enumerate() {
+        let ready = world.serving(id);
         if is_ready(status) && ready.clone().count() < replicas {
             return Err("status: Ready, although a member is not".to_owned());
         }
-        let lasting = ready.filter(|ordinal| !cached.slots[*ordinal].is_deleted()).count();
+        let lasting = ready.filter(|it| !cached.slot(it).is_deleted()).count();
         if tolerated.is_some_and(|tolerated| lasting < partition.majority() + tolerated) {
             return Err(format!("status: tolerates {}, with {lasting} members", status.fault_tolerance));
         }
@@ -279,10 +333,16 @@ fn check_status(world: &World, cached: &World, status: &PartitionGroupStatus) ->
 
 fn has_converged(world: &World) -> bool {
     let moves = world.group.spec.storage.when_scaled == VolumePolicy::Delete && world.group.spec.replicas > 1;
-    let is_scaled =
-        world.partitions.iter().all(|it| (it.pods, it.members.len()) == (world.replicas(), world.replicas()));
-    is_scaled
-        && world.partitions.iter().flat_map(|partition| &partition.slots[..partition.pods]).all(|slot| {
+    let targets = world.targets();
+    let has_pods =
+        |(id, set): (u32, &world::Set)| set.pods == world.replicas() * usize::from(targets.contains(&id));
+    let has_arrived = |(partition, target): (&world::Partition, &u32)| {
+        partition.members.len() == world.replicas()
+            && partition.members.iter().all(|it| it.set == *target as usize)
+    };
+    (0..).zip(&world.sets).all(has_pods)
+        && world.partitions.iter().zip(&targets).all(has_arrived)
+        && world.sets.iter().flat_map(|set| &set.slots[..set.pods]).all(|slot| {
             slot.pod.as_ref().is_some_and(|pod| pod.revision + 1 == world.revisions.len())
                 && slot
                     .claim
@@ -295,22 +355,28 @@ fn has_converged(world: &World) -> bool {
 fn check_cause(world: &World, status: &PartitionGroupStatus) -> Result<(), String> {
     let has = |reason| status.conditions.iter().any(|it| it.reason == reason);
     let names_deleted_claim = status.conditions.iter().any(|it| it.message.contains(" was deleted"));
-    let is_named = world.partitions.iter().any(|partition| {
-        let is_lost = partition.copies().count() < partition.majority();
+    let is_named = world.partitions.iter().zip(&world.sets).enumerate().any(|(id, (partition, set))| {
+        let is_lost = world.copies(id).count() < partition.majority();
         (is_lost && (has(reasons::MAJORITY_LOST) || has(reasons::PODS_BLOCKED) || has(reasons::NO_QUORUM)))
-            || (partition.slots.iter().any(|slot| slot.is_deleted()) && names_deleted_claim)
+            || (set.slots.iter().any(|slot| slot.is_deleted()) && names_deleted_claim)
     });
     let ready = status.conditions.first().map(|it| (&it.reason, &it.message));
     if is_named { Ok(()) } else { Err(format!("convergence: {ready:?}")) }
 }
 
+fn seeds() -> u64 {
+    std::env::var("SYNOD_OPERATOR_SEEDS").map_or(300, |seeds| seeds.parse().unwrap())
+}
+
 /// The seeds that violate an invariant, with the violation and the trace.
 fn violations(has_guard: bool) -> impl Iterator<Item = (String, String)> {
-    let seeds = std::env::var("SYNOD_OPERATOR_SEEDS").map_or(300, |seeds| seeds.parse().unwrap());
-    (0..seeds).filter_map(move |seed| {
+    (0..seeds()).filter_map(move |seed| {
         let mut run = Run::new(seed, has_guard);
         let violation = run.run().err()?;
-        Some((violation, format!("seed {seed}: {}\n{:?}", run.trace.join("\n"), run.world.partitions)))
+        Some((
+            violation,
+            format!("seed {seed}: {}\n{:?}", run.trace.join("\n"), (&run.world.sets, &run.world.partitions)),
+        ))
     })
 }
 
@@ -319,6 +385,21 @@ fn operator_never_makes_things_worse() {
     let found: Vec<_> =
         violations(true).take(3).map(|(violation, trace)| format!("{violation}\n{trace}")).collect();
     assert!(found.is_empty(), "{}", found.join("\n\n"));
+}
+
+#[test]
+fn moves_end_on_the_sets_of_the_spec_also_if_they_are_reversed_midway() {
+    let mut reversals = 0;
+    // In runs 74 and 224, the readiness of pods without a member says nothing about their image.
+    for seed in (0..seeds() / 6).chain([74, 224]) {
+        let mut run = Run::with_sets(seed);
+        if let Err(violation) = run.run() {
+            let World { sets, partitions, .. } = &run.world;
+            panic!("{violation}\nseed {seed}: {}\n{sets:?}\n{partitions:?}", run.trace.join("\n"));
+        }
+        reversals += run.reversals.unwrap();
+    }
+    assert!(reversals >= 10, "only {reversals} moves were reversed");
 }
 
 #[test]

@@ -1,17 +1,20 @@
 //! A model of the pods, claims and members of a group, and of what Kubernetes and the replicas do by themselves.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
-use synod_api::{PartitionGroup, VolumePolicy, labels, names};
+use synod_api::latest::PartitionGroup;
+use synod_api::{VolumePolicy, labels, names};
 use synod_controller::membership::{Action, BootstrapConfiguration, Member, Node, Replica, Role, Running};
+use synod_proto::admin::v1 as admin;
 use synod_types::{Limits, LogIndex, MemberId, PartitionId, Term};
 
-use super::super::Scope;
-use super::super::lookup::{PartitionObjects, ReplicaObjects};
+use super::super::lookup::{PartitionObjects, ReplicaObjects, is_used};
 use super::super::observe::ObservedPartition;
 use super::super::pod_state::REVISION;
+use super::super::{Scope, sets};
 
 /// The storage class for which no volume is ever provisioned.
 pub(super) const MISTYPED: &str = "mistyped";
@@ -41,8 +44,8 @@ pub(super) struct Claim {
     created: i64,
     pub(super) class: &'static str,
     pub(super) is_deleted: bool,
-    pub(super) member: Option<MemberId>,
-    pub(super) has_data: bool,
+    /// By partition: the member, and whether it has the data.
+    replicas: BTreeMap<usize, (MemberId, bool)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -52,14 +55,26 @@ pub(super) struct Slot {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Partition {
+pub(super) struct Set {
     /// When the StatefulSet was created, and the class of its claims.
-    pub(super) set: (i64, &'static str),
+    pub(super) created: (i64, &'static str),
     /// The number of pods of the StatefulSet.
     pub(super) pods: usize,
     pub(super) slots: Vec<Slot>,
-    /// The ID and ordinal of each member, and whether it votes.
-    pub(super) members: Vec<(MemberId, usize, bool)>,
+}
+
+/// A member of a partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seat {
+    id: MemberId,
+    pub(super) set: usize,
+    pub(super) ordinal: usize,
+    pub(super) votes: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Partition {
+    pub(super) members: Vec<Seat>,
     leader: Option<MemberId>,
 }
 
@@ -69,6 +84,10 @@ pub(super) struct World {
     /// The last one is the template of the StatefulSets.
     pub(super) revisions: Vec<Image>,
     pub(super) class: &'static str,
+    /// The first revision whose nodes run in sets.
+    pub(super) sets_since: Option<usize>,
+    /// One for each partition. It can be without pods.
+    pub(super) sets: Vec<Set>,
     pub(super) partitions: Vec<Partition>,
     /// In seconds. Also the source of IDs.
     pub(super) now: i64,
@@ -88,24 +107,13 @@ fn object<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
 
 impl Partition {
     pub(super) fn majority(&self) -> usize {
-        self.members.iter().filter(|(.., votes)| *votes).count() / 2 + 1
-    }
-
-    /// The number of copies that no deleted claim takes with it.
-    pub(super) fn lasting(&self) -> usize {
-        self.copies().filter(|slot| !slot.is_deleted()).count()
-    }
-
-    /// The slots that have the data of a voter.
-    pub(super) fn copies(&self) -> impl Iterator<Item = &Slot> {
-        let voters = self.members.iter().filter(|(.., votes)| *votes);
-        voters.filter_map(|(id, ordinal, _)| Some(&self.slots[*ordinal]).filter(|slot| slot.has_data_of(*id)))
+        self.members.iter().filter(|it| it.votes).count() / 2 + 1
     }
 }
 
 impl Slot {
-    fn has_data_of(&self, member: MemberId) -> bool {
-        self.claim.as_ref().is_some_and(|claim| claim.has_data && claim.member == Some(member))
+    fn has_data_of(&self, partition: usize, member: MemberId) -> bool {
+        self.claim.as_ref().is_some_and(|claim| claim.replicas.get(&partition) == Some(&(member, true)))
     }
 
     pub(super) fn is_deleted(&self) -> bool {
@@ -128,36 +136,61 @@ impl World {
     pub(super) fn new(partitions: u32, replicas: usize, moves_volumes: bool) -> Self {
         let policy = if moves_volumes { VolumePolicy::Delete } else { VolumePolicy::Retain };
         let spec = json!({"partitions": partitions, "replicas": replicas, "storage": {"whenScaled": policy}});
-        let mut group = PartitionGroup::new("g", serde_json::from_value(spec).unwrap());
+        let mut group =
+            PartitionGroup::new("g", serde_json::from_value::<synod_api::PartitionGroupSpec>(spec).unwrap());
         group.metadata.generation = Some(1);
-        let members: Vec<_> =
-            (0..replicas).map(|ordinal| (MemberId(ordinal as u64 + 1), ordinal, true)).collect();
-        let slot = |(id, ..): &(MemberId, _, _)| Slot {
-            pod: None,
-            claim: Some(Claim {
+        let set = |id: usize| {
+            let claim = |member| Claim {
                 created: 0,
                 class: "a",
                 is_deleted: false,
-                member: Some(*id),
-                has_data: true,
-            }),
+                replicas: [(id, (MemberId(member), true))].into(),
+            };
+            let slots =
+                (1..=SLOTS).map(|it| Slot { pod: None, claim: (it <= replicas).then(|| claim(it as u64)) });
+            Set { created: (0, "a"), pods: replicas, slots: slots.collect() }
         };
-        let slots =
-            members.iter().map(slot).chain(std::iter::repeat_with(Slot::default)).take(SLOTS).collect();
-        let partition = Partition { set: (0, "a"), pods: replicas, slots, members, leader: None };
-        let partitions = vec![partition; partitions as usize];
-        let mut world = Self { group, revisions: vec![Image::Works], class: "a", partitions, now: 100 };
+        let partition = |set| {
+            let seat = |ordinal| Seat { id: MemberId(ordinal as u64 + 1), set, ordinal, votes: true };
+            Partition { members: (0..replicas).map(seat).collect(), leader: None }
+        };
+        let ids = 0..partitions as usize;
+        let (sets, partitions) = (ids.clone().map(set).collect(), ids.map(partition).collect());
+        let revisions = vec![Image::Works];
+        let mut world = Self { group, revisions, class: "a", sets_since: None, sets, partitions, now: 100 };
         world.advance();
         world
     }
 
-    pub(super) const fn replicas(&self) -> usize {
+    pub(super) fn replicas(&self) -> usize {
         self.group.spec.replicas as usize
     }
 
+    /// The set of each partition in the spec.
+    pub(super) fn targets(&self) -> Vec<u32> {
+        sets::of(&self.group).map_or_else(|| (0..self.group.spec.partitions).collect(), |sets| sets.targets())
+    }
+
     /// The slots that the operator looks at.
-    fn known<'a>(&self, partition: &'a Partition) -> impl Iterator<Item = (usize, &'a Slot)> {
-        partition.slots.iter().take(partition.pods.max(self.replicas())).enumerate()
+    fn known(&self, set: usize) -> impl Iterator<Item = (usize, &Slot)> {
+        let Set { pods, slots, .. } = &self.sets[set];
+        let has_claims = slots.iter().any(|slot| slot.claim.is_some());
+        let is_used = is_used(&self.group, &self.targets(), PartitionId(set as u32), has_claims);
+        slots.iter().take((*pods).max(if is_used { self.replicas() } else { 0 })).enumerate()
+    }
+
+    pub(super) fn slot(&self, seat: &Seat) -> &Slot {
+        &self.sets[seat.set].slots[seat.ordinal]
+    }
+
+    /// The voters of a partition that have its data.
+    pub(super) fn copies(&self, id: usize) -> impl Iterator<Item = &Seat> + Clone {
+        self.partitions[id].members.iter().filter(move |it| it.votes && self.slot(it).has_data_of(id, it.id))
+    }
+
+    /// The number of copies that no deleted claim takes with it.
+    pub(super) fn lasting(&self, id: usize) -> usize {
+        self.copies(id).filter(|it| !self.slot(it).is_deleted()).count()
     }
 
     pub(super) fn next_id(&mut self) -> i64 {
@@ -172,8 +205,7 @@ impl World {
 
     /// Whether a pod of any partition has the current template, and cannot start with it.
     pub(super) fn has_failed_update(&self) -> bool {
-        let mut pods =
-            self.partitions.iter().flat_map(|it| &it.slots[..it.pods]).filter_map(|it| it.pod.as_ref());
+        let mut pods = self.sets.iter().flat_map(|it| &it.slots[..it.pods]).filter_map(|it| it.pod.as_ref());
         self.revisions.last() == Some(&Image::NeverStarts)
             && pods.any(|pod| pod.revision + 1 == self.revisions.len())
     }
@@ -182,95 +214,105 @@ impl World {
         self.is_started(slot) && slot.pod.as_ref().is_some_and(|pod| !pod.is_paused)
     }
 
-    /// The ordinal of the leader, if a majority responds.
-    fn leader(&self, partition: &Partition) -> Option<(MemberId, usize)> {
-        let can_lead = |(id, ordinal, votes): &&(MemberId, usize, bool)| {
-            *votes && partition.slots[*ordinal].has_data_of(*id) && self.responds(&partition.slots[*ordinal])
-        };
-        let candidates: Vec<_> = partition.members.iter().filter(can_lead).collect();
-        let (id, ordinal, _) = candidates.iter().max_by_key(|(id, ..)| Some(*id) == partition.leader)?;
-        (candidates.len() >= partition.majority()).then_some((*id, *ordinal))
+    /// The leader, if a majority responds.
+    fn leader(&self, id: usize) -> Option<MemberId> {
+        let (partition, candidates) =
+            (&self.partitions[id], self.copies(id).filter(|it| self.responds(self.slot(it))));
+        let leader = candidates.clone().max_by_key(|it| Some(it.id) == partition.leader)?;
+        (candidates.count() >= partition.majority()).then_some(leader.id)
     }
 
-    pub(super) fn is_ready(&self, partition: &Partition, ordinal: usize) -> bool {
-        let slot = &partition.slots[ordinal];
-        let votes = partition.members.iter().any(|(id, _, votes)| *votes && slot.has_data_of(*id));
-        votes && self.responds(slot) && self.leader(partition).is_some()
+    /// The voters that serve a partition.
+    pub(super) fn serving(&self, id: usize) -> impl Iterator<Item = &Seat> + Clone {
+        let has_leader = self.leader(id).is_some();
+        self.copies(id).filter(move |it| has_leader && self.responds(self.slot(it)))
+    }
+
+    /// One replica that works keeps a node ready.
+    pub(super) fn is_ready(&self, set: usize, ordinal: usize) -> bool {
+        (0..self.partitions.len()).any(|id| self.serving(id).any(|it| (it.set, it.ordinal) == (set, ordinal)))
     }
 
     /// Kubernetes creates what is missing, and the members elect a leader and catch up.
     pub(super) fn advance(&mut self) {
-        for id in 0..self.partitions.len() {
-            let (mut partition, now) = (self.partitions[id].clone(), self.next_id());
-            partition.slots[partition.pods..].iter_mut().for_each(Slot::remove_pod);
-            for slot in &mut partition.slots[..partition.pods] {
+        for id in 0..self.sets.len() {
+            let (now, revision) = (self.next_id(), self.revisions.len() - 1);
+            let Set { created: (_, class), pods, slots } = &mut self.sets[id];
+            slots[*pods..].iter_mut().for_each(Slot::remove_pod);
+            for slot in &mut slots[..*pods] {
                 if !slot.is_bound() {
                     slot.claim.take_if(|claim| claim.is_deleted);
                 }
-                let class = partition.set.1;
                 slot.claim.get_or_insert(Claim {
                     created: now,
                     class,
                     is_deleted: false,
-                    member: None,
-                    has_data: false,
+                    replicas: BTreeMap::new(),
                 });
-                let revision = self.revisions.len() - 1;
                 slot.pod.get_or_insert(Pod { uid: now, revision, is_paused: false, was_ready: false });
             }
-            partition.leader = self.leader(&partition).map(|(id, _)| id);
-            for (member, ordinal, _) in partition.members.clone() {
-                if ordinal >= partition.pods {
+        }
+        for id in 0..self.partitions.len() {
+            self.partitions[id].leader = self.leader(id);
+            for seat in self.partitions[id].members.clone() {
+                if self.partitions[id].leader.is_none() || !self.responds(self.slot(&seat)) {
                     continue;
                 }
-                let can_catch_up = partition.leader.is_some() && self.responds(&partition.slots[ordinal]);
-                let claim = partition.slots[ordinal].claim.as_mut().unwrap();
-                claim.has_data |= can_catch_up && claim.member == Some(member);
-                partition.slots[ordinal].pod.as_mut().unwrap().was_ready |=
-                    self.is_ready(&partition.clone(), ordinal);
+                let Slot { pod, claim } = &mut self.sets[seat.set].slots[seat.ordinal];
+                if let Some((_, has_data)) =
+                    claim.as_mut().unwrap().replicas.get_mut(&id).filter(|it| it.0 == seat.id)
+                {
+                    *has_data = true;
+                    pod.as_mut().unwrap().was_ready |= seat.votes;
+                }
             }
-            self.partitions[id] = partition;
         }
     }
 
     pub(super) fn carry_out(&mut self, id: usize, action: &Action) {
-        let ordinal = |node: &str| node.rsplit('-').next().unwrap().parse::<usize>().unwrap();
+        let place =
+            |node: &str| sets::parse_pod(node).map(|(set, it)| (set.get() as usize, it as usize)).unwrap();
         let new = self.next_id().unsigned_abs() * 10;
         let partition = &mut self.partitions[id];
         match action {
             Action::Prepare { nodes } => {
-                for ordinal in nodes.iter().map(|node| ordinal(node)) {
-                    partition.slots[ordinal].claim.as_mut().unwrap().member =
-                        Some(MemberId(new + ordinal as u64));
+                for (set, ordinal) in nodes.iter().map(|node| place(node)) {
+                    // The step of another partition can have removed the pod.
+                    if let Some(claim) = &mut self.sets[set].slots[ordinal].claim {
+                        claim.replicas.insert(id, (MemberId(new + ordinal as u64), false));
+                    }
                 }
             }
             Action::Discard { node, .. } => {
-                let claim = partition.slots[ordinal(node)].claim.as_mut().unwrap();
-                (claim.member, claim.has_data) = (None, false);
+                let (set, ordinal) = place(node);
+                if let Some(claim) = &mut self.sets[set].slots[ordinal].claim {
+                    claim.replicas.remove(&id);
+                }
             }
-            Action::Remove { member, .. } => partition.members.retain(|(id, ..)| id != member),
+            Action::Remove { member, .. } => partition.members.retain(|it| it.id != *member),
             Action::AddLearner { learner, .. } => {
-                partition.members.push((learner.id, ordinal(&learner.node), false))
+                let (set, ordinal) = place(&learner.node);
+                partition.members.push(Seat { id: learner.id, set, ordinal, votes: false });
             }
             Action::Promote { member, .. } => {
-                partition.members.iter_mut().for_each(|it| it.2 |= it.0 == *member)
+                partition.members.iter_mut().for_each(|it| it.votes |= it.id == *member)
             }
             Action::TransferLeadership { to, .. } => partition.leader = Some(*to),
             other => panic!("the model has no cause for {other:?}"),
         }
     }
 
-    /// The Kubernetes objects of a partition.
+    /// The Kubernetes objects with the number of a partition.
     pub(super) fn objects(&self, id: usize) -> PartitionObjects {
-        let (partition, partition_id) = (&self.partitions[id], PartitionId(id as u32));
+        let (Set { created, pods, .. }, partition_id) = (&self.sets[id], PartitionId(id as u32));
         let set = json!({
-            "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(partition.set.0)},
-            "spec": {"replicas": partition.pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": partition.set.1}}]},
+            "metadata": {"generation": self.revisions.len(), "creationTimestamp": time(created.0)},
+            "spec": {"replicas": pods, "selector": {}, "template": {}, "volumeClaimTemplates": [{"spec": {"storageClassName": created.1}}]},
             "status": {"replicas": 0, "observedGeneration": self.revisions.len(), "updateRevision": (self.revisions.len() - 1).to_string()},
         });
         let replica = |(ordinal, slot): (usize, &Slot)| {
             let pod = |pod: &Pod| {
-                let ready = if self.is_ready(partition, ordinal) { "True" } else { "False" };
+                let ready = if self.is_ready(id, ordinal) { "True" } else { "False" };
                 let state = if self.is_started(slot) {
                     json!({"running": {}})
                 } else {
@@ -308,7 +350,7 @@ impl World {
         PartitionObjects {
             id: partition_id,
             set: Some(object(set)),
-            replicas: self.known(partition).map(replica).collect(),
+            replicas: self.known(id).map(replica).collect(),
             bootstrap_configuration: Ok(Some(
                 BootstrapConfiguration::new(Vec::new(), 1, &Limits::default(), 1).unwrap(),
             )),
@@ -319,49 +361,47 @@ impl World {
 
     /// What the replicas of a partition report to an operator that has the objects of `cached`.
     pub(super) fn observe(&self, id: usize, cached: &Self, is_trusted: bool) -> ObservedPartition {
-        let (partition, log) = (&self.partitions[id], LogIndex(5_000));
-        let (name, leader) =
-            (|ordinal| scope().node(PartitionId(id as u32), ordinal as u32), self.leader(partition));
-        let member = |(id, ordinal, votes): &(MemberId, usize, bool)| {
-            let slot = &partition.slots[*ordinal];
-            let matched = if slot.has_data_of(*id) { log } else { LogIndex(0) };
-            Member {
-                id: *id,
-                node: name(*ordinal),
-                client_address: String::new(),
-                votes: *votes,
-                matched,
-                active: self.responds(slot),
-            }
+        let (log, leader) = (LogIndex(5_000), self.leader(id));
+        let name = |set: usize, ordinal: usize| scope().node(PartitionId(set as u32), ordinal as u32);
+        let member = |seat: &Seat| Member {
+            id: seat.id,
+            node: name(seat.set, seat.ordinal),
+            client_address: String::new(),
+            votes: seat.votes,
+            matched: if self.slot(seat).has_data_of(id, seat.id) { log } else { LogIndex(0) },
+            active: self.responds(self.slot(seat)),
         };
+        let sets = if sets::of(&cached.group).is_some() { 0..self.sets.len() } else { id..id + 1 };
         let mut observed = ObservedPartition::default();
-        for (ordinal, _) in cached.known(&cached.partitions[id]) {
-            let slot = &partition.slots[ordinal];
-            let replica = match slot.claim.as_ref().filter(|_| is_trusted && self.responds(slot)) {
+        for (set, ordinal) in sets.flat_map(|set| cached.known(set).map(move |(ordinal, _)| (set, ordinal))) {
+            let (slot, name) = (&self.sets[set].slots[ordinal], name(set, ordinal));
+            let claim = slot.claim.as_ref().filter(|_| is_trusted && self.responds(slot));
+            if let Some(pod) = slot.pod.as_ref().filter(|_| set == id && claim.is_some()) {
+                observed
+                    .in_set
+                    .insert(name.clone(), self.sets_since.is_some_and(|since| pod.revision >= since));
+            }
+            let replica = match claim.map(|claim| claim.replicas.get(&id)) {
                 None => Replica::Unreachable,
-                Some(Claim { member: None, .. }) => Replica::Uninitialized,
-                Some(Claim { member: Some(member), has_data: false, .. }) => {
-                    Replica::Waiting { member: *member, problem: String::new() }
+                Some(None) => Replica::Uninitialized,
+                Some(Some((member, false))) => Replica::Waiting { member: *member, problem: String::new() },
+                Some(Some((own, true))) => {
+                    let phase = admin::Phase::Running.into();
+                    observed.usage.insert(&name, admin::Replica { phase, ..admin::Replica::default() });
+                    Replica::Running(Running {
+                        member: *own,
+                        role: if leader == Some(*own) { Role::Leader } else { Role::Follower },
+                        term: Term(2),
+                        leader,
+                        applied: log,
+                        commit: log,
+                        members: self.partitions[id].members.iter().map(member).collect(),
+                        ..Running::default()
+                    })
                 }
-                Some(Claim { member: Some(own), .. }) => Replica::Running(Running {
-                    member: *own,
-                    role: if leader == Some((*own, ordinal)) { Role::Leader } else { Role::Follower },
-                    term: Term(2),
-                    leader: leader.map(|(id, _)| id),
-                    applied: log,
-                    commit: log,
-                    members: partition.members.iter().map(member).collect(),
-                    ..Running::default()
-                }),
             };
-            let (peer_address, client_address) = Default::default();
-            observed.observation.nodes.push(Node {
-                name: name(ordinal),
-                peer_address,
-                client_address,
-                desired: ordinal < cached.replicas(),
-                replica,
-            });
+            let ((peer_address, client_address), desired) = (Default::default(), ordinal < cached.replicas());
+            observed.observation.nodes.push(Node { name, peer_address, client_address, desired, replica });
         }
         observed
     }

@@ -10,9 +10,10 @@ use super::super::lookup::PartitionObjects;
 use super::super::plan::{Plan, Rollout};
 use super::super::{limits, placement, storage_class};
 use super::{Report, all_have_leaders, any_bootstrapping, truncated};
-use synod_controller::decide::status::{lost_data, state_pressure, storage_pressure};
+use synod_controller::decide::status::{self, lost_data, state_pressure, storage_pressure};
 use synod_controller::membership::{Action, Step, snapshot_problems, state_difference};
 use synod_controller::message::{Problem, join_names, summarize};
+use synod_controller::sets::Resource;
 
 impl Report<'_> {
     pub(super) fn conditions(
@@ -38,7 +39,13 @@ impl Report<'_> {
             .map(|(partition, _)| partition.id.to_string())
             .collect();
         let ready = self.ready(is_ready, reason, message.clone());
-        let degraded = self.degraded(is_ready || only_raises_level, partitions, reason, message);
+        // A move adds a member before it removes one.
+        let only_moves = reason == reasons::MOVING
+            && partitions.iter().all(|it| {
+                it.members.iter().filter(|it| it.ready).count() >= self.group.spec.replicas as usize
+            });
+        let degraded =
+            self.degraded(is_ready || only_raises_level || only_moves, partitions, reason, message);
         let quorum_lost = if lost.is_empty() {
             NewCondition::new(conditions::QUORUM_LOST, false, reasons::RECONCILED, "")
         } else {
@@ -48,6 +55,9 @@ impl Report<'_> {
         let rejected = match &self.rejected {
             Some(problem) => {
                 NewCondition::new(conditions::SPEC_REJECTED, true, reasons::INVALID_SPEC, truncated(problem))
+            }
+            None if let Some(refusal) = self.layout.and_then(|layout| layout.refusal.as_ref()) => {
+                NewCondition::new(conditions::SPEC_REJECTED, true, reasons::TOO_FEW_SETS, truncated(refusal))
             }
             None => NewCondition::new(conditions::SPEC_REJECTED, false, reasons::RECONCILED, ""),
         };
@@ -65,6 +75,8 @@ impl Report<'_> {
         }));
         let (storage, warning) =
             storage_pressure(self.observed.iter().map(|it| (&it.observation, &it.usage)));
+        let (pressure, advice) = self.with_advice(Resource::Memory, pressure, advice);
+        let (storage, warning) = self.with_advice(Resource::Volume, storage, warning);
         let progressing = self.progressing(partitions);
         vec![
             ready,
@@ -78,6 +90,23 @@ impl Report<'_> {
             rejected,
             paused,
         ]
+    }
+
+    /// The reason and the message of a condition about a resource, with what the sets need of it.
+    fn with_advice(
+        &self,
+        resource: Resource,
+        reason: &'static str,
+        message: String,
+    ) -> (&'static str, String) {
+        let advice =
+            self.layout.and_then(|layout| layout.advice.as_ref()).filter(|it| it.resource == resource);
+        let Some(advice) = advice else { return (reason, message) };
+        let of_set = status::reason(advice.pressure);
+        let reason =
+            [reasons::FULL, reasons::ABOVE_85_PERCENT].into_iter().find(|it| [reason, of_set].contains(it));
+        let separator = if message.is_empty() { "" } else { "; " };
+        (reason.unwrap_or(of_set), truncated(&format!("{}{separator}{message}", advice.message)))
     }
 
     fn ready(&self, is_ready: bool, reason: &'static str, message: String) -> NewCondition {
@@ -190,6 +219,11 @@ impl Report<'_> {
     }
 
     fn progressing(&self, partitions: &[PartitionStatus]) -> NewCondition {
+        if let Some(message) =
+            self.next_move().filter(|_| self.plans.iter().all(|plan| plan.rollout.is_idle()))
+        {
+            return NewCondition::new(conditions::PROGRESSING, true, reasons::MOVING, truncated(&message));
+        }
         let of_plan = |(objects, plan): (&PartitionObjects, &Plan)| {
             let (reason, message) = match (&plan.step, &plan.rollout) {
                 (Step::Bootstrap { .. }, _) => (reasons::BOOTSTRAPPING, "bootstrapping"),

@@ -22,7 +22,7 @@ fn group(spec: &str) -> PartitionGroup {
     let manifest = manifest::read("test", text.as_bytes()).unwrap().pop().unwrap();
     let Object::PartitionGroup(mut group) = manifest.object else { panic!("not a group") };
     group.metadata.generation = Some(4);
-    *group
+    (*group).into()
 }
 
 /// A partition with three voters, of which only `available` respond. With `has_leader`, the first of them is the
@@ -134,6 +134,7 @@ fn status_with(
     plans: &[Plan],
 ) -> PartitionGroupStatus {
     let report = Report {
+        layout: None,
         scope: &scope(),
         group,
         objects,
@@ -183,7 +184,7 @@ fn status_of_a_settled_group_is_ready_and_stable() {
     assert_eq!(partition.members[1].endpoint.as_deref(), Some("host-1:5678"));
     assert_eq!(partition.bootstrapped_at.as_ref().unwrap().0.as_second(), 1_700_000_000);
     let mut later = group.clone();
-    later.status = Some(status.clone());
+    later.status = Some(status.clone().into());
     let same_lag = status_of(&later, &objects, &super::tests::observed(&[0, 1, 2], true, 900), &settled);
     assert_eq!(same_lag, status, "a small lag changes nothing");
     assert!(changed_conditions(Some(&status), &same_lag).is_empty());
@@ -322,7 +323,7 @@ fn reason_names_the_most_severe_problem() {
         if is_bootstrapped {
             let serving = super::tests::observed(&[0, 1, 2], true, 0);
             let settled = super::tests::plan(Step::Nothing, Rollout::Nothing);
-            group.status = Some(status_of(&group, &objects(true), &serving, &settled));
+            group.status = Some(status_of(&group, &objects(true), &serving, &settled).into());
         }
         let status = status_of(&group, &objects(is_bootstrapped), &observed, &plan);
         assert_eq!(status.partitions[0].phase, phase);
@@ -399,6 +400,7 @@ fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
     let (objects, observed) = (objects(true), observed(&[0, 1, 2], true, 0));
     let settled = plan(Step::Nothing, Rollout::Nothing);
     let report = Report {
+        layout: None,
         scope: &scope(),
         group: &group,
         objects: std::slice::from_ref(&objects),
@@ -422,7 +424,7 @@ fn conditions_report_rejected_specs_write_errors_and_pauses_of_a_ready_group() {
     assert_eq!(changed, ["Degraded", "CertificatesReady", "AccessControlled", "SpecRejected", "Paused"]);
 
     let mut applied = group.clone();
-    applied.status = Some(PartitionGroupStatus { applied_generation: Some(4), ..status });
+    applied.status = Some(PartitionGroupStatus { applied_generation: Some(4), ..status }.into());
     let status = Report { group: &applied, ..report }.status();
     assert_eq!(status_and_reason(&status, "Ready"), "True Reconciled", "this generation was applied before");
 }
@@ -433,6 +435,7 @@ fn conditions_report_kept_volumes_and_volumes_that_cannot_grow() {
     let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
     let status = |observed: ObservedPartition, kept: Option<&str>, problem: Option<&str>| {
         let report = Report {
+            layout: None,
             scope: &scope(),
             group: &group,
             objects: std::slice::from_ref(&objects),
@@ -464,6 +467,7 @@ fn certificates_ready_is_false_with_the_fix_for_a_rejected_certificate() {
     let answers = |text: &str, certificates: Certificates| {
         let group = group(text);
         let report = Report {
+            layout: None,
             scope: &scope(),
             group: &group,
             objects: std::slice::from_ref(&objects),
@@ -511,7 +515,7 @@ fn recovered_from_is_reported_once_and_kept() {
     let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
     let recovery = "{partition: 0, survivor: \"3\", acceptDataLoss: AcknowledgedWritesMayBeLost}";
     let mut group = group(&format!("{{partitions: 1, recovery: [{recovery}]}}"));
-    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled));
+    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled).into());
     let lost = status_of(
         &group,
         &objects,
@@ -527,13 +531,13 @@ fn recovered_from_is_reported_once_and_kept() {
     running.member = MemberId(77);
     running.members.retain(|member| member.id == MemberId(3));
     running.members[0].id = MemberId(77);
-    group.status = Some(lost);
+    group.status = Some(lost.into());
     let done = status_of(&group, &objects, &alone, &settled);
     assert_eq!(done.partitions[0].recovered_from.as_deref(), Some("3"));
-    assert_eq!(recoveries(group.status.as_ref(), &done), [(0, "3".to_owned())]);
+    assert_eq!(recoveries(group.status.as_deref(), &done), [(0, "3".to_owned())]);
 
     group.spec.recovery.clear();
-    group.status = Some(done.clone());
+    group.status = Some(done.clone().into());
     let later = status_of(&group, &objects, &alone, &settled);
     assert_eq!(later.partitions[0].recovered_from.as_deref(), Some("3"));
     assert_eq!(recoveries(Some(&done), &later), []);
@@ -544,7 +548,7 @@ fn recovered_from_stays_empty_if_the_survivor_was_only_replaced() {
     let (objects, settled) = (objects(true), plan(Step::Nothing, Rollout::Nothing));
     let recovery = "{partition: 0, survivor: \"3\", acceptDataLoss: AcknowledgedWritesMayBeLost}";
     let mut group = group(&format!("{{partitions: 1, recovery: [{recovery}]}}"));
-    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled));
+    group.status = Some(status_of(&group, &objects, &observed(&[0, 1, 2], true, 0), &settled).into());
     let mut replaced = observed(&[0, 1, 2], true, 0);
     for node in &mut replaced.observation.nodes {
         let Replica::Running(running) = &mut node.replica else { panic!("it runs") };
@@ -591,7 +595,7 @@ fn message_contains_the_fix_for_stopped_members_exactly_once() {
             status_of_all(group, &all_objects, &all, &plans)
         };
         let mut group = group(&format!("{{partitions: {partitions}}}"));
-        group.status = Some(statuses(&group, &|| observed(&[0, 1, 2], true, 0)));
+        group.status = Some(statuses(&group, &|| observed(&[0, 1, 2], true, 0)).into());
         let status = statuses(&group, &|| {
             stopped(replica, stopped_ordinals, observed(&available, available.len() > 1, 0))
         });

@@ -1,0 +1,134 @@
+//! `spec.sets`: partitions that share StatefulSets. Pure.
+//!
+//! Set N is the StatefulSet that partition N has without the field. So each partition has the [objects](PartitionObjects) of one
+//! set, which can be without pods, and the steps for pods and volumes decide over all partitions that the set [hosts](hosted).
+
+use std::collections::BTreeMap;
+
+use synod_api::latest::{PartitionGroup, SetsStatus};
+use synod_api::{PartitionPhase, names};
+use synod_controller::membership::Replica;
+use synod_controller::sets::{Layout, SetNode, Sets};
+use synod_types::PartitionId;
+
+use super::Scope;
+use super::lookup::{PartitionObjects, ReplicaObjects};
+use super::observe::ObservedPartition;
+use super::status::Report;
+
+/// The desired sets, if partitions can share one. After the field was removed, they do until each is back on its own.
+pub(super) fn of(group: &PartitionGroup) -> Option<Sets> {
+    let had_sets = group.status.as_ref().is_some_and(|status| status.sets.is_some());
+    let count = group.spec.sets.or(had_sets.then_some(group.spec.partitions))?;
+    Some(Sets::named(&group.spec, count))
+}
+
+/// Whether a partition has never had a leader in this group. Kept volumes of any set can have its data then, so their pods run.
+pub(super) fn is_starting(group: &PartitionGroup) -> bool {
+    let partitions = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
+    partitions.is_empty()
+        || partitions
+            .iter()
+            .any(|it| matches!(it.phase, PartitionPhase::Pending | PartitionPhase::Bootstrapping))
+}
+
+/// The set and the ordinal of a pod or a node.
+pub(super) fn parse_pod(name: &str) -> Option<(PartitionId, u32)> {
+    let (set, ordinal) = name.rsplit_once('-')?;
+    Some((PartitionId(set.rsplit_once("-p")?.1.parse().ok()?), ordinal.parse().ok()?))
+}
+
+/// The objects of a node.
+pub(super) fn replica_of<'a>(
+    objects: &'a [PartitionObjects],
+    node: &str,
+) -> Option<(&'a PartitionObjects, &'a ReplicaObjects)> {
+    let (set, ordinal) = parse_pod(node)?;
+    let objects = objects.get(set.get() as usize)?;
+    Some((objects, objects.replica(ordinal)?))
+}
+
+/// Whether a partition has a member on a set, or is about to get one.
+pub(super) fn is_on(partition: PartitionId, observed: &ObservedPartition, set: PartitionId) -> bool {
+    observed.placement.as_ref().map_or(partition == set, |placement| placement.hosts.contains(&set.get()))
+}
+
+/// The partitions that a set hosts.
+pub(super) fn hosted(
+    observed: &[ObservedPartition],
+    set: PartitionId,
+) -> impl Iterator<Item = &ObservedPartition> + Clone {
+    (0..).zip(observed).filter(move |(id, it)| is_on(PartitionId(*id), it, set)).map(|(_, it)| it)
+}
+
+/// The sets that host a partition.
+pub(super) fn hosts<'a>(
+    objects: &'a [PartitionObjects],
+    partition: PartitionId,
+    observed: &'a ObservedPartition,
+) -> impl Iterator<Item = &'a PartitionObjects> {
+    objects.iter().filter(move |objects| is_on(partition, observed, objects.id))
+}
+
+/// The replica that says most about the process of a node: it works if any replica runs.
+pub(super) fn typical_replica<'a>(
+    hosted: impl Iterator<Item = &'a ObservedPartition>,
+    node: &str,
+) -> Option<&'a Replica> {
+    let replicas = hosted.filter_map(|observed| Some(&observed.observation.node(node)?.replica));
+    replicas.min_by_key(|replica| match replica {
+        Replica::Running(_) => 0,
+        Replica::Stalled { .. } | Replica::Failed { .. } => 1,
+        Replica::Unreachable | Replica::Waiting { .. } | Replica::Uninitialized => 2,
+    })
+}
+
+/// Places the partitions of a group with sets. Afterward, a set that is no longer needed has no desired replicas.
+pub(super) fn place(
+    scope: &Scope,
+    group: &PartitionGroup,
+    objects: &mut [PartitionObjects],
+    observed: &mut [ObservedPartition],
+) -> Option<Layout> {
+    let (sets, mut nodes) = (of(group)?, BTreeMap::new());
+    for (objects, observed) in objects.iter().zip(observed.iter()) {
+        for name in objects.replicas.iter().map(|replica| scope.node(objects.id, replica.ordinal)) {
+            let is_in_set = observed.in_set.get(&name).copied();
+            nodes.insert(name, SetNode { set: objects.id.get(), is_in_set });
+        }
+    }
+    let last = |id: u32| {
+        let status = group.status.as_ref().and_then(|status| status.partitions.get(id as usize));
+        let of_status =
+            status.filter(|it| it.bootstrapped_at.is_some()).and_then(|it| Some(&it.members.first()?.node));
+        let configuration =
+            objects.get(id as usize)?.bootstrap_configuration.as_ref().ok().and_then(Option::as_ref);
+        let node = of_status.or_else(|| Some(&configuration?.initial_members.first()?.node))?;
+        Some(parse_pod(node)?.0.get())
+    };
+    let mut partitions: Vec<_> = observed.iter_mut().map(|it| (&mut it.observation, &it.usage)).collect();
+    let layout = sets.plan(&nodes, &mut partitions, last, true);
+    for (observed, placement) in observed.iter_mut().zip(&layout.placements) {
+        observed.placement = Some(placement.clone());
+    }
+    for objects in objects.iter_mut().filter(|objects| !layout.needs(objects.id.get())) {
+        let is_searched =
+            is_starting(group) && objects.replicas.iter().any(|replica| replica.claim.is_some());
+        objects.replicas.iter_mut().for_each(|replica| replica.desired &= is_searched);
+    }
+    Some(layout)
+}
+
+/// The field `status.sets`. A group without `spec.sets` loses it when no node has anything of another partition.
+pub(super) fn status(report: &Report<'_>) -> Option<SetsStatus> {
+    let Report { scope, group, observed, plans, layout, now, .. } = *report;
+    let is_at_home = |(id, observed): (u32, &ObservedPartition)| {
+        let prefix = format!("{}/{}-", scope.namespace, names::partition(&scope.name, PartitionId(id)));
+        let mut nodes = observed.observation.nodes.iter();
+        observed.placement.as_ref().is_some_and(|placement| placement.has_arrived())
+            && nodes.all(|node| node.name.starts_with(&prefix) && node.replica != Replica::Unreachable)
+    };
+    let layout = layout.filter(|_| group.spec.sets.is_some() || !(0..).zip(observed).all(is_at_home))?;
+    let before = group.status.as_ref().and_then(|status| status.sets.as_ref());
+    Some(layout.status(plans.iter().map(|plan| &plan.step), before, now.as_millisecond().cast_unsigned()))
+}
