@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use synod_api::manifest::{self, Object, Severity};
+use synod_api::manifest::{self, Severity};
 
 use crate::exit::{Exit, Failure};
 use crate::progress::notice;
@@ -28,13 +28,13 @@ impl ManifestArgument {
         }
         let mut groups = Vec::new();
         for manifest in report.manifests {
-            let Object::PartitionGroup(mut group) = manifest.object else {
-                let (source, object) = (manifest.location.source, manifest.object);
-                notice(&format!(
-                    "{}: note: skipped {object}: this command creates only groups",
-                    source.escape_debug()
-                ));
-                continue;
+            let mut group = match manifest.object.into_group() {
+                Ok(group) => group,
+                Err(object) => {
+                    let source = manifest.location.source.escape_debug();
+                    notice(&format!("{source}: note: skipped {object}: this command creates only groups"));
+                    continue;
+                }
             };
             if !namespace.is_empty() {
                 group.metadata.namespace.get_or_insert_with(|| namespace.to_owned());

@@ -27,6 +27,7 @@ const FILES: &[(&str, &str)] = &files![
     "partitions.js",
     "primitive.js",
     "primitives.js",
+    "sets.js",
     "values.js",
 ];
 

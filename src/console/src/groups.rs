@@ -130,7 +130,7 @@ pub(crate) async fn get(viewer: &Viewer<'_>, mut parameters: Parameters) -> Resu
     let key = parameters.group()?;
     parameters.finish()?;
     let group = find(viewer, &key).await?;
-    Ok(json!({"summary": summary(&group), "status": group.status}))
+    Ok(json!({"summary": summary(&group), "status": group.status, "sets": viewer.console.source.sets(&key)}))
 }
 
 /// A group that the viewer can see.

@@ -35,6 +35,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use synod_api::PartitionGroup;
+use synod_api::latest::SetsStatus;
 use synod_controller::service::{Access, ControllerService, Directory, GroupKey, first_primitives};
 use synod_proto::controller::v1::controller_client::ControllerClient;
 use tokio::net::TcpListener;
@@ -50,6 +51,11 @@ pub trait Source: Send + Sync + 'static {
 
     /// One group with its status.
     fn group(&self, key: &GroupKey) -> Option<Arc<PartitionGroup>>;
+
+    /// Where the partitions of a group live, if they share sets.
+    fn sets(&self, _key: &GroupKey) -> Option<SetsStatus> {
+        None
+    }
 
     /// The addresses (host:port) at which the nodes of a group serve `/metrics`, each once.
     fn metrics_addresses(&self, key: &GroupKey) -> Vec<String>;

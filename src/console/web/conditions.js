@@ -36,6 +36,7 @@ const REMEDIES = {
   Starting: "The backup continues by itself when each partition has a leader and has uploaded its first base.",
   StatesDiffer:
     "Find out which of the two members has the right data. Save a copy of the other one's volume, and replace it.",
+  TooFewSets: "Set spec.sets to the number in the message. Until then, the partitions stay where they are.",
   UploadFailed:
     "Check the destination in spec.backup, its credentials and its key. New writes are not in the backup yet.",
   VerificationFailed: "Do not rely on this backup. Fix the cause in the message, create a new backup, and verify it.",

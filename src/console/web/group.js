@@ -9,6 +9,7 @@ import { count, counted, size } from "./format.js";
 import { HEALTH } from "./groups.js";
 import { Region } from "./page.js";
 import { Partitions } from "./partitions.js";
+import { setTable } from "./sets.js";
 
 /**
  * The status of a PartitionGroup.
@@ -21,7 +22,12 @@ import { Partitions } from "./partitions.js";
  * @property {string} [version]
  */
 
-/** @typedef {{summary: import("./groups.js").Summary, status: Status | null}} Group */
+/**
+ * @typedef {object} Group
+ * @property {import("./groups.js").Summary} summary
+ * @property {Status | null} status
+ * @property {import("./sets.js").Sets | null} sets
+ */
 
 /**
  * @param {import("./page.js").Page} page
@@ -58,6 +64,7 @@ export function groupPage(page, name) {
         "Stored state": sizes.length > 0 ? size(sizes.reduce((sum, { bytes }) => sum + bytes, 0)) : "–",
       }),
       partitions.render(status.partitions ?? [], metrics?.sizes ?? {}, status.faultTolerance),
+      group.sets && setTable(group.sets, summary.replicas),
       charts.render(metrics),
       h("div", { class: "columns" }, conditionTable(summary.problems, status.conditions ?? []), backup(status)),
     ];

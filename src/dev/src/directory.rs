@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use synod_api::{PartitionGroup, VolumePolicy};
+use synod_api::VolumePolicy;
+use synod_api::latest::PartitionGroup;
 use synod_controller::service::{Directory, GroupKey, Groups};
 use synod_types::{Error, ErrorCode};
 use tokio::sync::{Mutex, watch};
@@ -121,10 +122,10 @@ pub(crate) async fn check_ports(
     group: &GroupState,
     advice: &str,
 ) -> anyhow::Result<()> {
-    let ((namespace, name), has_etcd) = (group.key(), group.manifest.spec.etcd.is_some());
+    let (namespace, name) = group.key();
     for node in &group.nodes {
         for (port, purpose) in node.ports.purposes() {
-            if port == node.ports.etcd && !has_etcd {
+            if port == node.ports.etcd && !group.has_etcd(node) {
                 continue;
             }
             if let Err(error) = ports::await_free(listen, port).await {
@@ -152,7 +153,11 @@ impl Directory for LocalDirectory {
         self.shared.catalog.subscribe()
     }
 
-    async fn create_group(&self, group: PartitionGroup) -> Result<(), Error> {
+    async fn create_group(&self, group: synod_api::PartitionGroup) -> Result<(), Error> {
+        self.create_latest_group(group.into()).await
+    }
+
+    async fn create_latest_group(&self, group: PartitionGroup) -> Result<(), Error> {
         self.create(&group).await.map_err(service_error)
     }
 

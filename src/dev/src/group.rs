@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use synod_api::latest::SetsStatus;
 use synod_api::{PartitionGroupSpec, ProtocolType, VolumePolicy};
 use synod_controller::backup::Restores;
 use synod_controller::decide::limits::volume::Target;
@@ -16,6 +17,7 @@ use synod_controller::membership::{
     can_decommission, carry_out, is_rejection, plan_up_to, register,
 };
 use synod_controller::service::{Catalog, GroupView, PartitionView};
+use synod_controller::sets::{self, Layout, Placement, SetNode};
 use synod_node::SystemClock;
 use synod_proto::controller::v1 as wire;
 use synod_types::{Clock as _, Error, PartitionId, slot_count};
@@ -63,6 +65,9 @@ pub(crate) struct Group {
     notices: Notices,
     backups: Backups,
     restores: Restores,
+    /// Set if the group has sets.
+    layout: Option<Layout>,
+    sets: Option<SetsStatus>,
 }
 
 /// A partition of the group.
@@ -100,9 +105,13 @@ impl Partition {
         &mut self,
         spec: &PartitionGroupSpec,
         bootstrap: Option<&BootstrapConfiguration>,
+        placement: Option<&Placement>,
         is_fresh: bool,
     ) {
-        let step = plan_up_to(&self.observation, bootstrap, spec.feature_level_max());
+        let mut step = plan_up_to(&self.observation, bootstrap, spec.feature_level_max());
+        if let Some(placement) = placement {
+            step = placement.adapt(step, &self.observation);
+        }
         if is_fresh || matches!(step, Step::Act { action: Action::RaiseFeatureLevel { .. }, .. }) {
             // The disk is not for Synod alone, so the limits do not follow it.
             let target = Target { limits: limits::of(spec, &self.observation, &[]), message_bytes: 0 };
@@ -126,6 +135,8 @@ impl Group {
             notices: Notices::default(),
             backups: Backups::default(),
             restores: Restores::default(),
+            layout: None,
+            sets: None,
             state,
         };
         for node in group.state.nodes.clone() {
@@ -186,6 +197,7 @@ impl Group {
         }
         let group = self.publish()?;
         self.notices.group(&self.label, &group);
+        self.notices.sets(&self.label, &group);
         let steps = self.partitions.iter().map(|partition| (&partition.observation, &partition.step));
         self.notices.steps(&self.label, steps);
         Ok(())
@@ -238,6 +250,22 @@ impl Group {
                 fresh.push(partition.id);
             }
         }
+        self.layout = self.state.sets().map(|sets| {
+            let facts = |(node, view): &(&NodeState, Option<View>)| {
+                let is_in_set = view.as_ref().and_then(|view| Some(view.status.as_ref()?.is_in_set));
+                (node.name.clone(), SetNode { set: node.set, is_in_set })
+            };
+            let mut partitions: Vec<_> =
+                self.partitions.iter_mut().map(|it| (&mut it.observation, &it.usage)).collect();
+            let last = |id: u32| {
+                let earlier = self.layout.as_ref().and_then(|layout| layout.placements.get(id as usize));
+                let first = &self.state.bootstrapped.get(&id)?.initial_members.first()?.node;
+                earlier
+                    .map(|it| it.serving)
+                    .or_else(|| Some(self.state.nodes.iter().find(|it| it.name == *first)?.set))
+            };
+            sets.plan(&views.iter().map(facts).collect(), &mut partitions, last, true)
+        });
         fresh
     }
 
@@ -245,7 +273,14 @@ impl Group {
     fn plan(&mut self, fresh: &[PartitionId]) {
         for partition in &mut self.partitions {
             let configuration = self.state.bootstrapped.get(&partition.id.get());
-            partition.plan(&self.state.manifest.spec, configuration, fresh.contains(&partition.id));
+            let placement =
+                self.layout.as_ref().and_then(|layout| layout.placements.get(partition.id.get() as usize));
+            partition.plan(
+                &self.state.manifest.spec,
+                configuration,
+                placement,
+                fresh.contains(&partition.id),
+            );
         }
     }
 
@@ -320,10 +355,10 @@ impl Group {
         }
     }
 
-    /// Stops a leaving node that no partition needs any more. Keeps its data, unless the spec says otherwise and the leaders have it.
+    /// Stops a node that is leaving or in an empty set, if no partition needs it any more. Keeps its data, unless the spec says otherwise and the leaders have it.
     async fn remove_node(&mut self) -> anyhow::Result<()> {
         let is_free = |node: &&NodeState| {
-            node.leaving
+            (node.leaving || self.layout.as_ref().is_some_and(|layout| !layout.needs(node.set)))
                 && self.partitions.iter().all(|partition| {
                     let bootstrapped = self.state.bootstrapped.get(&partition.id.get());
                     !partition.is_busy && can_decommission(&partition.observation, bootstrapped, &node.name)
@@ -339,7 +374,10 @@ impl Group {
         }
         let dir = self.shared.settings.node_dir(&self.state.key(), &name);
         let deletes = self.state.manifest.spec.storage.when_scaled == VolumePolicy::Delete
-            && self.partitions.iter().all(|partition| is_redundant(&partition.observation, &name));
+            && self
+                .partitions
+                .iter()
+                .all(|it| it.observation.node(&name).is_none() || is_redundant(&it.observation, &name));
         let kept =
             dispose(&dir, deletes).await?.map(|dir| format!("; its data is kept in \"{}\"", dir.display()));
         self.update(|state| state.nodes.retain(|node| node.name != name))?;
@@ -363,7 +401,12 @@ impl Group {
     }
 
     /// Publishes the status of the group for clients.
-    fn publish(&self) -> anyhow::Result<wire::Group> {
+    fn publish(&mut self) -> anyhow::Result<wire::Group> {
+        let steps = self.partitions.iter().map(|partition| &partition.step);
+        self.sets = self
+            .layout
+            .as_ref()
+            .map(|layout| layout.status(steps, self.sets.as_ref(), SystemClock.wall_ms()));
         let spec = &self.state.manifest.spec;
         let (namespace, name) = self.state.key();
         let view = GroupView {
@@ -379,6 +422,9 @@ impl Group {
                 .collect(),
         };
         let mut group = view.describe();
+        if let Some(sets) = &self.sets {
+            sets::add_to_wire(sets, &mut group);
+        }
         for (described, partition) in group.partitions.iter_mut().zip(&self.partitions) {
             partition.usage.annotate(described, &partition.observation);
         }
@@ -392,7 +438,7 @@ impl Group {
         group.atomix_2019_endpoints = self.state.atomix_2019_ports().map(address).collect();
         let statuses = self.nodes.iter().filter_map(|(name, node)| Some((name, node.view().status?)));
         let usages = self.partitions.iter().map(|partition| partition.usage.clone()).collect();
-        self.shared.observed.publish(&self.state, &view.partitions, usages, statuses);
+        self.shared.observed.publish(&self.state, &view.partitions, (usages, self.sets.clone()), statuses);
         self.shared.catalog.publish(group.clone());
         Ok(group)
     }
@@ -428,7 +474,7 @@ mod tests {
         let (peer_address, client_address) = Default::default();
         partition.observation.nodes =
             vec![SeenNode { name, peer_address, client_address, desired: true, replica }];
-        partition.plan(&serde_yaml::from_str(spec).unwrap(), None, false);
+        partition.plan(&serde_yaml::from_str(spec).unwrap(), None, None, false);
         let partitions = vec![PartitionView { observation: &partition.observation, step: &partition.step }];
         GroupView { namespace: "", name: "", protocol: String::new(), replicas: 1, slots: 1, partitions }
             .describe()

@@ -14,10 +14,6 @@ use super::log::{self, LogCopier};
 use super::settings::Settings;
 use super::state::{GroupState, NodeState};
 
-/// Size of a segment of the write-ahead log. It holds the largest request that a group can allow. It is smaller than the
-/// default, because a development host has many short logs, and small segments make a new group ready sooner.
-const WAL_SEGMENT_BYTES: u64 = 8 << 20;
-
 /// The command line and files of a node process.
 #[derive(Clone, Debug)]
 pub(crate) struct Launch {
@@ -35,7 +31,8 @@ impl Launch {
         let key = group.key();
         let listen = |port| SocketAddr::new(settings.listen, port).to_string();
         let spec = &group.manifest.spec;
-        let mut arguments = vec![OsString::from("node"), "--exit-with-parent".into()];
+        let mut arguments = vec![OsString::from("node"), "--exit-with-parent".into(), "--in-set".into()];
+        arguments.extend(spec.sets.map(|_| "--shared-state-limit".into()));
         let mut add = |name: &str, value: OsString| arguments.extend([name.into(), value]);
         add("--name", node.name.clone().into());
         add("--data-dir", settings.node_dir(&key, &node.name).into());
@@ -45,13 +42,15 @@ impl Launch {
         add("--metrics-listen", listen(node.ports.metrics).into());
         add("--client-address", settings.address(node.ports.client).into());
         add("--peer-address", settings.address(node.ports.peer).into());
-        add("--wal-segment-bytes", WAL_SEGMENT_BYTES.to_string().into());
+        add("--balance-leaders", spec.balance_leaders.unwrap_or(true).to_string().into());
+        let others = group.nodes.iter().filter(|other| other.name != node.name && group.sets().is_some());
+        others.for_each(|other| add("--partition-addresses", settings.address(other.ports.client).into()));
         add("--audit", spec.security.audit.as_str().into());
         add("--protocol", spec.protocol.protocol.as_str().into());
         if let Some(reads) = spec.protocol.reads {
             add("--reads", reads.as_str().into());
         }
-        if let Some(etcd) = &spec.etcd {
+        if let Some(etcd) = spec.etcd.as_ref().filter(|_| group.has_etcd(node)) {
             add("--etcd-listen", listen(node.ports.etcd).into());
             add("--etcd-keyspace", etcd.keyspace.clone().into());
             add("--etcd-history-hours", etcd.history_hours.to_string().into());

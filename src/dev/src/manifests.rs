@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use synod_api::latest::PartitionGroup;
 use synod_api::manifest::{self, Manifest, Object, Severity};
-use synod_api::{Location, PartitionGroup, Primitive, Problem, TlsType};
+use synod_api::{Location, Primitive, Problem, TlsType};
 use synod_controller::service::GroupKey;
 use synod_types::DEFAULT_NAMESPACE;
 
@@ -49,8 +50,8 @@ impl Manifests {
         }
         let mut result = Self::default();
         for Manifest { location, object } in manifests {
-            match object {
-                Object::PartitionGroup(group) => {
+            match object.into_group() {
+                Ok(group) => {
                     if let Some(problem) = unsupported(&group) {
                         return Err(invalid_files(&[problem.at(location)]));
                     }
@@ -59,10 +60,10 @@ impl Manifests {
                             Problem::new("spec.recovery", "only the operator uses it, not `synod dev`");
                         console::warn(format_args!("warning: {}", problem.at(location.clone())));
                     }
-                    result.groups.push((location, *group));
+                    result.groups.push((location, group));
                 }
-                Object::Primitive(primitive) => result.primitives.push((location, *primitive)),
-                other => {
+                Err(Object::Primitive(primitive)) => result.primitives.push((location, *primitive)),
+                Err(other) => {
                     let problem =
                         Problem::new("kind", format!("`synod dev` does not support {}", other.kind()));
                     return Err(invalid_files(&[problem.at(location)]));

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use synod_api::{Location, PartitionGroup, Problem};
+use synod_api::latest::PartitionGroup;
+use synod_api::{Location, Problem};
 use synod_controller::decide::bootstrap;
 use synod_controller::service::GroupKey;
 use synod_node::SystemClock;

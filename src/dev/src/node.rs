@@ -228,7 +228,7 @@ impl Runner {
         let Process { mut child, log, lifeline, pid } = process;
         self.process.send_replace(child.id());
         let started = Instant::now();
-        let mut data_check = interval(DATA_CHECK_INTERVAL);
+        let (mut data_check, mut missing_since) = (interval(DATA_CHECK_INTERVAL), None);
         let end = loop {
             tokio::select! {
                 exit = child.wait() => break End::Exited(describe(exit)),
@@ -243,7 +243,12 @@ impl Runner {
             if std::mem::take(&mut is_restart) {
                 console::info(format_args!("{} is running again", self.label));
             }
-            if is_deleted(&self.dir, &self.group, &status) {
+            missing_since = is_deleted(&self.dir, &self.group, &status)
+                .then(|| missing_since.unwrap_or_else(Instant::now));
+            // A status can be older than the node's own removal of a replica that has moved.
+            let is_confirmed =
+                |since| view.requested_at > since + DISCARD_TIME || !self.dir.join("lock").exists();
+            if missing_since.is_some_and(is_confirmed) {
                 // The process still has the deleted files open. Writes that it acknowledges would be lost when it
                 // exits. An error means that it has already ended.
                 let _ = child.kill().await;
@@ -276,6 +281,9 @@ impl Runner {
         let _ = child.kill().await;
     }
 }
+
+/// How long a node can list a replica whose files it is removing.
+const DISCARD_TIME: Duration = Duration::from_millis(500);
 
 /// Describes how a process ended, as the end of a message.
 fn describe(exit: std::io::Result<ExitStatus>) -> String {

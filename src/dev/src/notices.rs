@@ -31,6 +31,8 @@ pub(crate) struct Notices {
     pressures: Vec<StatePressure>,
     /// Whether the warning that `spec.featureLevel` is too low was printed.
     level_printed: bool,
+    /// The printed number of partitions that must move, and the printed message about the sets.
+    sets: (u32, String),
 }
 
 impl Notices {
@@ -52,6 +54,22 @@ impl Notices {
             let verb = if self.was_ready { "is not ready" } else { "is not ready yet" };
             console::warn(format_args!("group {label} {verb}: {}", group.message));
             self.unready_printed = true;
+        }
+    }
+
+    /// Prints the progress of moves, and why the sets are too few.
+    pub(crate) fn sets(&mut self, label: &str, group: &Group) {
+        let Some(sets) = &group.sets else { return };
+        let (moving, message) = std::mem::replace(&mut self.sets, (sets.moving, sets.message.clone()));
+        match sets.moving {
+            same if same == moving => {}
+            0 => console::info(format_args!("all partitions of {label} are on their sets")),
+            count => {
+                console::info(format_args!("partitions of {label} that must move to another set: {count}"))
+            }
+        }
+        if sets.message != message && !sets.message.is_empty() {
+            console::warn(format_args!("group {label}: {}", sets.message));
         }
     }
 

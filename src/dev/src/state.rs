@@ -13,10 +13,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context as _, anyhow, bail};
 use serde::{Deserialize, Serialize};
-use synod_api::{Configuration, PartitionGroup};
+use synod_api::Configuration;
+use synod_api::latest::PartitionGroup;
 use synod_controller::backup::Restore;
 use synod_controller::membership::BootstrapConfiguration;
 use synod_controller::service::GroupKey;
+use synod_controller::sets::Sets;
 use synod_storage::disk::{RealDisk, replace_file};
 use synod_types::DEFAULT_NAMESPACE;
 
@@ -54,7 +56,6 @@ pub(crate) struct GroupState {
     /// Time of creation, in milliseconds since 1970.
     pub(crate) created_ms: u64,
     /// The last accepted manifest.
-    #[serde(deserialize_with = "synod_api::manifest::deserialize")]
     pub(crate) manifest: PartitionGroup,
     pub(crate) nodes: Vec<NodeState>,
     /// The port of each partition for Atomix clients of 2019. All nodes listen on it.
@@ -88,6 +89,12 @@ pub(crate) struct NodeState {
     /// would find the data of a removed member.
     #[serde(default)]
     pub(crate) leaving: bool,
+    #[serde(default, skip_serializing_if = "is_first")]
+    pub(crate) set: u32,
+}
+
+const fn is_first(set: &u32) -> bool {
+    *set == 0
 }
 
 /// Returns the namespace and name of a group.
@@ -112,27 +119,37 @@ impl GroupState {
         (0..).zip(self.atomix_2019_ports.iter().copied()).filter(move |_| is_enabled)
     }
 
-    /// Returns the number of nodes that are not being removed.
-    pub(crate) fn staying(&self) -> usize {
-        self.nodes.iter().filter(|node| !node.leaving).count()
+    /// The desired sets, if the manifest has some, or the group has nodes of more than one.
+    pub(crate) fn sets(&self) -> Option<Sets> {
+        let count = self.manifest.spec.sets.or(self.nodes.iter().any(|node| node.set > 0).then_some(1))?;
+        Some(Sets::numbered(&self.manifest.spec, count))
     }
 
-    /// Adapts the nodes to the number of replicas: marks surplus nodes as leaving, and adds missing nodes with the
-    /// ports that `allocate` returns.
+    /// Whether a node serves etcd clients: their keyspace is on the first set.
+    pub(crate) const fn has_etcd(&self, node: &NodeState) -> bool {
+        self.manifest.spec.base.etcd.is_some() && node.set == 0
+    }
+
+    /// Adapts the nodes to the numbers of sets and replicas: marks surplus nodes as leaving, and adds missing nodes with the
+    /// ports that `allocate` returns. The nodes of a surplus set stay until its partitions have moved.
     pub(crate) fn scale(
         &mut self,
         mut allocate: impl FnMut() -> anyhow::Result<NodePorts>,
     ) -> anyhow::Result<()> {
         let replicas = usize::try_from(self.manifest.spec.replicas).unwrap_or(usize::MAX);
-        let surplus = self.staying().saturating_sub(replicas);
-        for node in self.nodes.iter_mut().rev().filter(|node| !node.leaving).take(surplus) {
-            node.leaving = true;
-        }
-        while self.staying() < replicas {
-            let names: BTreeSet<_> = self.nodes.iter().map(|node| node.name.clone()).collect();
-            let mut free = (0..).map(|number| format!("node-{number}")).filter(|name| !names.contains(name));
-            let name = free.next().unwrap_or_default();
-            self.nodes.push(NodeState { name, ports: allocate()?, leaving: false });
+        let sets: BTreeSet<_> =
+            (0..self.manifest.spec.sets.unwrap_or(1)).chain(self.nodes.iter().map(|it| it.set)).collect();
+        for set in sets {
+            let mut staying: Vec<_> =
+                self.nodes.iter_mut().filter(|node| node.set == set && !node.leaving).collect();
+            staying.iter_mut().skip(replicas).for_each(|node| node.leaving = true);
+            for _ in staying.len()..replicas {
+                let names: BTreeSet<_> = self.nodes.iter().map(|node| node.name.clone()).collect();
+                let mut free =
+                    (0..).map(|number| format!("node-{number}")).filter(|name| !names.contains(name));
+                let name = free.next().unwrap_or_default();
+                self.nodes.push(NodeState { name, ports: allocate()?, leaving: false, set });
+            }
         }
         Ok(())
     }
@@ -274,8 +291,7 @@ mod tests {
     fn sample() -> GroupState {
         let text = super::super::manifests::SAMPLE;
         let manifest = synod_api::manifest::read("sample", text.as_bytes()).unwrap().remove(0);
-        let synod_api::manifest::Object::PartitionGroup(manifest) = manifest.object else { panic!() };
-        let manifest = *manifest;
+        let manifest = manifest.object.into_group().unwrap();
         GroupState {
             origin: Origin::File,
             created_ms: 1,

@@ -206,14 +206,18 @@ fn banner(
         let (namespace, name) = group.key();
         let spec = &group.manifest.spec;
         let (partitions, replicas) = (count(spec.partitions, "partition"), count(spec.replicas, "replica"));
+        let sets = spec.sets.map(|sets| format!(", on {}", count(sets, "set"))).unwrap_or_default();
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "  group       {namespace}/{name}: {partitions}, {replicas} each");
+        let _ = writeln!(text, "  group       {namespace}/{name}: {partitions}, {replicas} each{sets}");
         let nodes = group.nodes.iter().map(|node| settings.address(node.ports.client));
         let _ = writeln!(text, "  nodes       {}", nodes.collect::<Vec<_>>().join(" "));
         if spec.etcd.is_some() {
             let scheme = if settings.etcd_tls_dir.is_some() { "https://" } else { "" };
-            let nodes =
-                group.nodes.iter().map(|node| format!("{scheme}{}", settings.address(node.ports.etcd)));
+            let nodes = group
+                .nodes
+                .iter()
+                .filter(|node| group.has_etcd(node))
+                .map(|node| format!("{scheme}{}", settings.address(node.ports.etcd)));
             let _ = writeln!(text, "  etcd        {}", nodes.collect::<Vec<_>>().join(","));
         }
         let partitions: Vec<_> = group.atomix_2019_ports().map(|(_, port)| settings.address(port)).collect();

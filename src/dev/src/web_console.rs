@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use synod_api::conditions::{self, reasons};
+use synod_api::latest::SetsStatus;
 use synod_api::{
     BackupStatus, PartitionGroup, PartitionGroupStatus, PartitionPhase, PartitionStatus, RestoredFrom,
 };
@@ -57,6 +58,7 @@ struct Details {
     partitions: Box<Partitions>,
     usages: Vec<Usage>,
     backup: Option<(BackupStatus, Condition)>,
+    sets: Option<SetsStatus>,
 }
 
 /// The details of the running groups.
@@ -69,7 +71,7 @@ impl Observed {
         &self,
         group: &GroupState,
         partitions: &[PartitionView<'_>],
-        usages: Vec<Usage>,
+        (usages, sets): (Vec<Usage>, Option<SetsStatus>),
         nodes: impl Iterator<Item = (&'a String, StatusResponse)>,
     ) {
         let before = self.all().get(&group.key()).cloned();
@@ -77,8 +79,10 @@ impl Observed {
         let has_backup = group.manifest.spec.backup.is_some();
         let backup = has_backup.then(|| backup_status(group, partitions, &nodes.collect(), earlier));
         let partitions = partitions.iter().map(|view| (view.observation.clone(), view.step.clone()));
-        self.all()
-            .insert(group.key(), Arc::new(Details { partitions: partitions.collect(), usages, backup }));
+        self.all().insert(
+            group.key(),
+            Arc::new(Details { partitions: partitions.collect(), usages, backup, sets }),
+        );
     }
 
     pub(crate) fn remove(&self, key: &GroupKey) {
@@ -111,7 +115,7 @@ impl LocalGroups {
         status.conditions.extend(backed_up);
         status.restored_from =
             state.restore().map(|restore| RestoredFrom::new(restore.id.clone(), restore.time()));
-        Some(Arc::new(PartitionGroup { status: Some(status), ..state.manifest.clone() }))
+        Some(Arc::new(PartitionGroup { status: Some(status), ..state.manifest.clone().into_base() }))
     }
 }
 
@@ -122,6 +126,10 @@ impl Source for LocalGroups {
 
     fn group(&self, key: &GroupKey) -> Option<Arc<PartitionGroup>> {
         self.with_status(self.0.shared().state.get().group(key)?)
+    }
+
+    fn sets(&self, key: &GroupKey) -> Option<SetsStatus> {
+        self.0.shared().observed.all().get(key)?.sets.clone()
     }
 
     fn metrics_addresses(&self, key: &GroupKey) -> Vec<String> {
@@ -202,6 +210,8 @@ fn group_conditions(
         }
     } else if is_any(PartitionPhase::Electing) {
         reasons::NO_LEADER
+    } else if group.sets.as_ref().is_some_and(|sets| sets.moving > 0) {
+        reasons::MOVING
     } else if is_any_step(|step| matches!(step, Step::Act { .. })) {
         reasons::SCALING
     } else if decide::status::lost_data(usages.iter()).is_some() {

@@ -5,7 +5,7 @@ use synod_types::{Error, ErrorCode, FeatureLevel, shortened};
 
 use crate::file::GroupFile;
 use crate::steps::{Pace, plan_existing};
-use crate::survey::{Machines, Survey, members};
+use crate::survey::{Machines, Spread, Survey, members};
 use crate::{conflict, invalid};
 
 const START_IT: &str = "start it with an empty data directory, or put another node into the file";
@@ -29,6 +29,7 @@ impl Machines {
         let named =
             intact.flat_map(|(observation, _)| &observation.nodes).filter(|it| lost.contains(&it.name));
         let full: Vec<_> = named.filter_map(|node| node.replica.with_full_disk()).collect();
+        let leaving = self.leaving(lost);
         let plan = |_: &Survey, observation: &Observation| {
             let mut observation = observation.clone();
             for Node { replica, .. } in &mut observation.nodes {
@@ -36,7 +37,7 @@ impl Machines {
                     replica.allow_replacement();
                 }
             }
-            step(&observation, lost, Some(FeatureLevel::FIRST))
+            step(&observation, &leaving, Some(FeatureLevel::FIRST))
         };
         self.converge(pace, plan).await
     }
@@ -59,14 +60,22 @@ impl Machines {
             return Err(invalid(format!("protocol.acceptQuorum: the number cannot be changed: {next}")));
         }
         let level_max = file.spec.feature_level_max();
-        self.converge_with_limits(pace, &file.spec, |_, observation| step(observation, removed, level_max))
+        if let Some(refusal) = survey.layout.as_ref().and_then(|layout| layout.refusal.as_ref()) {
+            return Err(invalid(refusal.replace("spec.", "")));
+        }
+        if let Spread::Sets { starts_moves, .. } = &mut self.spread {
+            *starts_moves = true;
+        }
+        let leaving = self.leaving(removed);
+        self.converge_with_limits(pace, &file.spec, |_, observation| step(observation, &leaving, level_max))
             .await
     }
 }
 
-/// Whether a partition has members, but none on this node.
+/// Whether a partition has members, but none on this node, although it should.
 fn is_new(survey: &Survey, node: &str) -> bool {
-    let mut known = survey.partitions.iter().map(members).filter(|members| !members.is_empty());
+    let concerned = survey.partitions.iter().filter(|it| it.node(node).is_some_and(|node| node.desired));
+    let mut known = concerned.map(members).filter(|members| !members.is_empty());
     known.any(|members| members.iter().all(|member| member.node != node))
 }
 

@@ -3,6 +3,7 @@
 use synod_controller::membership::{Observation, Replica, Step};
 use synod_controller::message::{append, summarize};
 use synod_controller::service::{GroupView, PartitionView};
+use synod_controller::sets;
 use synod_proto::controller::v1::{Group, Member};
 use synod_types::{Error, FeatureLevel, slot_count};
 use time::OffsetDateTime;
@@ -28,7 +29,7 @@ impl Machines {
             namespace,
             name,
             protocol: self.protocol.clone(),
-            replicas: u32::try_from(self.listed.len()).unwrap_or(u32::MAX),
+            replicas: self.replicas,
             slots: slot_count(self.partitions)?,
             partitions: partitions.map(|(observation, step)| PartitionView { observation, step }).collect(),
         };
@@ -43,6 +44,11 @@ impl Machines {
             for member in &mut partition.members {
                 append(&mut member.message, survey.expiries.get(&member.node).and_then(|ms| expiry(*ms)));
             }
+        }
+        if let Some(layout) = &survey.layout {
+            let mut status = layout.status(steps.iter(), None, now_ms());
+            status.message = status.message.replace("spec.", "");
+            sets::add_to_wire(&status, &mut group);
         }
         group.ca_pem = self.tls.as_ref().map(|tls| tls.ca_pem.clone()).unwrap_or_default();
         Ok(group)

@@ -1,12 +1,13 @@
 //! The file of a group, which is the same on all machines. Settings that a PartitionGroup has, too, are validated as there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde_yaml::{Mapping, Value};
-use synod_api::manifest::{self, Object};
+use synod_api::latest::SET_PARTITIONS_MAX;
+use synod_api::manifest;
 use synod_api::{API_VERSION, PartitionGroupSpec, Problem, REPLICAS_MAX};
 use synod_types::{DEFAULT_NAMESPACE, Error, check_label, shortened};
 
@@ -16,7 +17,8 @@ use crate::invalid;
 const BYTES_MAX: usize = 64 << 10;
 
 /// The fields that only the file has.
-const OWN: [&str; 6] = ["group", "nodes", "tls", "certificateHosts", "access", "audit"];
+const OWN: [&str; 8] =
+    ["group", "nodes", "sets", "balanceLeaders", "tls", "certificateHosts", "access", "audit"];
 
 const CERTIFICATE_HOSTS_MAX: usize = 32;
 
@@ -78,8 +80,12 @@ pub struct GroupFile {
     pub namespace: String,
     /// The name of the group.
     pub name: String,
-    /// The nodes by their names. Each has a replica of every partition.
+    /// The nodes by their names. Without sets, each has a replica of every partition.
     pub nodes: BTreeMap<String, Address>,
+    /// The names of the nodes of each set. Partitions leave the nodes that are in none of them. Empty if the file has no sets.
+    pub sets: Vec<Vec<String>>,
+    /// Whether the nodes spread leadership evenly.
+    pub balances_leaders: bool,
     /// Whether connections use TLS.
     pub has_tls: bool,
     /// The hosts for which the certificate of each node is valid, in addition to its own.
@@ -136,12 +142,28 @@ impl GroupFile {
             Some(_) => return Err(Problem::new("access", "use Open, or Restricted with TLS")),
         };
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
-        let nodes = nodes(fields.get("nodes"))?;
+        let nodes = nodes(fields.get("nodes"), fields.contains_key("sets"))?;
+        let sets = fields.get("sets").map(|field| sets(field, &nodes)).transpose()?.unwrap_or_default();
+        let balances_leaders = fields.get("balanceLeaders").map_or(Some(true), Value::as_bool);
+        let balances_leaders =
+            balances_leaders.ok_or_else(|| Problem::new("balanceLeaders", "use true or false"))?;
         let certificate_hosts = fields.get("certificateHosts").map(hosts).transpose()?.unwrap_or_default();
         let backup_id = fields.get_mut("backup").map(take_backup_id).transpose()?;
-        let spec = spec(&fields, &name, nodes.len())?;
+        let spec = spec(&fields, &name, sets.first().map_or(nodes.len(), Vec::len), sets.len())?;
         check_backups_differ(&spec, backup_id.as_deref())?;
-        Ok(Self { dir, namespace, name, nodes, has_tls, certificate_hosts, is_open, spec, backup_id })
+        Ok(Self {
+            dir,
+            namespace,
+            name,
+            nodes,
+            sets,
+            balances_leaders,
+            has_tls,
+            certificate_hosts,
+            is_open,
+            spec,
+            backup_id,
+        })
     }
 }
 
@@ -206,15 +228,34 @@ fn check_backups_differ(spec: &PartitionGroupSpec, id: Option<&str>) -> Result<(
     }
 }
 
-fn nodes(field: Option<&Value>) -> Result<BTreeMap<String, Address>, Problem> {
+fn sets(field: &Value, nodes: &BTreeMap<String, Address>) -> Result<Vec<Vec<String>>, Problem> {
+    let wrong = |message: String| Err(Problem::new("sets", message));
+    let sets: Vec<Vec<String>> = serde_yaml::from_value(field.clone()).unwrap_or_default();
+    let Some(replicas) = sets.first().map(Vec::len) else {
+        return wrong("use a list of lists of node names, for example [[a, b, c], [d, e, f]]".to_owned());
+    };
+    if let Some(other) = sets.iter().find(|set| set.len() != replicas) {
+        return wrong(format!(
+            "one set has {replicas} nodes, and another one {}: use the same number",
+            other.len()
+        ));
+    }
+    let mut known = BTreeSet::new();
+    match sets.iter().flatten().find(|name| !nodes.contains_key(*name) || !known.insert(*name)) {
+        Some(name) if nodes.contains_key(name) => {
+            wrong(format!("node {name} is listed twice: put it into one set"))
+        }
+        Some(name) => wrong(format!("there is no node \"{}\": add it to `nodes`", shortened(name))),
+        None => Ok(sets),
+    }
+}
+
+fn nodes(field: Option<&Value>, has_sets: bool) -> Result<BTreeMap<String, Address>, Problem> {
+    let nodes_max = REPLICAS_MAX * if has_sets { SET_PARTITIONS_MAX } else { 1 };
     let listed = field.and_then(Value::as_mapping);
-    let listed =
-        listed.filter(|nodes| (1..=REPLICAS_MAX as usize).contains(&nodes.len())).ok_or_else(|| {
-            Problem::new(
-                "nodes",
-                "set it to 1, 3, 5 or 7 names with their addresses, for example {a: 10.0.0.1}",
-            )
-        })?;
+    let listed = listed.filter(|nodes| (1..=nodes_max as usize).contains(&nodes.len())).ok_or_else(|| {
+        Problem::new("nodes", "set it to 1, 3, 5 or 7 names with their addresses, for example {a: 10.0.0.1}")
+    })?;
     let mut nodes = BTreeMap::<String, Address>::new();
     for (name, address) in listed {
         let name =
@@ -255,8 +296,9 @@ fn mapping<const COUNT: usize>(fields: [(&str, Value); COUNT]) -> Mapping {
 }
 
 /// Validates the fields as those of a PartitionGroup.
-fn spec(fields: &Mapping, name: &str, replicas: usize) -> Result<PartitionGroupSpec, Problem> {
+fn spec(fields: &Mapping, name: &str, replicas: usize, sets: usize) -> Result<PartitionGroupSpec, Problem> {
     let mut spec = mapping([("partitions", 1.into()), ("replicas", replicas.into())]);
+    spec.extend((sets > 0).then(|| ("sets".into(), sets.into())));
     spec.extend(OF_SPEC.into_iter().filter_map(|field| Some((field.into(), fields.get(field)?.clone()))));
     if let Some(audit) = fields.get("audit") {
         spec.insert("security".into(), mapping([("audit", audit.clone())]).into());
@@ -270,15 +312,20 @@ fn spec(fields: &Mapping, name: &str, replicas: usize) -> Result<PartitionGroupS
     let text = serde_yaml::to_string(&group).map_err(|error| Problem::new("", error.to_string()))?;
     let renamed = |text: &str| PATHS.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
     // The rules for the whole object are about its name.
-    let path = |it: &Problem| if it.path.is_empty() { "group".to_owned() } else { renamed(&it.path) };
+    let path = |it: &Problem| match it.path.as_str() {
+        "" => "group".to_owned(),
+        "spec.replicas" if sets > 0 => "sets".to_owned(),
+        path => renamed(path),
+    };
     let in_file = |it: &Problem| Problem::new(path(it), renamed(&it.message));
     let mut read = manifest::read("", text.as_bytes()).map_err(|error| {
         error.problems().first().map_or_else(|| Problem::new("", error.to_string()), in_file)
     })?;
-    match read.pop().map(|manifest| manifest.object) {
-        Some(Object::PartitionGroup(group)) => {
-            synod_controller::backup::check(&group.spec).as_ref().map(in_file).map_or(Ok(group.spec), Err)
-        }
+    match read.pop().map(|manifest| manifest.object.into_group()) {
+        Some(Ok(group)) => synod_controller::backup::check(&group.spec)
+            .as_ref()
+            .map(in_file)
+            .map_or(Ok(group.spec.base), Err),
         _ => Err(Problem::new("", "the file describes no group")),
     }
 }
@@ -307,7 +354,11 @@ mod tests {
         let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         for field in schema["properties"]["spec"]["properties"].as_mapping().unwrap().keys() {
             let field = field.as_str().unwrap();
-            assert_ne!(OF_SPEC.contains(&field), REJECTED.iter().any(|(path, _)| *path == field), "{field}");
+            assert_ne!(
+                OF_SPEC.contains(&field) || OWN.contains(&field),
+                REJECTED.iter().any(|(path, _)| *path == field),
+                "{field}"
+            );
         }
     }
 
@@ -331,6 +382,13 @@ mod tests {
             (nodes("{a: 0.0.0.0}"), "nodes.a: invalid address"),
             (nodes("{a: a, b: 'a:5680', c: c}"), "nodes.b: \"a:5680\" shares a port with node a"),
             (more("replica: 3"), "replica: unknown field"),
+            (more("sets: 2"), "sets: use a list of lists"),
+            (more("sets: [[a], [b, c]]"), "sets: one set has 1 nodes, and another one 2"),
+            (more("sets: [[a], [a]]"), "sets: node a is listed twice"),
+            (more("sets: [[a, b, d]]"), "sets: there is no node \"d\""),
+            (more("sets: [[a, b]]"), "sets: an even number"),
+            (more("sets: [[a], [b]]"), "sets: 2 sets are more than the 1 partitions"),
+            (more("balanceLeaders: 1"), "balanceLeaders: use true or false"),
             (more("replicas: 3"), "replicas: each node has a replica"),
             (more("pod: {logLevel: Debug}"), "pod: only Kubernetes"),
             (more("etcd: {progressIntervalMs: 1}"), "etcd.progressIntervalMs: "),

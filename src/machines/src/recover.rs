@@ -25,7 +25,8 @@ impl Machines {
         if let Some(advice) = self.compare_with_backup(&survey).await {
             (pace.report)(&advice);
         }
-        self.converge(pace, |_: &Survey, observation: &Observation| step(observation, lost)).await
+        let leaving = self.leaving(lost);
+        self.converge(pace, |_: &Survey, observation: &Observation| step(observation, lost, &leaving)).await
     }
 
     /// What the user must know if the backup can have writes that the survivors lack. A recovery leaves them in the backup.
@@ -54,13 +55,13 @@ impl Machines {
     }
 }
 
-fn step(observation: &Observation, lost: &[String]) -> Result<Step, Error> {
+fn step(observation: &Observation, lost: &[String], leaving: &[String]) -> Result<Step, Error> {
     let (None, Some((_, survivor))) = (observation.leader(), most_up_to_date(observation)) else {
-        return changes::step(observation, lost, Some(FeatureLevel::FIRST));
+        return changes::step(observation, leaving, Some(FeatureLevel::FIRST));
     };
     let is_lost = |node: &Node| !node.desired && lost.contains(&node.name);
     if let Some(Node { name, client_address, .. }) =
-        observation.nodes.iter().find(|it| !it.desired && !is_lost(it))
+        observation.nodes.iter().find(|it| !it.desired && !leaving.contains(&it.name))
     {
         return Err(conflict(format!(
             "the member on node {name} at {client_address} might have acknowledged writes: put it into the file and start \

@@ -82,11 +82,13 @@ impl Machines {
         );
         let planned = planned.await.map_err(|error| error.context("bootstrap.fromBackup"))?;
         let (stored, spec) = (planned.cuts.len(), &file.spec);
-        if u32::try_from(stored) != Ok(spec.partitions) {
+        if !(spec.partitions as usize).is_multiple_of(stored) {
             return Err(invalid(format!(
-                "partitions: the backup has {stored}: set this number, and restart the nodes"
+                "partitions: the backup has {stored}: set this number or a multiple, and restart the nodes"
             )));
         }
+        synod_controller::backup::check_new_group(&planned, &self.group, spec.partitions)
+            .map_err(|it| it.context("group"))?;
         if file.backup_id.as_ref() == Some(&planned.backup_id) {
             return Err(invalid(
                 "backup.id: the restored backup has the same ID: use a new one, and restart the nodes",

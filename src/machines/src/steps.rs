@@ -9,11 +9,12 @@ use synod_controller::decide::limits::volume::{self, Target};
 use synod_controller::membership::{
     BootstrapConfiguration, Observation, Step, carry_out_with, is_rejection, plan_up_to,
 };
+use synod_controller::sets::Obstacle;
 use synod_types::{Error, ErrorCode, FeatureLevel, Limits, PartitionId};
 use tokio::time::{Instant, sleep};
 
 use crate::invalid;
-use crate::survey::{Machines, Survey};
+use crate::survey::{Machines, Spread, Survey};
 
 /// Time between two surveys while there is nothing to execute.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
@@ -112,10 +113,27 @@ impl Machines {
         loop {
             let survey = self.checked_survey().await?;
             let (mut steps, mut message_limits) = (Vec::new(), Vec::new());
-            for (observation, usage) in survey.partitions.iter().zip(&survey.usages) {
-                let step = plan(&survey, observation)?;
+            let mut is_blocked = false;
+            for (id, (observation, usage)) in survey.partitions.iter().zip(&survey.usages).enumerate() {
+                let mut step = plan(&survey, observation)?;
+                let placement = survey.layout.as_ref().and_then(|layout| layout.placements.get(id));
+                if let Some(placement) = placement {
+                    step = placement.adapt(step, observation);
+                    if step == Step::Nothing && matches!(self.spread, Spread::Sets { starts_moves: true, .. })
+                    {
+                        is_blocked |= matches!(placement.obstacle, Some(Obstacle::Blocked(_)));
+                        let activity =
+                            placement.activity(&step).or_else(|| survey.layout.as_ref()?.refusal.clone());
+                        step = activity.map_or(step, Step::Wait);
+                    }
+                }
                 let target = limits_of.map(|spec| {
-                    let volumes = volume::shared(spec, observation, usage);
+                    // The partitions of a set share its disk, whatever their limits are.
+                    let volumes = if placement.is_some() {
+                        Vec::new()
+                    } else {
+                        volume::shared(spec, observation, usage)
+                    };
                     Target::new(spec, limits::of(spec, observation, &[]), (observation, usage), &volumes)
                 });
                 message_limits.push(target.as_ref().map_or(0, |target| target.message_bytes));
@@ -138,7 +156,8 @@ impl Machines {
             let is_catching_up = survey.partitions.iter().zip(&steps).all(|(observation, step)| {
                 observation.leader().is_some() && !matches!(step, Step::Stuck { .. })
             });
-            if has_succeeded || is_catching_up {
+            let is_refused = survey.layout.as_ref().is_some_and(|layout| layout.refusal.is_some());
+            if has_succeeded || (is_catching_up && !is_blocked && !is_refused) {
                 last_progress = Instant::now();
             }
             if last_progress.elapsed() >= pace.patience || begin.elapsed() >= pace.limit {

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use synod_controller::channel::{ClientCertificate, NodeTls};
 use synod_controller::decide::usage::Usage;
 use synod_controller::membership::{AdminChannel, Member, Node, Nodes, Observation, Replica};
+use synod_controller::sets::{Layout, SetNode, Sets};
 use synod_proto::admin::v1::StatusResponse;
 use synod_types::{Error, ErrorCode, MemberId, PartitionId};
 
@@ -47,6 +48,9 @@ pub struct Machines {
     pub(crate) protocol: String,
     /// The nodes that should have members.
     pub(crate) listed: BTreeMap<String, Address>,
+    pub(crate) replicas: u32,
+    /// How the partitions are spread over them.
+    pub(crate) spread: Spread,
     /// The ID of the continuous backup, if the file has one.
     pub(crate) backup_id: Option<String>,
     pub(crate) tls: Option<NodeTls>,
@@ -54,6 +58,17 @@ pub struct Machines {
     pub(crate) nodes: Nodes,
     /// By address.
     channels: BTreeMap<String, AdminChannel>,
+}
+
+/// Which nodes host which partitions.
+#[derive(Debug)]
+pub(crate) enum Spread {
+    /// Each node hosts all of them.
+    Everywhere,
+    /// The file has sets with these nodes. Only one command starts moves.
+    Sets { sets: Sets, nodes: Vec<Vec<String>>, starts_moves: bool },
+    /// The group has sets, but there is no file: a partition belongs where its members are.
+    AsObserved,
 }
 
 /// The state of all partitions at about one moment.
@@ -71,6 +86,10 @@ pub(crate) struct Survey {
     pub(crate) expiries: BTreeMap<String, u64>,
     /// The index of the state of each member on a listed node.
     pub(crate) indexes: BTreeMap<MemberId, u64>,
+    /// Whether each listed node that responds runs in a set.
+    pub(crate) in_set: BTreeMap<String, bool>,
+    /// Set if the file has sets.
+    pub(crate) layout: Option<Layout>,
 }
 
 impl Survey {
@@ -100,6 +119,15 @@ impl Machines {
             partitions: file.spec.partitions,
             protocol: format!("{:?}", file.spec.protocol.protocol),
             listed: file.nodes.clone(),
+            replicas: file.spec.replicas,
+            spread: match file.sets.len() as u32 {
+                0 => Spread::Everywhere,
+                count => Spread::Sets {
+                    sets: Sets::numbered(&file.spec, count),
+                    nodes: file.sets.clone(),
+                    starts_moves: false,
+                },
+            },
             backup_id: file.backup_id.clone(),
             ..Self::unknown(tls)
         }
@@ -107,7 +135,18 @@ impl Machines {
 
     fn unknown(tls: Option<NodeTls>) -> Self {
         let (group, protocol, listed, nodes, channels) = Default::default();
-        Self { group, partitions: 0, protocol, listed, backup_id: None, tls, nodes, channels }
+        Self {
+            group,
+            partitions: 0,
+            protocol,
+            listed,
+            replicas: 0,
+            spread: Spread::Everywhere,
+            backup_id: None,
+            tls,
+            nodes,
+            channels,
+        }
     }
 
     /// Finds a group and its members through some of its nodes.
@@ -130,7 +169,23 @@ impl Machines {
         let of_group = replicas().filter(|replica| replica.group == newest.group);
         machines.partitions = of_group.map(|replica| replica.partition.saturating_add(1)).max().unwrap_or(1);
         machines.group.clone_from(&newest.group);
-        for member in newest.members.iter().filter_map(|status| status.member.as_ref()) {
+        machines.replicas = newest.members.len() as u32;
+        let mut known = vec![newest];
+        if statuses.iter().flatten().any(|status| status.is_in_set) {
+            machines.spread = Spread::AsObserved;
+            for partition in 0..machines.partitions {
+                let own = replicas().filter(|it| it.partition == partition && !it.members.is_empty());
+                known.push(own.max_by_key(|it| it.applied_log_index).ok_or_else(|| {
+                    let next = "use the file of the group with --config, or name a node of each set";
+                    Error::new(
+                        ErrorCode::Unavailable,
+                        format!("none of these nodes hosts partition {partition}: {next}"),
+                    )
+                })?);
+            }
+            machines.replicas = known.iter().map(|it| it.members.len() as u32).min().unwrap_or(0);
+        }
+        for member in known.iter().flat_map(|it| &it.members).filter_map(|status| status.member.as_ref()) {
             machines.listed.insert(member.node.clone(), member.client_address.parse().map_err(invalid)?);
         }
         Ok(machines)
@@ -167,7 +222,46 @@ impl Machines {
             }
         }
         self.observe(&mut survey, others, false).await?;
+        self.place(&mut survey);
         Ok(survey)
+    }
+
+    /// Narrows the observation of each partition to the nodes of its sets.
+    fn place(&self, survey: &mut Survey) {
+        let is_in_a_set = |name: &String| match &self.spread {
+            Spread::Everywhere => true,
+            Spread::Sets { nodes, .. } => nodes.iter().any(|set| set.contains(name)),
+            Spread::AsObserved => false,
+        };
+        for observation in &mut survey.partitions {
+            let names: Vec<_> = members(observation).iter().map(|member| member.node.clone()).collect();
+            observation
+                .nodes
+                .iter_mut()
+                .for_each(|it| it.desired &= is_in_a_set(&it.name) || names.contains(&it.name));
+        }
+        if let Spread::Sets { sets, nodes, starts_moves } = &self.spread {
+            // The nodes outside of all sets count as one more.
+            let facts = |name: &String| {
+                let set = nodes.iter().position(|set| set.contains(name)).unwrap_or(nodes.len()) as u32;
+                (name.clone(), SetNode { set, is_in_set: survey.in_set.get(name).copied() })
+            };
+            let facts = self.listed.keys().map(facts).collect();
+            let mut partitions: Vec<_> = survey.partitions.iter_mut().zip(&survey.usages).collect();
+            survey.layout = Some(sets.plan(&facts, &mut partitions, |_| None, *starts_moves));
+        }
+        for observation in &mut survey.partitions {
+            let names: Vec<_> = members(observation).iter().map(|member| member.node.clone()).collect();
+            observation
+                .nodes
+                .retain(|it| it.desired || it.replica != Replica::Uninitialized || names.contains(&it.name));
+        }
+    }
+
+    /// The nodes that a command can take members from: those that its caller names, and with sets all that the file lists.
+    pub(crate) fn leaving(&self, named: &[String]) -> Vec<String> {
+        let listed = self.listed.keys().filter(|_| !matches!(self.spread, Spread::Everywhere));
+        named.iter().chain(listed).cloned().collect()
     }
 
     async fn observe(
@@ -185,6 +279,7 @@ impl Machines {
                 Ok(status) if desired => {
                     let hosted = status.replicas.iter().filter(|replica| replica.group == self.group);
                     survey.hosted.insert(name.clone(), hosted.clone().count());
+                    survey.in_set.insert(name.clone(), status.is_in_set);
                     let expiry = Some(status.certificate_expires_ms).filter(|ms| *ms > 0);
                     survey.expiries.extend(expiry.map(|ms| (name.clone(), ms)));
                     survey.indexes.extend(hosted.map(|replica| (MemberId(replica.member_id), replica.index)));

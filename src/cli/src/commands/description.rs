@@ -17,7 +17,40 @@ pub(super) struct Group {
     /// The reason if it is not ready.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) sets: Option<Sets>,
     pub(super) partitions: Vec<Partition>,
+}
+
+/// The sets that the partitions of a group share.
+#[derive(Debug, Serialize)]
+pub(super) struct Sets {
+    desired: u32,
+    current: u32,
+    moving: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recommended: Option<u32>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) message: String,
+}
+
+/// Where a partition lives.
+#[derive(Debug, Serialize)]
+struct Placement {
+    set: u32,
+    state_bytes: u64,
+    disk_bytes: u64,
+    requests_per_second: u64,
+    #[serde(rename = "move", skip_serializing_if = "Option::is_none")]
+    moving: Option<Move>,
+}
+
+#[derive(Debug, Serialize)]
+struct Move {
+    to: u32,
+    moved_members: u32,
+    stuck: bool,
+    message: String,
 }
 
 /// A partition of a group.
@@ -27,6 +60,8 @@ pub(super) struct Partition {
     /// The node of the leader, if there is one.
     leader: Option<String>,
     term: u64,
+    #[serde(flatten)]
+    placement: Option<Placement>,
     pub(super) members: Vec<Member>,
 }
 
@@ -55,16 +90,42 @@ impl From<controller::Group> for Group {
     fn from(group: controller::Group) -> Self {
         let controller::Group { namespace, name, protocol, replicas, slots, ready, message, .. } = group;
         let partitions = group.partitions.into_iter().map(Partition::from).collect();
-        Self { namespace, name, protocol, replicas, slots, ready, message, partitions }
+        let sets = group.sets.map(|controller::Sets { desired, current, moving, recommended, message }| {
+            Sets { desired, current, moving, recommended: (recommended > 0).then_some(recommended), message }
+        });
+        Self { namespace, name, protocol, replicas, slots, ready, message, sets, partitions }
+    }
+}
+
+impl From<controller::Placement> for Placement {
+    fn from(placement: controller::Placement) -> Self {
+        let controller::Placement {
+            set,
+            state_bytes,
+            disk_bytes,
+            requests_per_second,
+            moved_members,
+            message,
+            ..
+        } = placement;
+        let moving =
+            placement.moving_to.map(|to| Move { to, moved_members, stuck: placement.is_stuck, message });
+        Self { set, state_bytes, disk_bytes, requests_per_second, moving }
     }
 }
 
 impl From<controller::Partition> for Partition {
     fn from(partition: controller::Partition) -> Self {
-        let controller::Partition { id, leader, term, members } = partition;
+        let controller::Partition { id, leader, term, members, placement } = partition;
         let leads = members.iter().find(|member| member.id == leader && leader != 0);
         let leader = leads.map(|member| member.node.clone());
-        Self { id, leader, term, members: members.into_iter().map(Member::from).collect() }
+        Self {
+            id,
+            leader,
+            term,
+            placement: placement.map(Placement::from),
+            members: members.into_iter().map(Member::from).collect(),
+        }
     }
 }
 
@@ -147,6 +208,44 @@ impl Row for PartitionRow<'_> {
     }
 }
 
+/// A partition as a table row, with its set.
+#[derive(Debug, Serialize)]
+pub(super) struct PlacementRow<'a>(pub(super) PartitionRow<'a>);
+
+impl Row for PlacementRow<'_> {
+    const HEADERS: &'static [&'static str] = &[
+        "GROUP",
+        "PARTITION",
+        "LEADER",
+        "TERM",
+        "READY",
+        "LAG",
+        "SET",
+        "STATE",
+        "DISK",
+        "REQUESTS/S",
+        "MESSAGE",
+    ];
+
+    fn cells(&self) -> Vec<String> {
+        let mut cells = self.0.cells();
+        let mut message = cells.pop().unwrap_or_default();
+        let Some(placement) = &self.0.partition.placement else {
+            return cells.into_iter().chain(["-"; 4].map(str::to_owned)).chain([message]).collect();
+        };
+        let mut set = placement.set.to_string();
+        if let Some(Move { to, moved_members, stuck, message: activity }) = &placement.moving {
+            let (state, replicas) = (if *stuck { "stuck" } else { "moving" }, self.0.group.replicas);
+            (set, message) =
+                (format!("{set}->{to}"), format!("{state}, {moved_members}/{replicas} members: {activity}"));
+        }
+        let [state, disk] = [placement.state_bytes, placement.disk_bytes]
+            .map(|bytes| indicatif::HumanBytes(bytes).to_string());
+        cells.extend([set, state, disk, placement.requests_per_second.to_string(), message]);
+        cells
+    }
+}
+
 /// A member as a table row.
 #[derive(Debug, Serialize)]
 pub(super) struct MemberRow<'a> {
@@ -203,8 +302,8 @@ mod tests {
             member(3, Role::Unspecified, "not reachable"),
         ];
         let partitions = vec![
-            controller::Partition { id: 0, leader: 1, term: 4, members: members.clone() },
-            controller::Partition { id: 1, leader: 0, term: 0, members },
+            controller::Partition { id: 0, leader: 1, term: 4, members: members.clone(), placement: None },
+            controller::Partition { id: 1, leader: 0, term: 0, members, placement: None },
         ];
         let (namespace, name) = ("default".to_owned(), "sample".to_owned());
         Group::from(controller::Group { namespace, name, replicas: 3, partitions, ..Default::default() })

@@ -463,8 +463,13 @@ mod tests {
             admin_endpoint: format!("127.0.0.1:{id}"),
             ..Default::default()
         };
-        let partition =
-            |id, leader| controller::Partition { id, leader, term: 1, members: vec![member(1), member(2)] };
+        let partition = |id, leader| controller::Partition {
+            id,
+            leader,
+            term: 1,
+            members: vec![member(1), member(2)],
+            placement: None,
+        };
         let partitions = vec![partition(0, 2), partition(1, 0)];
         controller::Group {
             namespace: "default".into(),

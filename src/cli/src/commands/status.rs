@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_client::controller;
 use tokio::time::{Instant, sleep};
 
-use super::description::{Group, PartitionRow};
+use super::description::{Group, PartitionRow, PlacementRow};
 use crate::exit::{Exit, Failure};
 use crate::input;
 use crate::output::Printing;
@@ -41,7 +41,16 @@ impl Arguments {
         };
         let ready = groups.iter().all(|group| group.ready);
         let rows: Vec<_> = groups.iter().flat_map(PartitionRow::all).collect();
-        self.printing.printer().table(&groups, &rows)?;
+        if groups.iter().any(|group| group.sets.is_some()) {
+            self.printing.printer().table(&groups, &Vec::from_iter(rows.into_iter().map(PlacementRow)))?;
+        } else {
+            self.printing.printer().table(&groups, &rows)?;
+        }
+        for group in &groups {
+            if let Some(sets) = group.sets.as_ref().filter(|sets| !sets.message.is_empty()) {
+                progress::notice(&format!("{}/{}: {}", group.namespace, group.name, sets.message));
+            }
+        }
         // Without a leader, the members do not know the cause.
         for group in groups.iter().filter(|group| group.lacks_a_leader() && !group.message.is_empty()) {
             progress::notice(&format!("{}/{}: {}", group.namespace, group.name, group.message));

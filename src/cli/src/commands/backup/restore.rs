@@ -41,7 +41,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "NUMBER", default_value_t = 3)]
     replicas: u32,
 
-    /// Number of partitions in the backup. With it, this command does not read the store [default: read from the store].
+    /// Number of sets that the partitions share [default: on Kubernetes, pods for each partition].
+    #[arg(long, value_name = "NUMBER")]
+    sets: Option<u32>,
+    /// Number of partitions: that of the backup, or a multiple. With it, this command does not read the store [default: that of the backup].
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(PARTITIONS_MAX)))]
     partitions: Option<u32>,
 
@@ -151,7 +154,7 @@ impl Arguments {
             "apiVersion": API_VERSION,
             "kind": "PartitionGroup",
             "metadata": {"name": target.group_name(), "namespace": namespace},
-            "spec": {"partitions": self.partitions, "replicas": self.replicas, "pod": pod, "bootstrap": {"fromBackup": from}},
+            "spec": {"partitions": self.partitions, "replicas": self.replicas, "sets": self.sets, "pod": pod, "bootstrap": {"fromBackup": from}},
         }));
         let report = manifest::check("the new group", manifest.to_string().as_bytes());
         match report.diagnostics.into_iter().find(|it| it.severity == Severity::Error) {
