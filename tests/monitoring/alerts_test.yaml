@@ -395,6 +395,35 @@ tests:
     exp_samples:
     - {value: 1, labels: 'ALERTS{alertname="SynodUpgradeStopped", alertstate="firing", severity="warning"}'}
 
+# Moves take an hour, and then one is stuck.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="Ready", status="False", reason="Moving"}'
+    values: 1x70
+  - series: 'synod_operator_partition_move_stuck{group="shop/a", partition="4"}'
+    values: 0x59 1x10
+  promql_expr_test:
+  - {expr: 'last_over_time(ALERTS{alertstate="firing"}[1d])', eval_time: 64m, exp_samples: []}
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 65m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodMoveStuck", alertstate="firing", severity="warning", group="shop/a", partition="4"}'}
+
+# A set is nearly full, but none of its partitions alone.
+- interval: 1m
+  input_series:
+  - series: 'synod_operator_group_condition{group="shop/a", condition="StatePressure", status="True", reason="Above85Percent"}'
+    values: 1x10
+  - series: 'synod_replica_state_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 45x10
+  - series: 'synod_replica_state_limit_bytes{group="shop/a", partition="0", job="synod", instance="n0"}'
+    values: 100x10
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 5m
+    exp_samples:
+    - {value: 1, labels: 'ALERTS{alertname="SynodSetNearLimit", alertstate="firing", severity="warning", group="shop/a"}'}
+
 # An upgrade of the operator and a slow rolling update: each replica is down or loads for 8 minutes, and the leader changes.
 - interval: 1m
   input_series:

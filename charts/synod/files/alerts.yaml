@@ -69,7 +69,7 @@ groups:
   - alert: SynodDegraded
     expr: |
       group by (group) (
-        synod_operator_group_condition{condition="Degraded", status="True", reason!~"Rolling|Scaling|DataLost"}
+        synod_operator_group_condition{condition="Degraded", status="True", reason!~"Moving|Rolling|Scaling|DataLost"}
         or synod_replica_failed == 1
       )
     for: 15m
@@ -89,6 +89,15 @@ groups:
     annotations:
       summary: Partition {{ $labels.partition }} of {{ $labels.group }} uses {{ $value | humanizePercentage }} of its limit.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodstatenearlimit
+  - alert: SynodSetNearLimit
+    expr: |
+      group by (group) (synod_operator_group_condition{condition="StatePressure", status="True", reason=~"Above85Percent|Full"})
+      unless on (group) synod_replica_state_bytes / (synod_replica_state_limit_bytes > 0) > 0.85
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The partitions of a set of {{ $labels.group }} together use more than 85 % of its memory.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodsetnearlimit
   # The reserve is not available for data. A stopped replica and earlier versions report none.
   - alert: SynodDiskNearLimit
     expr: |
@@ -208,7 +217,7 @@ groups:
   - alert: SynodGroupNotReady
     expr: |
       group by (group) (
-        synod_operator_group_condition{condition=~"Ready|CertificatesReady", status="False", reason!~"Applying|Restoring|Rolling|Scaling"}
+        synod_operator_group_condition{condition=~"Ready|CertificatesReady", status="False", reason!~"Applying|Moving|Restoring|Rolling|Scaling"}
         or synod_operator_group_condition{condition="SpecRejected", status="True"}
       )
       unless on (group) synod_operator_group_condition{condition=~"Degraded|QuorumLost", status="True"}
@@ -225,3 +234,11 @@ groups:
     annotations:
       summary: The upgrade of {{ $value }} groups waits for its first partition.
       runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodupgradestopped
+  - alert: SynodMoveStuck
+    expr: |
+      group by (group, partition) (synod_operator_partition_move_stuck == 1)
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: The move of partition {{ $labels.partition }} of {{ $labels.group }} to another set makes no progress.
+      runbook_url: https://github.com/synod-dev/synod/blob/main/docs/runbooks.md#synodmovestuck
