@@ -236,7 +236,7 @@ async fn file_of_a_group_without_a_destination_is_restored_unless_it_is_truncate
 async fn group_serves_without_its_key_and_a_restore_waits_for_the_right_one() {
     let setup = Setup::start().await;
     let backup = json!({"destination": setup.store, "encryption": {"secretName": "late"}});
-    setup.create("shop", json!({"partitions": 1, "replicas": 1, "backup": backup})).await;
+    setup.create("shop", json!({"partitions": 2, "replicas": 1, "backup": backup})).await;
     setup.synod.dev.wait_for_stderr("partition 0 of default/shop is not backed up").await;
     setup.wait_for("shop", None).await;
     setup.ok("synod map put users alice 1 -g shop").await;
@@ -249,10 +249,10 @@ async fn group_serves_without_its_key_and_a_restore_waits_for_the_right_one() {
         let from = json!({"source": setup.store, "encryption": {"secretName": secret}});
         json!({"partitions": partitions, "replicas": 1, "bootstrap": {"fromBackup": from}})
     };
-    setup.create("wider", restoring(2, "key")).await;
-    setup.wait_for("wider", Some("spec.partitions is 2, but the backup has 1")).await;
+    setup.create("wider", restoring(3, "key")).await;
+    setup.wait_for("wider", Some("spec.partitions is 3, but the backup has 2")).await;
     setup.write_secret("wrong/key", &KEY.to_uppercase());
-    setup.create("copy", restoring(1, "wrong")).await;
+    setup.create("copy", restoring(2, "wrong")).await;
     setup.wait_for("copy", Some("cannot restore the backup")).await;
     let status = setup.run("synod status -g copy").await;
     assert!(status.code == 5 && status.err.contains("cannot restore the backup"), "{status:?}");

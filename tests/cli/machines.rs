@@ -9,9 +9,12 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use serde_json::Value;
 use synod_client::admin::{Admin, BootstrapRequest, Member, ReplicaName};
 use synod_client::{Client, PartitionId, Trust};
-use synod_harness::{DEADLINE, check, eventually};
-use synod_tests::running::{binary, command};
+use synod_harness::{DEADLINE, check, eventually, soon};
+use synod_tests::running::{binary, command, rust_driver};
+use synod_tests::workload::driver::Driver;
+use synod_tests::workload::drivers;
 use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
@@ -40,7 +43,7 @@ impl Machines {
             })
         };
         let free = || std::iter::repeat_with(|| NEXT.fetch_add(10, Ordering::Relaxed)).find(is_free).unwrap();
-        let ports = ["a", "b", "c", "d"].map(|name| (name, free())).into();
+        let ports = ["a", "b", "c", "d", "e", "f"].map(|name| (name, free())).into();
         let machines = Self { running: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), host, ports };
         machines.write("group.yaml", "abc", &format!("partitions: {partitions}"));
         machines.ok("group certificates --client shop --etcd-client apiserver").await;
@@ -191,6 +194,82 @@ async fn group_keeps_its_data_and_clients_while_nodes_are_replaced() {
     let statuses = [machines.admin("a").status().await.unwrap(), machines.admin("d").status().await.unwrap()];
     let mut replicas = statuses.iter().flat_map(|status| &status.replicas);
     assert!(replicas.any(|it| it.limits.as_ref().unwrap().waiters == 7 && it.feature_level > 1));
+}
+
+/// The client knows only the nodes of the first set.
+#[tokio::test]
+async fn partitions_move_between_sets_under_load() {
+    let mut machines = Machines::new(2).await;
+    machines.write("group.yaml", "abc", "partitions: 2\nsets: [[a, b, c]]");
+    machines.start("abc").await;
+    machines.ok("group init").await;
+    let mut client = command(rust_driver());
+    client.env("SYNOD_ADDRESSES", ["a", "b", "c"].map(|node| machines.address(node, 0)).join(","));
+    client.env("SYNOD_TLS_DIR", machines.dir.path().join("clients/shop")).env("SYNOD_TIMEOUT", "60s");
+    let (driver, first) = Driver::start("rust", client).await;
+    assert_eq!(first["ready"], true, "{first}");
+    // Its streams carry nothing but the watch.
+    let mut watcher = machines
+        .command(&format!("map watch quiet --addresses {} --tls-dir clients/shop", machines.address("a", 0)));
+    drivers::run(&[driver], async |run| {
+        machines.write("group.yaml", "abcdef", "partitions: 2\nsets: [[a, b, c], [d, e, f]]");
+        machines.ok("group certificates").await;
+        machines.start("def").await;
+        machines.ok("group apply").await;
+        assert_eq!(machines.members().await, ["abc", "def"]);
+        run.progress("the move").await;
+        machines.ok("map put quiet bar first").await;
+        machines.ok("map put quiet foo second").await;
+        let mut watcher = watcher.arg("--initial").stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let mut lines = BufReader::new(watcher.stdout.take().unwrap()).lines();
+        let mut expect_two = async || {
+            for _ in 0..2 {
+                soon("an event", lines.next_line()).await.unwrap().unwrap();
+            }
+        };
+        expect_two().await;
+        machines.kill("d").await;
+        run.progress("a kill").await;
+
+        machines.write("group.yaml", "abcdef", "partitions: 2\nsets: [[a, b, c]]");
+        machines.ok("group apply").await;
+        assert_eq!(machines.members().await, ["abc"; 2]);
+        machines.kill("e").await;
+        machines.kill("f").await;
+        run.progress("the return").await;
+        machines.ok("map put quiet bar third").await;
+        machines.ok("map put quiet foo fourth").await;
+        expect_two().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn group_with_sets_starts_from_a_backup_with_fewer_partitions() {
+    let mut machines = Machines::new(1).await;
+    let store = format!("{{url: 'file://{}/store'}}", machines.dir.path().display());
+    machines.write("group.yaml", "a", &format!("backup: {{id: one, destination: {store}}}"));
+    machines.start("a").await;
+    machines.ok("group init").await;
+    for key in ["w", "x", "y", "z"] {
+        machines.ok(&format!("map put m {key} value")).await;
+    }
+    machines.ok("backup create").await;
+    machines.kill("a").await;
+
+    let larger = format!("partitions: 4\nsets: [[b], [c]]\nbootstrap: {{fromBackup: {{source: {store}}}}}");
+    machines.write("group.yaml", "bc", &larger);
+    machines.ok("group certificates").await;
+    machines.start("bc").await;
+    machines.fails("group init", 2, "give the new group another name").await;
+    let file = machines.dir.path().join("group.yaml");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("group: main", "group: larger")).unwrap();
+    machines.ok("group certificates").await;
+    machines.wipe_and_start("b").await;
+    machines.wipe_and_start("c").await;
+    machines.ok("group init").await;
+    assert_eq!(machines.members().await, ["b", "c", "c", "b"]);
+    assert_eq!(machines.ok("map len m").await, "4\n");
 }
 
 #[tokio::test]

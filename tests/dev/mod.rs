@@ -10,4 +10,5 @@ mod malformed_connections;
 mod manifests;
 mod protocols;
 mod quorums;
+mod sets;
 mod startup_errors;

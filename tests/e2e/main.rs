@@ -26,6 +26,7 @@ mod reconciliation;
 mod sample;
 mod scale;
 mod security;
+mod sets;
 mod settings;
 mod shortage;
 mod turn;

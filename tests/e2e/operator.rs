@@ -11,7 +11,7 @@ const OPERATORS: [&str; 4] = [
     "--force",
 ];
 
-fn kill_all() {
+pub(crate) fn kill_all() {
     kubectl(&[&["delete", "pods"][..], &OPERATORS].concat());
 }
 

@@ -4,6 +4,8 @@
 //! order, and a lock has only one holder.
 
 pub mod agreement;
+pub mod driver;
+pub mod drivers;
 pub mod history_checker;
 pub mod holders;
 pub mod load;

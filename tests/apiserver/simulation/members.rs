@@ -328,6 +328,7 @@ impl Admin for Service {
             replicas,
             stored_replicas,
             certificate_expires_ms: 0,
+            is_in_set: false,
         }))
     }
 

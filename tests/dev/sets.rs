@@ -1,0 +1,108 @@
+//! Partitions that share the nodes of sets.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use futures::future::try_join_all;
+use synod_client::controller::Group;
+use synod_client::{ErrorCode, Map};
+use synod_harness::{check, eventually};
+use synod_tests::running::Dev;
+
+async fn start(dir: &Path, spec: &str) -> (Dev, Map) {
+    let dev = Dev::with_group(dir, "sample", spec, &[]).await;
+    let map = dev.client().await.default_group().await.unwrap().map("m");
+    (dev, map)
+}
+
+async fn described(dev: &Dev) -> Group {
+    dev.controller().group("default", "sample").await.unwrap()
+}
+
+/// The set of each partition.
+fn sets(group: &Group) -> Vec<u32> {
+    group.partitions.iter().map(|it| it.placement.as_ref().map_or(0, |placement| placement.set)).collect()
+}
+
+async fn grow_and_shrink(protocol: &str, replicas: usize) {
+    let (dir, mut keys) = (tempfile::tempdir().unwrap(), 0);
+    for (field, count, expected) in [("", 1, [0; 3]), ("sets: 2", 2, [0, 1, 0]), ("sets: 1", 1, [0; 3])] {
+        let spec = format!("partitions: 3, replicas: {replicas}, protocol: {{type: {protocol}}}, {field}");
+        let (dev, map) = start(dir.path(), &spec).await;
+        eventually("the partitions have moved", async || {
+            try_join_all((keys..keys + 3).map(|key| map.put(key.to_string(), "v").into_future()))
+                .await
+                .unwrap();
+            keys += 3;
+            let is_settled = |it: &Group| it.ready && it.sets.as_ref().is_none_or(|sets| sets.moving == 0);
+            let nodes = dev.state().groups[0].nodes.len();
+            check(described(&dev).await, |it| {
+                is_settled(it) && sets(it) == expected && nodes == count * replicas
+            })
+        })
+        .await;
+        assert_eq!(map.len().await.unwrap(), keys);
+        dev.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn partitions_move_with_log() {
+    grow_and_shrink("Log", 2).await;
+}
+
+#[tokio::test]
+async fn partitions_move_with_paxos() {
+    grow_and_shrink("Paxos", 3).await;
+}
+
+#[tokio::test]
+async fn full_set_names_the_sets_that_fit_and_refuses_fewer() {
+    let dir = tempfile::tempdir().unwrap();
+    let spec = |sets| format!("partitions: 4, replicas: 1, sets: {sets}, limits: {{stateBytes: 16777216}}");
+    let (dev, map) = start(dir.path(), &spec(1)).await;
+    let mut keys = 0;
+    let error = loop {
+        match map.put(keys.to_string(), vec![7; 64 << 10]).await {
+            Ok(_) => keys += 1,
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(error.code(), ErrorCode::ResourceExhausted, "{error}");
+    assert!((230..=260).contains(&keys), "{keys} values of 64 KiB: {error}");
+    map.remove("0").await.unwrap();
+    dev.wait_for_stderr("2 sets would fit").await;
+    dev.stop().await;
+
+    let (dev, map) = start(dir.path(), &spec(2)).await;
+    eventually("the partitions have moved", async || {
+        check(sets(&described(&dev).await), |it| *it == [0, 1, 1, 0])
+    })
+    .await;
+    eventually("there is space", async || map.put("0", vec![7; 64 << 10]).await).await;
+    dev.stop().await;
+
+    let (dev, map) = start(dir.path(), &spec(1)).await;
+    dev.wait_for_stderr("the data does not fit into 1, so no partition moves").await;
+    assert_eq!((sets(&described(&dev).await), map.len().await.unwrap()), (vec![0, 1, 1, 0], keys));
+}
+
+#[tokio::test]
+async fn leaders_are_balanced_after_a_node_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dev, _) = start(dir.path(), "partitions: 6, replicas: 3").await;
+    let leaders = async || {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for partition in described(&dev).await.partitions {
+            let leader = partition.members.into_iter().find(|member| member.id == partition.leader);
+            *counts.entry(leader.map(|member| member.node)).or_default() += 1;
+        }
+        counts
+    };
+    let paused = dev.pause_node("sample", "node-0");
+    let is_led_by_others =
+        |it: &BTreeMap<_, _>| !it.contains_key(&None) && !it.contains_key(&Some("node-0".to_owned()));
+    eventually("the others lead", async || check(leaders().await, is_led_by_others)).await;
+    drop(paused);
+    eventually("each node leads two", async || check(leaders().await, |it| it.values().eq(&[2; 3]))).await;
+}
