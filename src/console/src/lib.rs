@@ -53,6 +53,7 @@ pub trait Source: Send + Sync + 'static {
     fn group(&self, key: &GroupKey) -> Option<Arc<PartitionGroup>>;
 
     /// Where the partitions of a group live, if they share sets.
+    #[doc(hidden)]
     fn sets(&self, _key: &GroupKey) -> Option<SetsStatus> {
         None
     }

@@ -83,8 +83,10 @@ pub struct GroupFile {
     /// The nodes by their names. Without sets, each has a replica of every partition.
     pub nodes: BTreeMap<String, Address>,
     /// The names of the nodes of each set. Partitions leave the nodes that are in none of them. Empty if the file has no sets.
+    #[doc(hidden)]
     pub sets: Vec<Vec<String>>,
     /// Whether the nodes spread leadership evenly.
+    #[doc(hidden)]
     pub balances_leaders: bool,
     /// Whether connections use TLS.
     pub has_tls: bool,

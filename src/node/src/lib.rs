@@ -19,7 +19,7 @@
 //!   than the work itself. A slow step delays the whole node, so no step can block.
 //! - [Another runtime](Node::start_with_connections_on) can serve clients and gateways. They reach a replica only through its
 //!   queue, so they must not rely on sharing its thread.
-//! - A third runtime can [run the replicas](Hosting::replicas), if there are many.
+//! - A third runtime can run the replicas, if there are many.
 //! - The network never waits for the disk, and the disk never waits for the network.
 //! - Every request and every peer message names its partition. A node can host any number of replicas.
 //! - A failed replica does not affect the other replicas.
@@ -41,7 +41,9 @@ mod service;
 mod telemetry;
 
 pub use clock::SystemClock;
-pub use config::{Config, Hosting, ListenError};
+#[doc(hidden)]
+pub use config::Hosting;
+pub use config::{Config, ListenError};
 pub use disk::log::{LogWriter, Write};
 #[doc(hidden)]
 pub use disk::replica_dir::CatchUp;

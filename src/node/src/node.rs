@@ -134,6 +134,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::start`].
+    #[doc(hidden)]
     pub async fn start_with(config: Config, hosting: Hosting) -> Result<Self, StartError> {
         let connections = hosting.connections.clone().unwrap_or_else(Handle::current);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
@@ -313,6 +314,7 @@ impl Node {
     }
 
     /// Replaces [`Config::partition_addresses`], after the group has got other nodes.
+    #[doc(hidden)]
     pub fn set_partition_addresses(&self, addresses: Vec<String>) {
         self.host.set_partition_addresses(addresses);
     }

@@ -24,6 +24,7 @@ pub trait Directory: Send + Sync + 'static {
     ///
     /// # Errors
     /// By default, also [`NotSupported`](synod_types::ErrorCode::NotSupported) if the group sets one of the later fields.
+    #[doc(hidden)]
     fn create_latest_group(
         &self,
         group: latest::PartitionGroup,
