@@ -30,6 +30,10 @@ impl AdminRequests {
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
         self.transfer.as_ref().map(|transfer| transfer.deadline)
     }
+
+    pub(crate) const fn is_transferring(&self) -> bool {
+        self.transfer.is_some()
+    }
 }
 
 #[derive(Debug)]

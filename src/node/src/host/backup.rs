@@ -163,8 +163,13 @@ impl Backups {
         drop(answer.send(checkpoint));
     }
 
+    /// Whether a change of the leader would interrupt an export.
+    pub(super) fn is_exporting(&self) -> bool {
+        self.exports.iter().any(|export| !export.has_ended())
+    }
+
     fn start_export(&mut self, replica: &mut Replica) -> Result<mpsc::Receiver<ExportMessage>, Error> {
-        if replica.leadership().role != Role::Leader {
+        if replica.leadership().role != Role::Leader || replica.is_transferring_leadership() {
             return Err(Error::new(ErrorCode::NotLeader, "only the leader of the partition exports it"));
         }
         self.exports.retain(|export| !export.has_ended());

@@ -1,5 +1,5 @@
 //! Spreads leadership over the nodes that host the same partitions. Each of them sees all leaders, so no controller is needed: a
-//! node that leads two more partitions than another one hands one over, each second.
+//! node that leads two more partitions than another one hands one over. It acts only on leaders that it has seen twice.
 //!
 //! A node that gives up leadership has a reason, such as a slow disk, a restart or a command. It gets none back for a while.
 
@@ -8,14 +8,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_proto::types::v1::{Member, MemberRole};
-use synod_replica::{Admin, Replica};
-use synod_types::MemberId;
+use synod_replica::Replica;
+use synod_types::{ErrorCode, MemberId};
 
 use super::Host;
+use super::driver::Mail;
 use super::handle::{ReplicaStatus, Running};
-use crate::service::run_command;
+use crate::service::ask;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two looks at the leaders. It doubles while they stay the same.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// How long a node gets no leadership after it has given one up. The time doubles if that happens again soon.
 const DELAY_MIN: Duration = Duration::from_secs(10);
@@ -51,7 +54,9 @@ impl Balancer {
             let lost =
                 self.before.insert(partition.clone(), leader.clone()).filter(|before| before != leader);
             // A node that still has its part was only balancing.
-            if let Some(node) = lost.filter(|node| count(node) < leaders.len() / nodes.len()) {
+            if let Some(node) =
+                lost.filter(|node| count(node) < leaders.values().flatten().count() / nodes.len())
+            {
                 self.delay(node, now);
             }
         }
@@ -74,7 +79,7 @@ impl Balancer {
 }
 
 /// Whether a voter can lead at once.
-fn can_lead(replica: &Replica, member: MemberId) -> bool {
+pub(super) fn can_lead(replica: &Replica, member: MemberId) -> bool {
     let status = replica.status().protocol;
     let has_caught_up = |matched: u64| matched + LAG_MAX >= status.commit.get();
     !status.has_pending_change
@@ -91,11 +96,10 @@ async fn hand_over(led: &[(Arc<Running>, Vec<Member>)], targets: &[&str]) {
             let Some(member) = members.iter().find(|it| it.node == *target).map(|it| MemberId(it.id)) else {
                 continue;
             };
-            if running.with(move |replica| can_lead(replica, member)).await == Ok(true) {
-                if let Err(error) = run_command(running, Admin::Transfer(Some(member))).await {
-                    tracing::debug!(node = target, %error, "cannot hand over leadership");
-                }
-                return;
+            match ask(running, |answer| Mail::HandOver(member, answer)).await {
+                Ok(_) => return,
+                Err(error) if error.code() == ErrorCode::Conflict => {}
+                Err(error) => return tracing::debug!(node = target, %error, "cannot hand over leadership"),
             }
         }
     }
@@ -104,9 +108,9 @@ async fn hand_over(led: &[(Arc<Running>, Vec<Member>)], targets: &[&str]) {
 impl Host {
     /// Never returns.
     pub(crate) async fn balance_leaders(self: Arc<Self>) {
-        let mut balancer = Balancer::default();
+        let (mut balancer, mut seen, mut interval) = (Balancer::default(), BTreeMap::new(), INTERVAL_MIN);
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(interval).await;
             let mut classes: BTreeMap<Vec<String>, (Leaders, Vec<_>)> = BTreeMap::new();
             for handle in self.handles() {
                 let ReplicaStatus::Running(running) = handle.status() else { continue };
@@ -124,8 +128,16 @@ impl Host {
                     led.push((running, summary.members));
                 }
             }
-            for (nodes, (leaders, led)) in &classes {
-                hand_over(led, &balancer.targets(&self.config.name, nodes, leaders, Instant::now())).await;
+            interval = (2 * interval).min(INTERVAL_MAX);
+            let before = std::mem::take(&mut seen);
+            for (nodes, (leaders, led)) in classes {
+                let targets = balancer.targets(&self.config.name, &nodes, &leaders, Instant::now());
+                if before.get(&nodes) == Some(&leaders) {
+                    hand_over(&led, &targets).await;
+                } else {
+                    interval = INTERVAL_MIN;
+                }
+                seen.insert(nodes, leaders);
             }
         }
     }
@@ -155,7 +167,7 @@ mod tests {
         for delay in [DELAY_MIN, 2 * DELAY_MIN, 4 * DELAY_MIN] {
             assert_eq!(targets(&mut balancer, "abc", now), "");
             assert_eq!(targets(&mut balancer, "aba", now), "");
-            assert_eq!(targets(&mut balancer, "aba", now + delay - INTERVAL), "");
+            assert_eq!(targets(&mut balancer, "aba", now + delay - INTERVAL_MAX), "");
             now += delay;
             assert_eq!(targets(&mut balancer, "aba", now), "c");
         }

@@ -26,6 +26,7 @@ use crate::disk::replica_dir::ReplicaDir;
 use crate::disk::snapshots;
 use crate::disk::writer::Writer;
 use crate::host::backup::{self, BackupMail, Backups};
+use crate::host::balance::can_lead;
 use crate::host::budget::Share;
 use crate::host::inbox::Inbox;
 use crate::memory::buffers::Buffers;
@@ -77,6 +78,8 @@ pub(crate) enum Mail {
     Propose(proposal::Body, oneshot::Sender<Result<u64, Error>>),
     /// A request from an operator to discard the next lost pieces.
     DiscardLost(oneshot::Sender<Result<u64, Error>>),
+    /// An offer of the leadership to a member. The answer is [`ErrorCode::Conflict`] if clients would notice the transfer.
+    HandOver(MemberId, oneshot::Sender<Result<u64, Error>>),
     /// Work that needs the core.
     With(Box<dyn FnOnce(&mut Replica) + Send>),
 }
@@ -365,6 +368,12 @@ impl Worker {
                 self.administer(answer, |replica, request| replica.propose_for_admin(request, body))
             }
             Mail::DiscardLost(answer) => self.administer(answer, Replica::discard_lost),
+            Mail::HandOver(to, answer) if can_lead(&self.replica, to) && !self.backups.is_exporting() => {
+                self.process(Mail::Admin(synod_replica::Admin::Transfer(Some(to)), answer));
+            }
+            Mail::HandOver(_, answer) => {
+                drop(answer.send(Err(Error::new(ErrorCode::Conflict, "a transfer would disturb clients"))));
+            }
             Mail::With(work) => work(&mut self.replica),
         }
     }

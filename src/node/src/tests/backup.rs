@@ -6,10 +6,14 @@ use synod_proto::admin::v1::{
     RestoreRequest,
 };
 use synod_protocol::ProtocolKind;
-use synod_types::Clock as _;
+use synod_replica::Admin;
+use synod_types::{Clock as _, MemberId};
 
 use super::*;
 use crate::SystemClock;
+use crate::host::backup::export;
+use crate::host::driver::Mail;
+use crate::service::{ask, run_command};
 
 /// Three nodes without replicas.
 async fn nodes(configure: impl Fn(&mut Config) + Send + Sync + 'static) -> Cluster {
@@ -174,4 +178,29 @@ async fn group_without_backup_settings_is_exported_to_a_file() {
         Repository::open(&location(&file)).unwrap().verify(None, None, dir.path(), &mut |_| {}).unwrap();
     let restored: Vec<_> = verified.partitions.into_iter().map(|partition| partition.keys).collect();
     assert_eq!(restored, cluster.replicas(0).await.iter().map(|replica| replica.keys).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn leadership_is_not_handed_over_during_an_export() {
+    let cluster = Cluster::of_partitions(3, 1).await;
+    let leader = cluster.leader().await;
+    let other = MemberId(cluster.replica((leader + 1) % 3).await.member_id);
+    let running = cluster.nodes[&leader].host.running(GROUP, 0).unwrap();
+    let mut messages = export(&running).await.unwrap();
+    messages.recv().await.unwrap().unwrap();
+    cluster.assert_consistent().await;
+    let hand_over = async || ask(&running, |answer| Mail::HandOver(other, answer)).await;
+    assert_eq!(hand_over().await.map_err(|error| error.code()), Err(ErrorCode::Conflict));
+    drop(messages);
+    assert_eq!(eventually("the export has ended", hand_over).await, other.get());
+}
+
+/// Every released program repeats the call after this error, but not after one in the stream.
+#[tokio::test]
+async fn export_does_not_begin_during_a_transfer() {
+    let cluster = Cluster::of_partitions(3, 1).await;
+    let running = cluster.nodes[&cluster.leader().await].host.running(GROUP, 0).unwrap();
+    cluster.assert_consistent().await;
+    let (_, exported) = tokio::join!(biased; run_command(&running, Admin::Transfer(None)), export(&running));
+    assert_eq!(exported.err().map(|error| error.code()), Some(ErrorCode::NotLeader));
 }

@@ -338,6 +338,12 @@ impl Replica {
         self.protocol.leadership()
     }
 
+    /// Internal: whether a transfer of the leadership is in progress. Cheap.
+    #[doc(hidden)]
+    pub const fn is_transferring_leadership(&self) -> bool {
+        self.requests.is_transferring()
+    }
+
     /// The last entry that this replica knows to be committed. Cheap.
     pub fn commit(&self) -> LogIndex {
         self.protocol.commit()
