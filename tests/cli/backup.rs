@@ -261,3 +261,33 @@ async fn group_serves_without_its_key_and_a_restore_waits_for_the_right_one() {
     setup.wait_for("copy", None).await;
     assert_eq!(setup.ok("synod map get users alice -g copy; synod map len users -g copy").await, "1\n1\n");
 }
+
+#[tokio::test]
+async fn file_is_saved_although_a_leader_changes() {
+    let synod = Synod::start(2, 3).await;
+    let map = synod.dev.client().await.default_group().await.unwrap().map("users");
+    map.put("alice", "1").await.unwrap();
+    let (out, mut nodes) = (synod.dir.path().join("out"), ["node-0", "node-1"].into_iter().cycle());
+    std::fs::create_dir(&out).unwrap();
+    let file = out.join("sample.synod").display().to_string();
+    let arguments = ["backup", "create", "--file", &file];
+    // The transfer can miss the export.
+    eventually("a transfer interrupts an export", async || {
+        let node = nodes.next().unwrap();
+        let transfer = async {
+            let has_begun = || std::fs::read_dir(&out).unwrap().next().is_some();
+            eventually("the export has begun", async || has_begun()).await;
+            synod.dev.make_leader(node).await;
+        };
+        let (saved, ()) = tokio::join!(synod.run(&arguments), transfer);
+        assert_eq!(saved.code, 0, "{saved:?}");
+        let has_repeated = saved.err.contains("the backup starts again");
+        if !has_repeated {
+            std::fs::remove_file(&file).unwrap();
+        }
+        has_repeated
+    })
+    .await;
+    synod.run(&["backup", "restore", "copy", "--from", &file, "--replicas", "1"]).await;
+    assert_eq!(synod.line("map get users alice -g copy").await, "1\n");
+}

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream};
 use indicatif::HumanBytes;
 use serde::Serialize;
 use synod_backup::{Export, format_time};
+use synod_types::{Error, ErrorCode};
 
 use super::leaders::Leaders;
 use super::{blocking, failure, progress_display, scratch_in};
@@ -18,6 +19,9 @@ use crate::target::Target;
 
 /// Maximum time in which no leader sends anything. A leader first takes a snapshot.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
+
+/// How often an export begins. Each change of a leader ends it, and a rolling update changes them a few times.
+const ATTEMPTS_MAX: u32 = 10;
 
 #[derive(clap::Args)]
 pub(super) struct Arguments {
@@ -48,9 +52,9 @@ struct Created {
 
 impl Arguments {
     pub(super) async fn run(self, target: &Target, printing: Printing) -> Result<(), Failure> {
-        let leaders = Leaders::of(target).await?;
+        let mut leaders = Leaders::of(target).await?;
         let (time_ms, bytes) = match &self.file {
-            Some(file) => Stop::new()?.or(save(&leaders, file, self.keys)).await?,
+            Some(file) => Stop::new()?.or(save(&mut leaders, file, self.keys)).await?,
             None => upload(&leaders).await?,
         };
         let file = self.file.map(|file| file.display().to_string());
@@ -71,34 +75,64 @@ async fn upload(leaders: &Leaders<'_>) -> Result<(u64, u64), Failure> {
 }
 
 /// Returns the time of the backup, and the size of the file.
-async fn save(leaders: &Leaders<'_>, file: &Path, keys: Option<PathBuf>) -> Result<(u64, u64), Failure> {
+async fn save(leaders: &mut Leaders<'_>, file: &Path, keys: Option<PathBuf>) -> Result<(u64, u64), Failure> {
     let scratch =
         scratch_in(file.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new(".")))?;
-    let mut export = Export::new(scratch.path(), leaders.partitions()).map_err(failure)?;
-    let grant = leaders.grant().await?;
-    let streams =
-        leaders.call(async |admin, replica| admin.export_backup(replica, grant.as_ref()).await).await?;
-    // A stream that ends would leave the others waiting for it.
-    let mut parts =
-        stream::select_all(streams.into_iter().map(|it| it.map(Some).chain(stream::iter([None]))));
-    let bar = progress::bytes(None);
-    while !export.is_complete() {
-        let interrupted = |cause: &str| {
-            let message =
-                format!("the backup was interrupted, and \"{}\" is unchanged: {cause}", file.display());
-            Failure::new(Exit::UNAVAILABLE, message).hint("run the command again")
-        };
-        let part = match tokio::time::timeout(SILENCE_MAX, parts.next()).await {
-            Ok(Some(Some(part))) => part.map_err(|error| interrupted(error.message()))?,
-            Ok(_) => return Err(interrupted("a leader has changed")),
-            Err(_) => return Err(interrupted("the leaders send nothing")),
-        };
-        export.add(&part).map_err(failure)?;
-        bar.inc(part.data.len() as u64);
-    }
-    drop((parts, bar));
+    let mut attempts = 1;
+    let export = loop {
+        let mut export = Export::new(scratch.path(), leaders.partitions()).map_err(failure)?;
+        match receive(leaders, &mut export).await? {
+            None => break export,
+            Some(cause) if attempts < ATTEMPTS_MAX && cause.is_transient => {
+                progress::notice(&format!("the backup starts again: {}", cause.message));
+            }
+            Some(Interruption { message, .. }) => {
+                let message =
+                    format!("the backup was interrupted, and \"{}\" is unchanged: {message}", file.display());
+                return Err(Failure::new(Exit::UNAVAILABLE, message).hint("run the command again"));
+            }
+        }
+        attempts += 1;
+        leaders.refresh().await?;
+    };
     let file = file.to_owned();
     let (plan, bytes) =
         blocking(move || export.write_file(&file, keys.as_deref(), &mut progress_display())).await?;
     Ok((plan.time_ms, bytes))
+}
+
+/// Why the leaders have not completed an export.
+struct Interruption {
+    message: String,
+    is_transient: bool,
+}
+
+/// Adds what the leaders send, until the export is complete or interrupted.
+async fn receive(leaders: &Leaders<'_>, export: &mut Export) -> Result<Option<Interruption>, Failure> {
+    let grant = leaders.grant().await?;
+    // A leader limits its exports, and those of an earlier attempt take a moment to end.
+    let wait_if_busy = |error: synod_client::Error| match error.code() {
+        ErrorCode::ResourceExhausted => Error::new(ErrorCode::Unavailable, error.message()).into(),
+        _ => error,
+    };
+    let streams = leaders
+        .call(async |admin, replica| admin.export_backup(replica, grant.as_ref()).await.map_err(wait_if_busy))
+        .await?;
+    // A stream that ends would leave the others waiting for it.
+    let mut parts =
+        stream::select_all(streams.into_iter().map(|it| it.map(Some).chain(stream::iter([None]))));
+    let bar = progress::bytes(None);
+    let interrupted =
+        |message: &str, is_transient| Ok(Some(Interruption { message: message.to_owned(), is_transient }));
+    while !export.is_complete() {
+        let part = match tokio::time::timeout(SILENCE_MAX, parts.next()).await {
+            Ok(Some(Some(Ok(part)))) => part,
+            Ok(Some(Some(Err(error)))) => return interrupted(error.message(), error.is_retryable()),
+            Ok(_) => return interrupted("a leader has changed", true),
+            Err(_) => return interrupted("the leaders send nothing", false),
+        };
+        export.add(&part).map_err(failure)?;
+        bar.inc(part.data.len() as u64);
+    }
+    Ok(None)
 }

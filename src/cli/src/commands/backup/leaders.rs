@@ -33,6 +33,13 @@ impl<'a> Leaders<'a> {
         Ok(Self { target, name: format!("{}/{}", group.namespace, group.name), group, trust })
     }
 
+    /// Looks the leaders up again, after one has changed.
+    pub(super) async fn refresh(&mut self) -> Result<(), Failure> {
+        sleep(INTERVAL).await;
+        self.group = self.target.describe().await?;
+        Ok(())
+    }
+
     pub(super) fn partitions(&self) -> u32 {
         u32::try_from(self.group.partitions.len()).unwrap_or(u32::MAX)
     }
