@@ -11,17 +11,18 @@ use anyhow::Context as _;
 use futures::future::join_all;
 use synod_api::Primitive;
 use synod_controller::service::{
-    Access, Atomix2019Controller, Catalog, ControllerService, Directory as _, GroupKey, PrimitiveKey,
+    Access, Atomix2019Controller, Catalog, ControllerService, Directory as _, GroupKey, Groups, PrimitiveKey,
     create_primitive, options_of,
 };
 use synod_node::SystemClock;
 use synod_proto::DESCRIPTORS;
-use synod_proto::controller::v1::controller_server;
+use synod_proto::controller::v1::{Group, Partition, controller_server};
 use synod_storage::disk::{Disk as _, RealDisk};
 use synod_types::Clock as _;
 use tokio::net::TcpListener;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::deleted::{restore, set_aside};
 use super::directory::{LocalDirectory, check_ports};
@@ -31,13 +32,16 @@ use super::manifests::{Manifests, group_of};
 use super::merge::{Merged, merge};
 use super::node::Order;
 use super::settings::Settings;
-use super::state::{State, StateFile};
+use super::state::{GroupState, State, StateFile};
 use super::web_console::{self, Observed};
 use super::{StartError, console, ports};
 use synod_signals::SignalReceiver;
 
 /// Time to wait before the creation of a primitive is retried.
 const PRIMITIVE_RETRY: Duration = Duration::from_secs(1);
+
+/// Maximum time by which the transfers of leaderships delay the start.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of concurrent calls, mostly watches, on a connection to the controller.
 const STREAMS_MAX: u32 = 256;
@@ -162,14 +166,31 @@ async fn listen(settings: &Settings, port: u16) -> anyhow::Result<TcpListener> {
     TcpListener::bind(SocketAddr::new(settings.listen, port)).await.map_err(bind_error)
 }
 
-/// Waits until all groups are ready.
+/// Waits until all groups are ready. Then gives the nodes time to balance their leaders, so that the first commands see no transfer.
 async fn all_ready(directory: &LocalDirectory, keys: &BTreeSet<GroupKey>) {
     let mut groups = directory.groups();
-    let is_ready = |key: &GroupKey, groups: &synod_controller::service::Groups| {
-        groups.get(key).is_none_or(|group| group.ready)
-    };
+    let are_ready = |groups: &Groups| keys.iter().filter_map(|key| groups.get(key)).all(|group| group.ready);
     // An error means that the catalog was dropped, which happens only at the end of the process.
-    let _ = groups.wait_for(|groups| keys.iter().all(|key| is_ready(key, groups))).await;
+    let _ = groups.wait_for(are_ready).await;
+    let state = directory.shared().state.get();
+    let balancing = state.groups.iter().filter(|group| group.manifest.spec.balance_leaders != Some(false));
+    let balancing: Vec<_> = balancing.map(GroupState::key).filter(|key| keys.contains(key)).collect();
+    let are_balanced =
+        |groups: &Groups| balancing.iter().filter_map(|key| groups.get(key)).all(|group| is_balanced(group));
+    let _ = timeout(BALANCE_TIMEOUT, groups.wait_for(|it| are_ready(it) && are_balanced(it))).await;
+}
+
+/// Whether no node leads two more partitions than another member of one of them.
+fn is_balanced(group: &Group) -> bool {
+    let led = |node: &str| {
+        let leads =
+            |it: &&Partition| it.members.iter().any(|member| member.id == it.leader && member.node == node);
+        group.partitions.iter().filter(leads).count()
+    };
+    group.partitions.iter().all(|partition| {
+        let counts = || partition.members.iter().map(|member| led(&member.node));
+        counts().max().unwrap_or(0) <= counts().min().unwrap_or(0) + 1
+    })
 }
 
 /// Creates the primitives in the files. Retries until their groups are ready.
