@@ -201,7 +201,8 @@ impl Row for PartitionRow<'_> {
             partition.id.to_string(),
             or_dash(partition.leader.as_deref().unwrap_or_default()),
             partition.term.to_string(),
-            format!("{ready}/{}", group.replicas),
+            // A partition that moves has an additional member.
+            format!("{ready}/{}", ready.max(group.replicas as usize)),
             lag.to_string(),
             shown.map(|member| format!("{}: {}", member.node, member.message)).collect::<Vec<_>>().join("; "),
         ]
