@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use synod_client::controller::Group;
 use synod_client::{ErrorCode, Map};
 use synod_harness::{check, eventually};
 use synod_tests::running::Dev;
+use synod_types::{PartitionId, SlotTable};
 
 async fn start(dir: &Path, spec: &str) -> (Dev, Map) {
     let dev = Dev::with_group(dir, "sample", spec, &[]).await;
@@ -85,6 +86,58 @@ async fn full_set_names_the_sets_that_fit_and_refuses_fewer() {
     let (dev, map) = start(dir.path(), &spec(1)).await;
     dev.wait_for_stderr("the data does not fit into 1, so no partition moves").await;
     assert_eq!((sets(&described(&dev).await), map.len().await.unwrap()), (vec![0, 1, 1, 0], keys));
+}
+
+#[tokio::test]
+async fn damaged_partition_leaves_its_neighbor_serving() {
+    let (dir, spec) = (tempfile::tempdir().unwrap(), "partitions: 2, replicas: 1, sets: 1");
+    let (dev, map) = start(dir.path(), spec).await;
+    for key in 0..20 {
+        map.put(key.to_string(), vec![b'x'; 1_000]).await.unwrap();
+    }
+    let log = dev.group_dir("sample").join("node-0/replicas/default/sample/0/log/0000000000000001.wal");
+    dev.stop().await;
+    let mut bytes = std::fs::read(&log).unwrap();
+    let middle = bytes.windows(100).position(|window| window == [b'x'; 100]).unwrap();
+    bytes[middle] = b'y';
+    std::fs::write(&log, &bytes).unwrap();
+
+    let dev = Dev::start(&dir.path().join("data"), &[dir.path().join("group.yaml").to_str().unwrap()]);
+    dev.wait_for_stderr("0000000000000001.wal").await;
+    let map = dev.client().await.default_group().await.unwrap().map("m");
+    let slots = SlotTable::new(2).unwrap();
+    let mut keys = (0..20).map(|key| key.to_string());
+    let key = keys.find(|key| slots.partition_of(key.as_bytes()) == PartitionId(1)).unwrap();
+    assert_eq!(map.get(&key).await.unwrap().unwrap().value, vec![b'x'; 1_000]);
+    map.put(&key, "new").await.unwrap();
+    assert_eq!(std::fs::read(&log).unwrap(), bytes, "the damaged log was changed");
+}
+
+#[tokio::test]
+async fn replicas_on_several_threads_count_each_write_once_and_stop_gracefully() {
+    let dir = tempfile::tempdir().unwrap();
+    let (manifest, data) = (dir.path().join("group.yaml"), dir.path().join("data"));
+    let group = "{apiVersion: synod.dev/v1alpha1, kind: PartitionGroup, metadata: {name: sample}, spec: {partitions: 4, sets: 1}}";
+    std::fs::write(&manifest, group).unwrap();
+    let arguments = ["--ports", "auto", manifest.to_str().unwrap()];
+    let dev = Dev::start_with_variable("SYNOD_REPLICA_THREADS=2", &data, &arguments);
+    dev.wait_for_stdout("Press Ctrl-C to stop").await;
+    if cfg!(target_os = "linux") {
+        let pid = dev.node_pid("sample", "node-0").unwrap().as_raw_nonzero();
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+        let names =
+            threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("comm")).ok());
+        assert!(names.filter(|name| name == "replicas\n").count() >= 2);
+    }
+    let group = dev.client().await.default_group().await.unwrap();
+    let writers = join_all((0..12).map(|name| group.counter(format!("c{name}"))).map(async |counter| {
+        for expected in 1..=50 {
+            assert_eq!(counter.increment(1).await.unwrap(), expected);
+        }
+    }));
+    tokio::join!(writers, dev.kill_node("sample", "node-1"));
+    let ended = dev.stop().await;
+    assert!(ended.status.success(), "{ended:?}");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use synod_client::ErrorCode;
 use synod_client::admin::{Phase, Replica, ReplicaName, Role};
 use synod_harness::eventually;
 use synod_tests::running::protocol;
-use synod_types::PartitionId;
+use synod_types::{PartitionId, SlotTable};
 
 use crate::agreement::Agreement;
 use crate::history_checker::check_history;
@@ -145,6 +145,35 @@ fn full_volumes_reject_messages_and_recover_after_a_purge() {
         for again in 0..stored / 2 {
             eventually("the purge frees space", async || orders.publish("orders", payload(again)).await)
                 .await;
+        }
+        cluster.view.wait_until_healthy().await;
+        client.close().await;
+    });
+}
+
+#[test]
+fn partition_that_fills_the_volumes_of_a_set_leaves_space_for_its_neighbors() {
+    let options = Options {
+        volume_bytes: Some(256 << 20),
+        is_first_level: false,
+        arguments: &["--in-set", "--wal-segment-bytes", "4194304", "--snapshot-log-bytes", "16777216"],
+    };
+    run_on_hosts(options, async |cluster| {
+        let ((client, group), payload) = (cluster.view.client().await, vec![7; 256 << 10]);
+        let slots = SlotTable::new(PARTITIONS as u32).unwrap();
+        let stream = |partition| {
+            let mut names = (0..).map(|number| format!("orders-{number}"));
+            group
+                .stream(names.find(|it| slots.partition_of(it.as_bytes()) == PartitionId(partition)).unwrap())
+        };
+        let full = loop {
+            if let Err(error) = stream(0).publish("orders", payload.clone()).await {
+                break error;
+            }
+        };
+        assert!(full.code() == ErrorCode::ResourceExhausted && full.message().contains("volume"), "{full}");
+        for partition in (1..PARTITIONS as u32).flat_map(|partition| [partition; 8]) {
+            stream(partition).publish("orders", payload.clone()).await.unwrap();
         }
         cluster.view.wait_until_healthy().await;
         client.close().await;

@@ -231,6 +231,21 @@ fn workload(wal: &mut Wal, model: &mut Model) -> Result<()> {
 
 #[test]
 fn crash_at_any_disk_change_keeps_synced_records() {
+    crash_at_each_disk_change(options().segment_bytes);
+}
+
+#[test]
+fn crash_at_any_disk_change_keeps_synced_records_of_a_log_that_starts_small() {
+    crash_at_each_disk_change(2 * options().segment_bytes);
+}
+
+/// The first segment always has the size of [`options`].
+fn crash_at_each_disk_change(segment_bytes: u64) {
+    let later = || WalOptions { segment_bytes, ..options() };
+    let create = |disk: &SimDisk| {
+        Wal::create_small(arc(disk), Path::new(DIR), SALT, options().segment_bytes, later()).unwrap()
+    };
+    let open = |disk: &SimDisk| Wal::open(arc(disk), Path::new(DIR), later()).unwrap();
     let total = {
         let disk = SimDisk::new(0);
         let mut wal = create(&disk);
@@ -254,6 +269,17 @@ fn crash_at_any_disk_change_keeps_synced_records() {
             assert_eq!(State::of(&open(&disk).1), *model.last());
         }
     }
+}
+
+#[test]
+fn entry_that_is_larger_than_a_small_first_segment_is_stored() {
+    let (disk, later) = (SimDisk::new(1), || WalOptions { segment_bytes: 65_536, ..options() });
+    let mut wal = Wal::create_small(arc(&disk), Path::new(DIR), SALT, 16_384, later()).unwrap();
+    let entries = [entry(1, 1, 40_000)];
+    append(&mut wal, &entries).unwrap();
+    wal.sync().unwrap();
+    disk.crash();
+    assert_eq!(Wal::open(arc(&disk), Path::new(DIR), later()).unwrap().1.entries, entries);
 }
 
 #[test]
