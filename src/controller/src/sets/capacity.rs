@@ -151,13 +151,15 @@ impl<'a> Capacity<'a> {
         )
     }
 
-    /// Why no further move can start: a set would get more than it has now, and would then be nearly full.
+    /// Why no further move can start: a set would be nearly full, and fuller than each set from which its partitions come.
     pub(super) fn refusal(&self) -> Option<String> {
-        let now = self.fills(&self.current);
-        let fullest_now = |resource| now.iter().filter(|it| it.resource == resource).map(|it| it.bytes).max();
-        let fills = self.fills(&self.sets.targets()).into_iter();
-        let too_full = fills.filter(|it| {
-            it.pressure() >= StatePressure::Above85Percent && Some(it.bytes) > fullest_now(it.resource)
+        let (now, targets) = (self.fills(&self.current), self.sets.targets());
+        let fullest_source = |fill: &Fill| {
+            let is_source = |set| self.current.iter().zip(&targets).any(|moved| moved == (&set, &fill.set));
+            now.iter().filter(|it| it.resource == fill.resource && is_source(it.set)).map(|it| it.bytes).max()
+        };
+        let too_full = self.fills(&targets).into_iter().filter(|it| {
+            it.pressure() >= StatePressure::Above85Percent && Some(it.bytes) > fullest_source(it)
         });
         let fill = too_full.max_by_key(|it| it.millionths())?;
         Some(format!(

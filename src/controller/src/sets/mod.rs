@@ -76,7 +76,7 @@ pub struct Placement {
     pub obstacle: Option<Obstacle>,
     /// Its size and load.
     pub size: Size,
-    /// The observed nodes of other sets than the destination.
+    /// The observed nodes on which no replica must remain: those of other sets than the destination.
     foreign: BTreeSet<String>,
 }
 
@@ -265,6 +265,13 @@ impl Placement {
                 self.foreign.insert(node.name.clone());
             }
         }
+    }
+
+    /// Also empties the nodes that its own set no longer needs. Their volumes can return to a group without sets, in which nothing
+    /// would remove the replica.
+    pub fn leave_surplus_nodes(&mut self, observation: &Observation) {
+        self.foreign
+            .extend(observation.nodes.iter().filter(|node| !node.desired).map(|node| node.name.clone()));
     }
 
     /// Whether it has members on two sets, or is about to.

@@ -125,3 +125,10 @@ fn partition_is_not_bootstrapped_while_another_set_might_have_its_data() {
     let step = plan(&group.partitions[1].0, None);
     assert_eq!(step, Step::Wait("cannot bootstrap the partition yet: waiting for 3".to_owned()));
 }
+
+#[test]
+fn full_set_is_no_reason_to_fill_another_one() {
+    assert_eq!(Sets::numbered(&spec("partitions: 4"), 2).targets(), [0, 1, 1, 0]);
+    let layout = Group::new(&[(0, 95), (1, 50), (2, 44), (0, 0)]).plan(2);
+    assert!(layout.refusal.unwrap().contains("set 1 would need 94 MiB"));
+}

@@ -187,8 +187,13 @@ impl<'a> Partition<'a> {
                 self.lasting_copies(it, node).is_some_and(|(copies, needed)| copies >= needed)
                     && it.usage.is_intact()
             };
+            // Only a leader shows on which sets a partition is.
+            let might_be_here = |ObservedPartition { observation, .. }: &ObservedPartition| {
+                observation.leader().is_none()
+                    && observation.node(node).is_some_and(|it| it.replica != Replica::Uninitialized)
+            };
             require(
-                self.hosted().all(survives),
+                self.hosted().all(survives) && !self.partitions.iter().any(might_be_here),
                 format!(
                     "keeping {node}: its volume would be deleted, and too few other members have the data"
                 ),

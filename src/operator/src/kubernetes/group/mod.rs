@@ -294,6 +294,7 @@ fn spec_problem(group: &PartitionGroup, objects: &[PartitionObjects]) -> Option<
     invalid
         .or_else(|| synod_controller::backup::check(&group.spec).map(|problem| problem.to_string()))
         .or_else(|| backup::missing_claim(&group.spec))
+        .or_else(|| sets::atomix_problem(group))
         .or_else(|| Some(decide::bootstrap::problem(&group.spec, decided, was_requested)?.to_string()))
 }
 
@@ -399,6 +400,7 @@ fn plan_all(
 ) -> Vec<Plan> {
     let update = group.spec.update_policy.update_type;
     let has_unused_data = unused_data(scope, objects, observed).is_some();
+    let unknown_volume = restore::unknown_volume(scope, objects, observed);
     let known = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
     // A rollback stays possible until all partitions have the new pods.
     let is_updating = objects.iter().any(|objects| {
@@ -419,6 +421,12 @@ fn plan_all(
         let plan = plan(scope, objects, &observed.observation, inputs);
         if has_unused_data && observed.observation.running().next().is_none() {
             return Plan { step: Step::Wait("the volumes have other data".to_owned()), ..plan };
+        }
+        if let Some(node) = unknown_volume.as_ref().filter(|_| matches!(plan.step, Step::Bootstrap { .. })) {
+            return Plan {
+                step: Step::Wait(format!("waiting for {node} to report what its volume has")),
+                ..plan
+            };
         }
         let step = match &observed.placement {
             Some(placement) => placement.adapt(plan.step, &observed.observation),

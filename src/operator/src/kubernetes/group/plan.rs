@@ -13,6 +13,7 @@ use synod_controller::membership::{
     Action, BootstrapConfiguration, Node, Observation, Replica, Restart, Step, can_decommission, has_quorum,
     most_up_to_date, plan_recovery, plan_restart, plan_up_to,
 };
+use synod_controller::sets::Placement;
 
 /// The plan for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,8 +203,9 @@ pub(super) fn plan_sets(
         let is_needed = |replica: &&ReplicaObjects| {
             let node = scope.node(set.id, replica.ordinal);
             replica.desired || partitions().any(|((objects, observed), step)| {
-                let is_discarded =
-                    matches!(step, Step::Act { action: Action::Discard { node: it, .. }, .. } if *it == node);
+                let replica = observed.observation.node(&node).map(|it| &it.replica);
+                let is_discarded = matches!(step, Step::Act { action: Action::Discard { node: it, .. }, .. } if *it == node)
+                    || *step != Step::Nothing && matches!(replica, Some(Replica::Running(_)));
                 let can_go =
                     |stored: &Option<_>| can_decommission(&observed.observation, stored.as_ref(), &node);
                 is_discarded || !objects.bootstrap_configuration.as_ref().is_ok_and(can_go)
@@ -229,7 +231,8 @@ fn plan_set_rollout(hosted: &[(&ObservedPartition, &Step)], pods: &[PodState]) -
     if let Some(rollout) =
         before_running_pods(pods, |node| sets::typical_replica(partitions(), node), is_settled)
     {
-        return rollout;
+        let can_repair = matches!(rollout, Rollout::Wait(_)) && pods.iter().all(|pod| pod.exists);
+        return repair(partitions(), pods).filter(|_| can_repair).unwrap_or(rollout);
     }
     let leads = |node: &str| {
         partitions().filter(|it| it.observation.leader().is_some_and(|(it, _)| it.name == node)).count()
@@ -243,6 +246,29 @@ fn plan_set_rollout(hosted: &[(&ObservedPartition, &Step)], pods: &[PodState]) -
     });
     let reason = format!("{} differs from the spec", next.node);
     obstacle.map_or(Rollout::Replace { ordinal: next.ordinal, is_running: true, reason }, Rollout::Wait)
+}
+
+/// Replaces an outdated pod on which one replica has stopped, if its neighbors can spare theirs. The new version can be what it
+/// needs. The budget allows no eviction meanwhile.
+fn repair<'a>(
+    hosted: impl Iterator<Item = &'a ObservedPartition> + Clone,
+    pods: &[PodState],
+) -> Option<Rollout> {
+    let has_stopped = |it: &ObservedPartition, node: &str| {
+        let replica = it.observation.node(node).map(|node| &node.replica);
+        matches!(replica, Some(Replica::Stalled { .. } | Replica::Failed { .. }))
+    };
+    // The other set of a partition that moves could replace a pod at the same time.
+    let can_spare = |it: &ObservedPartition, node: &str| {
+        !it.placement.as_ref().is_some_and(Placement::is_moving)
+            && !matches!(plan_restart(&it.observation, node, |_| false), Restart::NotYet(_))
+    };
+    let pod = pods.iter().filter(|pod| pod.is_outdated).find(|PodState { node, .. }| {
+        hosted.clone().any(|it| has_stopped(it, node))
+            && hosted.clone().all(|it| has_stopped(it, node) || can_spare(it, node))
+    })?;
+    let reason = format!("{} has a replica that has stopped, and differs from the spec", pod.node);
+    Some(Rollout::Replace { ordinal: pod.ordinal, is_running: false, reason })
 }
 
 /// The step of an update, unless it is the turn of a pod that runs. `is_settled`: no member must change.

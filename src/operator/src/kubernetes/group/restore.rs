@@ -64,6 +64,24 @@ fn is_going(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_some() || !claim.owner_references().is_empty()
 }
 
+/// A node that has not yet reported what is on its volume, whose claim does not say it. That can be the data of any partition.
+pub(super) fn unknown_volume(
+    scope: &Scope,
+    objects: &[PartitionObjects],
+    observed: &[ObservedPartition],
+) -> Option<String> {
+    let is_unmarked = |claim: &PersistentVolumeClaim| {
+        !claim.annotations().contains_key(labels::DATA_OF) && !was_never_bound(claim)
+    };
+    objects.iter().zip(observed).find_map(|(objects, observed)| {
+        let unmarked =
+            objects.replicas.iter().filter(|it| it.desired && it.claim.as_deref().is_some_and(is_unmarked));
+        let mut nodes = unmarked.map(|replica| scope.node(objects.id, replica.ordinal));
+        nodes
+            .find(|name| observed.observation.node(name).is_some_and(|it| it.replica == Replica::Unreachable))
+    })
+}
+
 /// Why a group without `spec.sets` must not start a partition: its data is on the volumes of another one.
 pub(super) fn shared_data(scope: &Scope, observed: &[ObservedPartition]) -> Option<String> {
     let lacks_data =

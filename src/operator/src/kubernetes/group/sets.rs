@@ -23,6 +23,12 @@ pub(super) fn of(group: &PartitionGroup) -> Option<Sets> {
     Some(Sets::named(&group.spec, count))
 }
 
+/// The port for Atomix clients of 2019 serves the partition after which a set is named. The rules of the resource see only the spec.
+pub(super) fn atomix_problem(group: &PartitionGroup) -> Option<String> {
+    let problem = "spec.atomix2019: partitions still share sets: remove this field until status.sets is gone";
+    (group.spec.atomix_2019.is_some() && of(group).is_some()).then(|| problem.to_owned())
+}
+
 /// Whether a partition has never had a leader in this group. Kept volumes of any set can have its data then, so their pods run.
 pub(super) fn is_starting(group: &PartitionGroup) -> bool {
     let partitions = group.status.as_ref().map_or(&[][..], |status| &status.partitions);
@@ -97,18 +103,30 @@ pub(super) fn place(
             nodes.insert(name, SetNode { set: objects.id.get(), is_in_set });
         }
     }
-    let last = |id: u32| {
+    let last_members = |id: u32| {
         let status = group.status.as_ref().and_then(|status| status.partitions.get(id as usize));
-        let of_status =
-            status.filter(|it| it.bootstrapped_at.is_some()).and_then(|it| Some(&it.members.first()?.node));
+        status.filter(|it| it.bootstrapped_at.is_some()).into_iter().flat_map(|it| &it.members)
+    };
+    let last = |id: u32| {
+        let placements =
+            group.status.as_ref().and_then(|status| status.sets.as_ref()).map(|it| &it.partitions);
+        let has_members = last_members(id).next().is_some();
+        if let Some(placement) = placements.and_then(|it| it.get(id as usize)).filter(|_| has_members) {
+            return Some(placement.set);
+        }
+        let of_status = last_members(id).next().map(|it| &it.node);
         let configuration =
             objects.get(id as usize)?.bootstrap_configuration.as_ref().ok().and_then(Option::as_ref);
         let node = of_status.or_else(|| Some(&configuration?.initial_members.first()?.node))?;
         Some(parse_pod(node)?.0.get())
     };
     let mut partitions: Vec<_> = observed.iter_mut().map(|it| (&mut it.observation, &it.usage)).collect();
-    let layout = sets.plan(&nodes, &mut partitions, last, true);
-    for (observed, placement) in observed.iter_mut().zip(&layout.placements) {
+    let mut layout = sets.plan(&nodes, &mut partitions, last, true);
+    for ((id, observed), placement) in (0..).zip(observed.iter_mut()).zip(&mut layout.placements) {
+        if observed.observation.running().next().is_none() {
+            placement.hosts.extend(last_members(id).filter_map(|it| Some(parse_pod(&it.node)?.0.get())));
+        }
+        placement.leave_surplus_nodes(&observed.observation);
         observed.placement = Some(placement.clone());
     }
     for objects in objects.iter_mut().filter(|objects| !layout.needs(objects.id.get())) {

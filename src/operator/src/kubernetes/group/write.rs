@@ -4,7 +4,7 @@ use kube::ResourceExt as _;
 use kube::runtime::reflector::ObjectRef;
 use synod_api::latest::PartitionGroup;
 use synod_api::names;
-use synod_controller::membership::tolerated_failures;
+use synod_controller::membership::{Observation, copies, tolerated_failures};
 use synod_controller::sets::Placement;
 use synod_types::PartitionId;
 
@@ -16,6 +16,7 @@ use super::destroy::Destroyer;
 use super::guard::Partition;
 use super::lookup::{PartitionObjects, has_same_spec, replica_count};
 use super::observe::ObservedPartition;
+use super::pod_state::pod_state;
 use super::{Context, GroupError, Scope, claim_metadata, owner, restore, retention, storage_class, volumes};
 
 /// The writes of one reconciliation.
@@ -30,11 +31,20 @@ pub(super) struct Writes<'a> {
 
 /// `None` in a group without sets.
 pub(super) fn shared(partition: Partition<'_>) -> Option<Shared> {
-    let Partition { spec, objects, observed, .. } = partition;
+    let Partition { scope, spec, objects, observed, .. } = partition;
+    // A pod that is not ready uses the budget up, so only this one can be evicted.
+    let pods = objects.replicas.iter().map(|replica| pod_state(scope, objects, replica));
+    let unready = pods.filter(|pod| pod.exists).find(|pod| !pod.is_ready);
+    let has_spare_member = |observation: &Observation| match &unready {
+        Some(pod) => {
+            copies(observation, |node| node != pod.node).is_some_and(|(copies, needed)| copies >= needed)
+        }
+        None => tolerated_failures(observation) > Some(0),
+    };
     // With two sets, each budget would allow an eviction.
     let can_spare = |it: &ObservedPartition| {
         !it.placement.as_ref().is_some_and(Placement::is_moving)
-            && (spec.replicas == 1 || tolerated_failures(&it.observation) > Some(0))
+            && (spec.replicas == 1 || has_spare_member(&it.observation))
     };
     Some(Shared {
         serving: PartitionId(observed.placement.as_ref()?.serving),

@@ -4,6 +4,7 @@
 //! `SYNOD_OPERATOR_SEEDS` searches longer.
 
 mod secrets;
+mod set_faults;
 mod world;
 
 use k8s_openapi::jiff::Timestamp;

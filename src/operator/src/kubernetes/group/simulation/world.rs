@@ -45,7 +45,7 @@ pub(super) struct Claim {
     pub(super) class: &'static str,
     pub(super) is_deleted: bool,
     /// By partition: the member, and whether it has the data.
-    replicas: BTreeMap<usize, (MemberId, bool)>,
+    pub(super) replicas: BTreeMap<usize, (MemberId, bool)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -89,6 +89,8 @@ pub(super) struct World {
     /// One for each partition. It can be without pods.
     pub(super) sets: Vec<Set>,
     pub(super) partitions: Vec<Partition>,
+    /// A partition, and the ordinal and the revision of the pods on which its replica fails.
+    pub(super) failed: Option<(usize, usize, usize)>,
     /// In seconds. Also the source of IDs.
     pub(super) now: i64,
 }
@@ -157,7 +159,8 @@ impl World {
         let ids = 0..partitions as usize;
         let (sets, partitions) = (ids.clone().map(set).collect(), ids.map(partition).collect());
         let revisions = vec![Image::Works];
-        let mut world = Self { group, revisions, class: "a", sets_since: None, sets, partitions, now: 100 };
+        let mut world =
+            Self { group, revisions, class: "a", sets_since: None, sets, partitions, failed: None, now: 100 };
         world.advance();
         world
     }
@@ -385,6 +388,11 @@ impl World {
                 None => Replica::Unreachable,
                 Some(None) => Replica::Uninitialized,
                 Some(Some((member, false))) => Replica::Waiting { member: *member, problem: String::new() },
+                Some(Some((own, true)))
+                    if self.failed == Some((id, ordinal, slot.pod.as_ref().unwrap().revision)) =>
+                {
+                    Replica::Failed { member: Some(*own), problem: String::new(), is_damaged: false }
+                }
                 Some(Some((own, true))) => {
                     let phase = admin::Phase::Running.into();
                     observed.usage.insert(&name, admin::Replica { phase, ..admin::Replica::default() });
