@@ -62,7 +62,9 @@ impl Balancer {
         }
         let is_free = |node: &str| self.delays.get(node).is_none_or(|(end, _)| *end <= now);
         let mut targets: Vec<_> = nodes.iter().map(String::as_str).collect();
-        targets.retain(|node| count(node) + 2 <= count(own) && is_free(node));
+        // Below its part, it would look like a node that has given up leadership.
+        let has_surplus = count(own) > leaders.len() / nodes.len();
+        targets.retain(|node| has_surplus && count(node) + 2 <= count(own) && is_free(node));
         targets.sort_by_key(|node| count(node));
         targets
     }
@@ -89,20 +91,24 @@ pub(super) fn can_lead(replica: &Replica, member: MemberId) -> bool {
             .any(|it| it.member == member && it.active && has_caught_up(it.matched.get()))
 }
 
-/// Hands one of these partitions over to one of these nodes.
-async fn hand_over(led: &[(Arc<Running>, Vec<Member>)], targets: &[&str]) {
+/// Hands one of these partitions over to one of these nodes. The error is a node that has not taken it.
+async fn hand_over<'a>(led: &[(Arc<Running>, Vec<Member>)], targets: &[&'a str]) -> Result<(), &'a str> {
     for target in targets {
         for (running, members) in led {
             let Some(member) = members.iter().find(|it| it.node == *target).map(|it| MemberId(it.id)) else {
                 continue;
             };
             match ask(running, |answer| Mail::HandOver(member, answer)).await {
-                Ok(_) => return,
+                Ok(_) => return Ok(()),
                 Err(error) if error.code() == ErrorCode::Conflict => {}
-                Err(error) => return tracing::debug!(node = target, %error, "cannot hand over leadership"),
+                Err(error) => {
+                    tracing::debug!(node = target, %error, "cannot hand over leadership");
+                    return Err(target);
+                }
             }
         }
     }
+    Ok(())
 }
 
 impl Host {
@@ -132,10 +138,10 @@ impl Host {
             let before = std::mem::take(&mut seen);
             for (nodes, (leaders, led)) in classes {
                 let targets = balancer.targets(&self.config.name, &nodes, &leaders, Instant::now());
-                if before.get(&nodes) == Some(&leaders) {
-                    hand_over(&led, &targets).await;
-                } else {
+                if before.get(&nodes) != Some(&leaders) {
                     interval = INTERVAL_MIN;
+                } else if let Err(node) = hand_over(&led, &targets).await {
+                    balancer.delay(node.to_owned(), Instant::now());
                 }
                 seen.insert(nodes, leaders);
             }
@@ -159,6 +165,11 @@ mod tests {
         assert_eq!(targets(&mut balancer, "aaaaabb", now), "cb");
         assert_eq!(targets(&mut balancer, "caaaabb", now), "cb");
         assert_eq!(targets(&mut balancer, "ccaaabb", now), "");
+    }
+
+    #[test]
+    fn node_keeps_its_part_although_another_one_has_fewer() {
+        assert_eq!(targets(&mut Balancer::default(), "bbbbbbbaaaac", Instant::now()), "");
     }
 
     #[test]
