@@ -23,6 +23,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// How often an export begins. Each change of a leader ends it, and a rolling update changes them a few times.
 const ATTEMPTS_MAX: u32 = 10;
 
+/// The pause before the second attempt. It doubles.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+
 #[derive(clap::Args)]
 pub(super) struct Arguments {
     /// Save the group to this file instead, which must end in .synod. This works without spec.backup.
@@ -84,7 +87,10 @@ async fn save(leaders: &mut Leaders<'_>, file: &Path, keys: Option<PathBuf>) -> 
         match receive(leaders, &mut export).await? {
             None => break export,
             Some(cause) if attempts < ATTEMPTS_MAX && cause.is_transient => {
-                progress::notice(&format!("the backup starts again: {}", cause.message));
+                progress::notice(&format!(
+                    "the backup starts again ({attempts} of {ATTEMPTS_MAX} attempts used): {}",
+                    cause.message
+                ));
             }
             Some(Interruption { message, .. }) => {
                 let message =
@@ -92,6 +98,7 @@ async fn save(leaders: &mut Leaders<'_>, file: &Path, keys: Option<PathBuf>) -> 
                 return Err(Failure::new(Exit::UNAVAILABLE, message).hint("run the command again"));
             }
         }
+        tokio::time::sleep(PAUSE_MIN * (1 << (attempts - 1))).await;
         attempts += 1;
         leaders.refresh().await?;
     };
@@ -127,7 +134,9 @@ async fn receive(leaders: &Leaders<'_>, export: &mut Export) -> Result<Option<In
     while !export.is_complete() {
         let part = match tokio::time::timeout(SILENCE_MAX, parts.next()).await {
             Ok(Some(Some(Ok(part)))) => part,
-            Ok(Some(Some(Err(error)))) => return interrupted(error.message(), error.is_retryable()),
+            Ok(Some(Some(Err(error)))) if error.code() != ErrorCode::NotLeader => {
+                return interrupted(error.message(), error.is_retryable());
+            }
             Ok(_) => return interrupted("a leader has changed", true),
             Err(_) => return interrupted("the leaders send nothing", false),
         };

@@ -35,7 +35,6 @@ impl<'a> Leaders<'a> {
 
     /// Looks the leaders up again, after one has changed.
     pub(super) async fn refresh(&mut self) -> Result<(), Failure> {
-        sleep(INTERVAL).await;
         self.group = self.target.describe().await?;
         Ok(())
     }
