@@ -166,14 +166,22 @@ fn partition_that_fills_the_volumes_of_a_set_leaves_space_for_its_neighbors() {
             group
                 .stream(names.find(|it| slots.partition_of(it.as_bytes()) == PartitionId(partition)).unwrap())
         };
-        let full = loop {
+        let fill = async || loop {
             if let Err(error) = stream(0).publish("orders", payload.clone()).await {
                 break error;
             }
         };
-        assert!(full.code() == ErrorCode::ResourceExhausted && full.message().contains("volume"), "{full}");
-        for partition in (1..PARTITIONS as u32).flat_map(|partition| [partition; 8]) {
-            stream(partition).publish("orders", payload.clone()).await.unwrap();
+        for partition in (1..PARTITIONS as u32).flat_map(|partition| [partition; 4]) {
+            // While the full one uses its reserve for a snapshot, the others can be rejected, too.
+            eventually("a neighbor of the full partition accepts a message", async || {
+                let full = fill().await;
+                assert!(
+                    full.code() == ErrorCode::ResourceExhausted && full.message().contains("volume"),
+                    "{full}"
+                );
+                stream(partition).publish("orders", payload.clone()).await
+            })
+            .await;
         }
         cluster.view.wait_until_healthy().await;
         client.close().await;
