@@ -1,7 +1,8 @@
 //! Access to the data of a group: every RPC of the client port, with every kind of grant.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use futures::future::join_all;
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_grants::{CLOCK_SKEW, Signer, signer_uri};
 use synod_harness::{Certificates, DEADLINE, GROUP, Group, Pair};
@@ -18,7 +19,7 @@ use synod_proto::session::v1::{ClientFrame, Hello};
 use synod_proto::types::v1::Error;
 use synod_types::{AccessLevel, ErrorCode};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -326,4 +327,46 @@ async fn stream_ends_when_its_grant_expires_and_continues_with_a_new_one() {
     let bob = Grant { user: "bob".into(), ..grant(Some(AccessLevel::Read)) };
     frames.send(ClientFrame { grant: sign(&ca, &bob).into(), ..ClientFrame::default() }).await.unwrap();
     assert_eq!(ErrorCode::from_number(end.await.code), ErrorCode::Forbidden, "a stream keeps its user");
+}
+
+/// A message that goes to a request whose caller is gone stays hidden until its timeout.
+#[tokio::test]
+async fn messages_that_arrive_as_a_grant_expires_reach_their_caller_or_return() {
+    use synod_proto::queue::v1::queue_client::QueueClient;
+    use synod_proto::queue::v1::{LenRequest, PushRequest, ReceiveRequest};
+
+    let mut group = start_node(ClientAccess::Restricted).await;
+    group.start(1).await;
+    group.start(2).await;
+    let group = group.bootstrapped(1).await;
+    group.raise_feature_level().await;
+    let (ca, follower) = (group.ca(), (group.leader().await + 1) % 3);
+    let queue = QueueClient::new(ca.connect(group.ports[&follower].client, None).await.unwrap());
+    let primitive = || Some(PrimitiveReference { name: "jobs".into(), ..PrimitiveReference::default() });
+    let (valid, end_s) = (grant(Some(AccessLevel::Write)), now_s() + 5);
+    let brief = sign(ca, &Grant { expires_s: end_s - CLOCK_SKEW.as_secs(), ..valid.clone() });
+    let valid = sign(ca, &valid);
+    let receive = async |number: u32| {
+        let (request_id, max_wait_ms) = (number.to_string(), Some(600_000));
+        let (primitive, count, visibility_ms) = (primitive(), 1, 600_000);
+        let request =
+            ReceiveRequest { primitive, request_id, count, max_wait_ms, visibility_ms, ..Default::default() };
+        match queue.clone().receive(with_grant(request, Some(&brief))).await {
+            Ok(response) => response.into_inner().messages.len() as u64,
+            Err(status) if status.code() == Code::Unauthenticated => 0,
+            Err(status) => panic!("{status}"),
+        }
+    };
+    // One message for each request, spread over the half second around the expiry.
+    let push = async |number: u64| {
+        let at = SystemTime::UNIX_EPOCH + Duration::from_millis(end_s * 1_000 - 250 + 5 * number);
+        sleep(at.duration_since(SystemTime::now()).unwrap_or_default()).await;
+        let request =
+            PushRequest { primitive: primitive(), values: vec!["job".into()], ..Default::default() };
+        queue.clone().push(with_grant(request, Some(&valid))).await.unwrap();
+    };
+    let (received, _) = tokio::join!(join_all((0..100).map(receive)), join_all((0..100).map(push)));
+    let len = queue.clone().len(with_grant(LenRequest { primitive: primitive() }, Some(&valid))).await;
+    let len = len.unwrap().into_inner();
+    assert_eq!((len.received, len.waiting), (received.iter().sum(), 0));
 }

@@ -11,7 +11,7 @@
 //!   every call is accepted.
 //! - Grants are verified once per stream and renewal, and cached for unary calls. Nothing depends on the controller.
 //! - A replica of another partition of the group can only read the outcomes of map transactions, on a session stream.
-//! - Streams end when their grant expires.
+//! - Streams end when their grant expires. The node that has admitted a call can use its grant a little longer, to clean up.
 //!
 //! Which request needs which permission is decided by the replica.
 
@@ -26,6 +26,7 @@ use synod_replica as replica;
 use synod_types::{AccessLevel, Error, ErrorCode};
 use tokio::time::Instant;
 use tonic::codegen::http;
+use tonic::metadata::{Binary, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Extensions, Request, Status};
 
@@ -40,6 +41,9 @@ const KNOWN_MAX: usize = 4_096;
 
 /// Grants with a longer lifetime must be renewed after this time, too.
 const GRANT_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// How long after its expiry a node can use the grant of a call: to withdraw its requests, and to return its messages.
+const CLEANUP_TIME: Duration = Duration::from_secs(30);
 
 /// Who can use the client port of a node with TLS. Without TLS, every client can.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,6 +71,7 @@ struct Verifier {
 }
 
 /// A verified grant.
+#[derive(Clone)]
 pub(crate) struct Grant {
     signed: Bytes,
     group: String,
@@ -110,16 +115,13 @@ impl Authenticator {
     pub(crate) fn authenticate<T>(&self, request: &Request<T>) -> Result<Caller, Error> {
         let Some(verifier) = &self.verifier else { return Ok(Caller::Connection(PeerIdentity::Unchecked)) };
         if let Some(grant) = request.metadata().get_bin(GRANT_METADATA) {
-            let encoded = grant.as_encoded_bytes();
-            let known = verifier.known().get(encoded).cloned();
-            if let Some(known) = known.filter(|known| Instant::now() < known.expires) {
-                return Ok(Caller::Granted(known));
-            }
-            let malformed =
-                |_| Error::new(ErrorCode::Unauthenticated, "invalid grant: not encoded as base64");
-            let grant = Arc::new(verifier.verify(grant.to_bytes().map_err(malformed)?)?);
-            verifier.remember(encoded.into(), grant.clone());
-            return Ok(Caller::Granted(grant));
+            let is_forwarded = matches!(
+                PeerIdentity::of(request),
+                PeerIdentity::Certified(other) if verifier.tls.current().memberships().shares_group(&other)
+            );
+            let grace = if is_forwarded { CLEANUP_TIME } else { Duration::ZERO };
+            let caller = Caller::Granted(verifier.known_or_verified(grant, grace)?);
+            return Ok(if is_forwarded { caller.for_cleanup() } else { caller });
         }
         let is_stream = request.extensions().get::<SessionStream>().is_some();
         let accepts = if is_stream { Memberships::shares_group } else { Memberships::overlaps };
@@ -148,7 +150,7 @@ impl Authenticator {
         let (Some(verifier), Caller::Granted(before)) = (&self.verifier, before) else {
             return Ok(before.clone());
         };
-        let grant = verifier.verify(signed)?;
+        let grant = verifier.verify(signed, Duration::ZERO)?;
         if (grant.user.id, &grant.group) != (before.user.id, &before.group) {
             let message = "the new grant is for another user or group: open another stream";
             return Err(Error::new(ErrorCode::Forbidden, message));
@@ -199,10 +201,27 @@ impl Verifier {
         known.insert(encoded, grant);
     }
 
-    fn verify(&self, signed: Bytes) -> Result<Grant, Error> {
+    fn known_or_verified(&self, grant: &MetadataValue<Binary>, grace: Duration) -> Result<Arc<Grant>, Error> {
+        let encoded = grant.as_encoded_bytes();
+        let known = self.known().get(encoded).cloned();
+        if let Some(known) = known.filter(|known| Instant::now() < known.expires) {
+            return Ok(known);
+        }
+        let malformed = |_| Error::new(ErrorCode::Unauthenticated, "invalid grant: not encoded as base64");
+        let grant = Arc::new(self.verify(grant.to_bytes().map_err(malformed)?, grace)?);
+        self.remember(encoded.into(), grant.clone());
+        Ok(grant)
+    }
+
+    /// Also accepts a grant that was valid `grace` ago. It has expired then.
+    fn verify(&self, signed: Bytes, grace: Duration) -> Result<Grant, Error> {
         let credentials = self.tls.current();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let grant = synod_grants::verify(&signed, credentials.anchors(), now)?;
+        let at = |time| synod_grants::verify(&signed, credentials.anchors(), time);
+        let grant = match at(now) {
+            Err(error) if !grace.is_zero() => at(now.saturating_sub(grace)).map_err(|_| error),
+            verified => verified,
+        }?;
         let own = credentials.memberships();
         if !own.groups().any(|group| group == grant.group) {
             let message = format!("the grant is for group \"{}\", but this node serves {own}", grant.group);
@@ -336,6 +355,12 @@ impl Caller {
             Self::Connection(_) => None,
             Self::Granted(grant) => Some(grant.signed.clone()),
         }
+    }
+
+    /// The same sender, for what a node does to clean up after its call.
+    pub(crate) fn for_cleanup(&self) -> Self {
+        let Self::Granted(grant) = self else { return self.clone() };
+        Self::Granted(Arc::new(Grant { expires: grant.expires + CLEANUP_TIME, ..Grant::clone(grant) }))
     }
 
     /// Waits until the grant has expired, and returns the reason for ending a stream.

@@ -190,6 +190,11 @@ impl GroupClient {
         self.caller.expired()
     }
 
+    /// The same client with streams that outlast the grant of the caller for a moment.
+    pub(crate) fn for_cleanup(&self) -> Self {
+        Self { caller: self.caller.for_cleanup(), ..self.clone() }
+    }
+
     /// The same client with a new deadline, for cleaning up after the caller is gone.
     pub(crate) fn with_new_deadline(&self) -> Self {
         Self { deadline: Instant::now() + DEFAULT_TIMEOUT, has_own_deadline: false, ..self.clone() }

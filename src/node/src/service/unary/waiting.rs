@@ -87,7 +87,7 @@ impl UnaryService {
         request: R,
         stopped: impl Future<Output = ()>,
     ) -> Result<R::Answer, Status> {
-        let (request_id, operation) = (request.request_id().to_owned(), request.command());
+        let (request_id, operation) = (request.request_id().to_owned(), request.clone().command());
         let reply = self.write_to(target, id, operation).await;
         let withdraw = (!id.has_session()).then(|| R::withdraw(request_id.clone()));
         // After an error with an unknown outcome, the request can still be committed, and then wait.
@@ -99,17 +99,21 @@ impl UnaryService {
         let answer: R::Answer = decode(result(reply)?)?;
         let Some(position) = R::position(&answer) else { return Ok(answer) };
         withdrawal.withdraw = withdraw;
-        let mut outcome = pin!(outcome(target, &request_id, (position, index), |it| R::outcome(it).map(Ok)));
-        let answer = tokio::select! {
-            answer = &mut outcome => answer?,
-            () = stopped => {
-                // One event follows: the messages that came first, or the end of the wait.
-                Box::pin(target.unguarded().propose_idempotent(R::withdraw(request_id.clone()))).await?;
-                outcome.await?
-            }
+        // Messages can arrive until the request is withdrawn.
+        let watcher =
+            if id.has_session() { target } else { &target.with_client(target.client.for_cleanup()) };
+        let mut outcome = pin!(outcome(watcher, &request_id, (position, index), |it| R::outcome(it).map(Ok)));
+        let expiry = tokio::select! {
+            answer = &mut outcome => return answer.inspect(|_| withdrawal.withdraw = None),
+            () = stopped => None,
+            error = target.client.expired(), if !id.has_session() => Some(error),
         };
+        // One event follows: the messages that came first, or the end of the wait.
+        Box::pin(target.unguarded().propose_idempotent(R::withdraw(request_id.clone()))).await?;
+        let answer = outcome.await?;
         withdrawal.withdraw = None;
-        Ok(answer)
+        let is_empty = request.reject(&answer, false).is_none();
+        expiry.filter(|_| is_empty).map_or(Ok(answer), |error| Err(status(error)))
     }
 }
 
