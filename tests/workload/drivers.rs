@@ -269,26 +269,25 @@ async fn check_ledger(driver: &Driver, transactions: BTreeMap<u64, Happened>, mu
 
 /// Each message is in one of the queues once. One whose move was interrupted arrives later.
 async fn check_queues(drivers: &[Driver], mut pushes: BTreeMap<String, Happened>) {
-    let taken = async {
-        for driver in drivers.iter().cycle() {
-            let mut is_empty = true;
-            for name in QUEUES {
-                let Some(value) = driver.ok("queue.take", json!({"name": name, "waitMs": 1})).await["value"]
-                    .as_str()
-                    .map(String::from)
-                else {
-                    continue;
-                };
+    // The number of messages depends on the length of the run, so the deadline is for each one.
+    let (mut drivers, mut last_taken) = (drivers.iter().cycle(), Instant::now());
+    loop {
+        for name in QUEUES {
+            let take = json!({"name": name, "waitMs": 1});
+            while let Some(value) =
+                drivers.next().unwrap().ok("queue.take", take.clone()).await["value"].as_str()
+            {
                 assert!(
-                    pushes.remove(&value).is_some_and(|it| it != Some(false)),
+                    pushes.remove(value).is_some_and(|it| it != Some(false)),
                     "message {value} is unexpected"
                 );
-                is_empty = false;
-            }
-            if is_empty && !pushes.values().any(|happened| *happened == Some(true)) {
-                return;
+                last_taken = Instant::now();
             }
         }
-    };
-    soon("all messages", taken).await;
+        let missing: Vec<_> = pushes.iter().filter(|(_, happened)| **happened == Some(true)).collect();
+        if missing.is_empty() {
+            return;
+        }
+        assert!(last_taken.elapsed() < DEADLINE, "these messages do not arrive: {missing:?}");
+    }
 }
