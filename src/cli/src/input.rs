@@ -85,8 +85,7 @@ pub(crate) fn kind(text: &str) -> Result<PrimitiveKind, synod_types::Error> {
 
 /// Reads a text file, without its byte order mark.
 pub(crate) fn text_of_file(path: &str) -> Result<String, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the file: {error}"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    synod_machines::read_text(path.as_ref()).map_err(|error| format!("cannot read the file: {error}"))
 }
 
 /// Returns the parser of an argument with data: its bytes, or standard input for `-`.

@@ -1,20 +1,17 @@
 //! The file of a group, which is the same on all machines. Settings that a PartitionGroup has, too, are validated as there.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use serde_yaml::{Mapping, Value};
 use synod_api::latest::SET_PARTITIONS_MAX;
-use synod_api::manifest;
+use synod_api::manifest::{self, Severity};
 use synod_api::{API_VERSION, PartitionGroupSpec, Problem, REPLICAS_MAX};
 use synod_types::{DEFAULT_NAMESPACE, Error, check_label, shortened};
 
 use crate::address::Address;
-use crate::invalid;
-
-const BYTES_MAX: usize = 64 << 10;
+use crate::{files, invalid};
 
 /// The fields that only the file has.
 const OWN: [&str; 8] =
@@ -106,15 +103,10 @@ impl GroupFile {
     /// # Errors
     /// [`Invalid`](synod_types::ErrorCode::Invalid), with the field. The message does not name the file.
     pub fn read(path: &Path) -> Result<Self, Error> {
-        let mut text = String::new();
-        std::fs::File::open(path)
-            .and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_string(&mut text))
-            .map_err(|error| invalid(format!("cannot read the file: {error}")))?;
-        if text.len() > BYTES_MAX {
-            return Err(invalid(format!("the file is too large: use at most {BYTES_MAX} bytes")));
-        }
+        let text =
+            files::read_text(path).map_err(|error| invalid(format!("cannot read the file: {error}")))?;
         let dir = path.parent().unwrap_or(Path::new("")).to_owned();
-        Self::parse(text.trim_start_matches('\u{feff}'), dir).map_err(|problem| invalid(problem.to_string()))
+        Self::parse(&text, dir).map_err(|problem| invalid(problem.to_string()))
     }
 
     /// `namespace/name`.
@@ -169,7 +161,18 @@ impl GroupFile {
     }
 }
 
+/// Applies the limits and the messages of manifests to the YAML. The file is no object, so errors about that do not count.
+fn check_syntax(text: &str) -> Result<(), Problem> {
+    let diagnostics = manifest::check("", text.as_bytes()).diagnostics.into_iter();
+    let mut errors = diagnostics.filter(|it| it.severity == Severity::Error).map(|it| it.problem);
+    let found = errors.find(|it| it.path.is_empty() && !it.message.starts_with("expected an object"));
+    let Some(Problem { location, message, .. }) = found else { return Ok(()) };
+    let line = location.and_then(|location| location.line).map(|line| format!("line {line}"));
+    Err(Problem::new(line.unwrap_or_default(), message))
+}
+
 fn fields(text: &str) -> Result<Mapping, Problem> {
+    check_syntax(text)?;
     let known = || [OWN.join(", "), OF_SPEC.join(", ")].join(", ");
     let fields = match serde_yaml::from_str(text) {
         Ok(Value::Mapping(fields)) => fields,
@@ -365,6 +368,25 @@ mod tests {
     }
 
     #[test]
+    fn file_has_the_limits_and_messages_of_manifests() {
+        let aliases = format!("a: &a [{}x]\nb: [{}*a]\n", "x,".repeat(1_000), "*a,".repeat(1_000));
+        for (text, cause) in [
+            ("group: main\nnodes:\n\ta: a\n".to_owned(), "line 3: the line is indented with a tab"),
+            (
+                "group:\u{a0}main\nnodes:\n  a: a\n".to_owned(),
+                "line 1: the line contains a non-breaking space",
+            ),
+            (aliases, "too large after expansion"),
+            (format!("limits: {}", "[".repeat(2_000)), "nested too deeply"),
+            (format!("group: {}", "a".repeat(manifest::DOCUMENT_BYTES_MAX)), "use at most"),
+        ] {
+            let problem = GroupFile::parse(&text, PathBuf::new()).unwrap_err().to_string();
+            assert!(problem.contains(cause), "{cause}: {problem}");
+        }
+        assert!(GroupFile::read(Path::new("/dev/zero")).unwrap_err().message().contains("larger than"));
+    }
+
+    #[test]
     fn errors_start_with_the_field() {
         let backup = |more: &str| format!("backup: {{id: one, destination: {{url: 'file:///a'}}, {more}}}\n");
         let from =
@@ -374,12 +396,13 @@ mod tests {
         let nodes = |nodes: &str| format!("group: main\nnodes: {nodes}");
         for (text, expected) in [
             (String::new(), "the file must be YAML"),
+            ("[a, b]".to_owned(), "the file must be YAML"),
             (valid.replace("group: main", ""), "group: set it"),
             (valid.replace("main", "Main"), "group: name \"Main\""),
             (valid.replace("main", "main-p0"), "group: "),
             (nodes("[a, b, c]"), "nodes: set it"),
             (nodes("{a: a, b: b}"), "nodes: an even number"),
-            (nodes("{a: a, a: b, c: c}"), "invalid YAML: nodes: duplicate"),
+            (nodes("{a: a, a: b, c: c}"), "line 2: duplicate key \"a\""),
             (nodes("{../a: a}"), "nodes: node \"../a\""),
             (nodes("{a: 0.0.0.0}"), "nodes.a: invalid address"),
             (nodes("{a: a, b: 'a:5680', c: c}"), "nodes.b: \"a:5680\" shares a port with node a"),

@@ -1,14 +1,33 @@
-//! Access to the files that commands keep next to the file of a group.
+//! Access to the file of a group, and to the files that commands keep next to it.
 
 use std::fs::{self, DirBuilder};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use synod_api::manifest::FILE_BYTES_MAX;
 use synod_types::{Error, ErrorCode};
 
+/// Reads a text file of at most the size of a manifest, without its byte order mark.
+///
+/// # Errors
+/// If the file cannot be read, is too large, or is not UTF-8.
+#[doc(hidden)]
+pub fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "the file is larger than {FILE_BYTES_MAX} bytes: check its name"
+        )));
+    }
+    let text =
+        String::from_utf8(bytes).map_err(|_| io::Error::other("invalid UTF-8: save the file as UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
 pub(crate) fn read(path: &Path) -> Result<String, Error> {
-    fs::read_to_string(path).map_err(|error| cannot("read", path, &error))
+    read_text(path).map_err(|error| cannot("read", path, &error))
 }
 
 /// Replaces each file atomically. Only the owner can read them.

@@ -31,6 +31,8 @@ mod survey;
 pub use address::Address;
 pub use certificates::Issuing;
 pub use file::GroupFile;
+#[doc(hidden)]
+pub use files::read_text;
 pub use steps::Pace;
 pub use survey::{Machines, read_tls_dir};
 pub use synod_controller::channel::NodeTls;

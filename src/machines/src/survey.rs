@@ -26,7 +26,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 pub fn read_tls_dir(dir: &Path) -> Result<NodeTls, Error> {
     let read = |name| {
         let path = dir.join(name);
-        std::fs::read_to_string(&path).map_err(|error| {
+        crate::files::read_text(&path).map_err(|error| {
             let next =
                 "issue certificates with `synod group certificates`, or set their directory with --tls-dir";
             invalid(format!("cannot read \"{}\": {error}: {next}", path.display()))
