@@ -1,5 +1,7 @@
 //! Output records and table rows for the groups that the controller describes.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use synod_client::controller::{self, Role};
 
@@ -81,8 +83,44 @@ pub(super) struct Member {
 }
 
 impl Group {
-    pub(super) fn lacks_a_leader(&self) -> bool {
-        self.partitions.iter().any(|partition| partition.leader.is_none())
+    /// Returns the lines that explain why partitions have no leader or no majority. Their members do not know the cause.
+    pub(super) fn outage(&self) -> Vec<String> {
+        let Self { namespace, name, message, .. } = self;
+        // A primary needs no majority.
+        let needs_majority = !self.protocol.eq_ignore_ascii_case("log");
+        let lost: Vec<_> =
+            self.partitions.iter().filter(|it| needs_majority && it.lacks_a_majority()).collect();
+        let mut lines = Vec::new();
+        if !message.is_empty() && (!lost.is_empty() || self.partitions.iter().any(|it| it.leader.is_none())) {
+            lines.push(format!("{namespace}/{name}: {message}"));
+        }
+        if !lost.is_empty() {
+            let down: BTreeSet<_> = lost.iter().flat_map(|it| it.down()).collect();
+            lines.push(format!(
+                "{namespace}/{name}: the majority is lost in {} of {} partitions, because the replicas on {} are down",
+                lost.len(),
+                self.partitions.len(),
+                Vec::from_iter(down).join(", ")
+            ));
+            lines.push(
+                "hint: start these replicas again with their data, and the partitions recover by themselves; do not delete any data"
+                    .to_owned(),
+            );
+        }
+        lines
+    }
+}
+
+impl Partition {
+    /// Returns the nodes of the members that do not run.
+    fn down(&self) -> impl Iterator<Item = &str> {
+        self.members.iter().filter(|member| member.role == "unknown").map(|member| member.node.as_str())
+    }
+
+    /// False if no voter runs, because the partition might not be bootstrapped yet.
+    fn lacks_a_majority(&self) -> bool {
+        let running = self.members.iter().filter(|member| !["unknown", "learner"].contains(&member.role));
+        (1..self.down().count()).contains(&running.count())
     }
 }
 
@@ -189,13 +227,18 @@ impl Row for PartitionRow<'_> {
         let Self { group, partition } = self;
         let ready = partition.members.iter().filter(|member| member.ready).count();
         let lag = partition.members.iter().map(|member| member.lag).max().unwrap_or_default();
-        let has_message = |member: &&Member| !member.message.is_empty();
-        let worst = partition.members.iter().filter(has_message).min_by_key(|member| member.ready);
-        // Only the leader warns of the limits and the backup.
-        let leader = partition.members.iter().filter(has_message).find(|it| it.ready && it.role == "leader");
-        let shown = worst
-            .into_iter()
-            .chain(leader.filter(|it| worst.is_some_and(|worst| worst.message != it.message)));
+        let with_message = || partition.members.iter().filter(|member| !member.message.is_empty());
+        // Of the warnings, one is enough. Only the leader warns of the limits and the backup.
+        let warning = with_message().next().filter(|_| with_message().all(|it| it.ready));
+        let leader = with_message().find(|it| it.ready && it.role == "leader");
+        let mut problems: Vec<(&str, Vec<&str>)> = Vec::new();
+        for member in with_message().filter(|it| !it.ready).chain(warning).chain(leader) {
+            match problems.iter_mut().find(|(message, _)| *message == member.message) {
+                Some(_) if member.ready => {}
+                Some((_, nodes)) => nodes.push(&member.node),
+                None => problems.push((&member.message, vec![&member.node])),
+            }
+        }
         vec![
             format!("{}/{}", group.namespace, group.name),
             partition.id.to_string(),
@@ -204,7 +247,10 @@ impl Row for PartitionRow<'_> {
             // A partition that moves has an additional member.
             format!("{ready}/{}", ready.max(group.replicas as usize)),
             lag.to_string(),
-            shown.map(|member| format!("{}: {}", member.node, member.message)).collect::<Vec<_>>().join("; "),
+            Vec::from_iter(
+                problems.iter().map(|(message, nodes)| format!("{}: {message}", nodes.join(", "))),
+            )
+            .join("; "),
         ]
     }
 }
@@ -327,6 +373,19 @@ mod tests {
         (members[0].ready, members[2].message) = (true, "the backup fails".to_owned());
         let row = PartitionRow::all(&group).next().unwrap().cells();
         assert_eq!(row[6], "sample-3: not reachable; sample-1: the backup fails");
+    }
+
+    #[test]
+    fn lost_majority_is_explained_with_all_nodes_that_are_down() {
+        let mut group = group();
+        assert_eq!(group.outage(), Vec::<String>::new());
+        let member = &mut group.partitions[0].members[1];
+        (member.role, member.ready, member.message) = ("unknown", false, "not reachable".to_owned());
+        assert_eq!(PartitionRow::all(&group).next().unwrap().cells()[6], "sample-2, sample-3: not reachable");
+        let outage = group.outage().join("\n");
+        for part in ["majority is lost in 1 of 2 partitions", "sample-2, sample-3", "hint: start"] {
+            assert!(outage.contains(part), "{outage}");
+        }
     }
 
     #[test]

@@ -51,10 +51,7 @@ impl Arguments {
                 progress::notice(&format!("{}/{}: {}", group.namespace, group.name, sets.message));
             }
         }
-        // Without a leader, the members do not know the cause.
-        for group in groups.iter().filter(|group| group.lacks_a_leader() && !group.message.is_empty()) {
-            progress::notice(&format!("{}/{}: {}", group.namespace, group.name, group.message));
-        }
+        groups.iter().flat_map(Group::outage).for_each(|line| progress::notice(&line));
         if groups.is_empty() {
             return Err(Failure::not_found("no group found")
                 .hint("create a group, or search all namespaces with --all-namespaces"));
