@@ -9,12 +9,14 @@ async fn every_collection_gives_back_the_same_bytes_through_both_formats() {
     let keyed = |prefix: &str| {
         values.iter().zip(1..).map(|(value, number)| format!("{{{prefix}\"k{number}\",{value}}}\n")).collect()
     };
-    let files: [(&str, String); 7] = [
+    let files: [(&str, String); 9] = [
         ("map", keyed(r#""key":"#)),
         ("indexed-map", keyed(r#""key":"#)),
         ("keyspace", keyed(r#""key":"#) + "{\"keyBase64\":\"/w==\",\"value\":\"1\"}\n"),
         ("hash", keyed(r#""key":"a","field":"#) + &keyed(r#""key":"b","field":"#)),
         ("list", values.map(|value| format!("{{{value}}}\n")).concat().repeat(100)),
+        ("queue", values.map(|value| format!("{{{value}}}\n")).concat()),
+        ("stream", keyed(r#""subject":"#)),
         ("set", "{\"element\":\"-1\"}\n{\"element\":\"a,b\"}\n".into()),
         ("multimap", "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"a\",\"value\":\"2\"}\n".into()),
     ];
@@ -29,6 +31,14 @@ async fn every_collection_gives_back_the_same_bytes_through_both_formats() {
         synod.ok(&[kind, "export", kind, csv.to_str().unwrap()]).await;
         synod.ok(&[kind, "import", &copy, csv.to_str().unwrap()]).await;
         assert_eq!(synod.ok(&[kind, "export", &copy]).await, file, "{kind}");
+        // These two list only one key at a time.
+        if !["hash", "multimap"].contains(&kind) {
+            let (copy, listed) =
+                (format!("{kind}-listed"), synod.ok(&[kind, "list", kind, "-o", "json"]).await);
+            let imported = synod.run_with_input(&[kind, "import", &copy], listed.as_bytes()).await;
+            assert_eq!(imported.code, 0, "{kind}: {imported:?}");
+            assert_eq!(synod.ok(&[kind, "export", &copy]).await, file, "{kind}");
+        }
     }
 }
 
@@ -48,6 +58,11 @@ async fn import_names_the_bad_line_and_resumes_there() {
         "imported 2 entries\n"
     );
     assert_eq!(synod.line("list export steps --format csv").await, "value,encoding\na,\nb,\nd,\n");
+
+    let array = import("list import items", r#"[{"value":"a","note":1},null,"c"]"#).await;
+    for part in ["skipped the column \"note\"", "error: item 2: ", "--from-line 2"] {
+        assert!(array.code == 2 && array.err.contains(part), "{array:?}");
+    }
 
     // Only the group rejects an empty key. Keys are repeated, and the last value wins.
     let rows: String = (0..1_000).map(|number| format!("k{};{number}\r\n", number % 400)).collect();

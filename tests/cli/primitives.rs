@@ -83,7 +83,8 @@ async fn caches(synod: &Synod) {
             synod.ok(&[kind, "configure", "cache", "--no-eviction"]).await.matches(": unset (was ").count(),
             3
         );
-        assert_eq!(synod.json(&[kind, "stats", "cache"]).await[0]["entries"], 0);
+        let stats = synod.json(&[kind, "stats", "cache"]).await;
+        assert_eq!((&stats[0]["entries"], &stats[0]["bytes"]), (&json!(1), &json!(null)));
         assert_eq!(synod.run(&[kind, "configure", "cache"]).await.code, 2);
         synod.ok(&["primitive", "delete", kind, "cache"]).await;
     }
@@ -231,8 +232,9 @@ async fn bytes(synod: &Synod) {
     assert_eq!(synod.run_with_input(&put, b"\xff\x00\n").await.code, 0);
     assert_eq!(synod.ok(&["map", "get", "files", "it", "--base64"]).await, "/wAK\n");
     assert_eq!(synod.json(&["map", "get", "files", "it"]).await["value_base64"], "/wAK");
-    let list = synod.ok(&["map", "list", "files"]).await;
-    assert!(list.contains(r#"b"\xff\x00\n""#), "{list}");
+    let list = synod.run(&["map", "list", "files"]).await;
+    assert!(list.code == 0 && list.out.contains(r#"b"\xff\x00\n""#), "{list:?}");
+    assert!(list.err.contains("-o json"), "{list:?}");
     let raw = synod.command(&["map", "get", "files", "it", "--raw"]).output().await.unwrap();
     assert_eq!(raw.stdout, b"\xff\x00\n");
     synod.ok(&["map", "put", "files", "text", "--base64", "aGVsbG8="]).await;

@@ -2,6 +2,8 @@
 //! verb has one.
 
 use serde_json::{Value, json};
+use synod_harness::DEADLINE;
+use tokio::time::timeout;
 
 use super::synod::{Synod, words};
 
@@ -34,7 +36,13 @@ async fn values_pass_through_pipes_unchanged() {
     assert_eq!(synod.line("hash get hash k f").await, format!("{value}\n"));
     assert_eq!(synod.line("hash get hash k g").await, "-\n");
     synod.run(&["queue", "push", "lines", "a\nb", "c"]).await;
-    assert_eq!(synod.line("queue receive lines --max 2").await, "a\\nb\nc\n");
+    for read in ["queue list lines", "queue receive lines --max 2", "stream follow stream --from 1 --limit 1"]
+    {
+        let output = synod.run(&words(read)).await;
+        assert!(output.code == 0 && output.out.contains("\\n"), "{read}: {output:?}");
+        assert!(output.err.contains("-o json") && output.err.contains("--null"), "{read}: {output:?}");
+        assert!(!read.contains("receive") || output.out == "a\\nb\nc\n", "{output:?}");
+    }
     assert_eq!(synod.line("stream follow stream --from 1 --limit 1 --null").await, format!("{value}\0"));
     assert_eq!(synod.run_with_input(&words("queue push queue - -"), b"once").await.code, 2);
     for (format, expected) in
@@ -53,6 +61,40 @@ async fn values_pass_through_pipes_unchanged() {
     assert_eq!(synod.json(&words("keyspace get keyspace a")).await["revision"].to_string(), revision.trim());
     let version = synod.json(&words("list list other")).await[0]["version"].clone();
     synod.line(&format!("list set other 0 new --if-version {version}")).await;
+}
+
+#[tokio::test]
+async fn no_verb_loses_data_or_keeps_running_when_its_output_fails() {
+    let synod = Synod::start(1, 1).await;
+    let old = synod.dir.path().join("old.jsonl");
+    std::fs::write(&old, "old").unwrap();
+    for example in examples().filter(|words| words[1] == "export") {
+        let output = synod.run(&[example[0], "export", "mistyped", old.to_str().unwrap()]).await;
+        assert!(output.code == 3 && output.err.contains("mistyped"), "{example:?}: {output:?}");
+        assert_eq!(std::fs::read_to_string(&old).unwrap(), "old");
+    }
+
+    synod.line("queue push jobs job").await;
+    synod.line("stream create-consumer orders billing").await;
+    synod.line("stream publish orders a order").await;
+    for example in examples().filter(|words| ["receive", "pop", "fetch"].contains(&words[1])) {
+        for closed in [">&-", "1</dev/null"] {
+            let output =
+                synod.shell(&format!("synod {} {closed}", example.join(" "))).output().await.unwrap();
+            assert_eq!(output.status.code(), Some(1), "{example:?} {closed}: {output:?}");
+        }
+    }
+    assert_eq!(synod.line("stream fetch orders billing").await, "order\n");
+    let discarded = synod.shell("synod queue pop jobs >/dev/null").output().await.unwrap();
+    assert!(discarded.status.success(), "{discarded:?}");
+
+    for example in examples().filter(|words| ["watch", "follow"].contains(&words[1])) {
+        let name = format!("idle-{}", example[0]);
+        let mut child = synod.command(&[example[0], example[1], &name]).spawn().unwrap();
+        drop(child.stdout.take());
+        let output = timeout(DEADLINE, child.wait_with_output()).await.expect(&name).unwrap();
+        assert_eq!(output.status.code(), Some(141), "{example:?}: {output:?}");
+    }
 }
 
 #[tokio::test]

@@ -53,6 +53,11 @@ async fn workers_retry_until_a_message_has_failed_and_redrive_returns_one() {
     let left = json!([{ "sequence": 3, "subject": "b", "value": "bad", "deliveries": 2 }]);
     assert_eq!(synod.json(&words("stream failed log c")).await, left);
 
+    synod.line("queue push mail letter card").await;
+    let worker = synod.run(&words("queue run mail --max-deliveries 1 --until-empty -- grep -q card")).await;
+    assert!(worker.err.contains("message 'letter': the command failed with exit code 1"), "{worker:?}");
+    assert!(worker.err.contains("commands: 1 succeeded, 1 failed, 0 stopped\n"), "{worker:?}");
+
     synod.line("queue push jobs unstarted").await;
     assert_eq!(synod.run(&words("queue run jobs -- /no/such/program")).await.code, 127);
     assert_eq!(synod.line("queue pop jobs").await, "unstarted\n");

@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
+use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
 use rustix::process::Signal;
 use synod_signals::SignalReceiver;
 use tokio::io::{AsyncWriteExt as _, Interest};
@@ -37,23 +38,28 @@ impl Stop {
             SignalReceiver::new(kind)
                 .map_err(|error| Failure::new(Exit::FAULT, format!("cannot wait for signals: {error}")))
         };
+        // It is never written through, so it can stay in blocking mode. A regular file cannot be watched.
+        let output =
+            io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
         Ok(Self {
             interrupt: wait(SignalKind::interrupt())?,
             terminate: wait(SignalKind::terminate())?,
             hangup: wait(SignalKind::hangup())?,
-            output: None,
+            output: output.ok(),
             deferred: None,
         })
     }
 
-    /// As [`Stop::new`], for a command that uses [`Stop::or_closed`].
-    pub(crate) async fn with_output() -> Result<Self, Failure> {
-        // It is never written through, so it can stay in blocking mode. A regular file cannot be watched.
-        let output =
-            io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
-        let stop = Self { output: output.ok(), ..Self::new()? };
+    /// As [`Stop::new`], for a command that removes what it prints. Fails if standard output is closed, or has no reader.
+    pub(crate) async fn before_taking() -> Result<Self, Failure> {
+        if is_output_closed() {
+            return Err(Failure::new(Exit::FAULT, "cannot write the output: standard output is closed")
+                .hint("no message was taken; to discard messages, redirect the output with >/dev/null"));
+        }
+        let mut stop = Self::new()?;
         // Lets the runtime notice a pipe that is already closed.
         tokio::task::yield_now().await;
+        stop.or_closed(async { Ok::<_, Failure>(()) }).await?;
         Ok(stop)
     }
 
@@ -88,15 +94,9 @@ impl Stop {
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
         let output = self.output.take();
-        let closed = async {
-            match &output {
-                Some(output) if output.ready(Interest::ERROR).await.is_ok() => {}
-                _ => pending().await,
-            }
-        };
         let done = tokio::select! {
             biased;
-            () = closed => Err(Failure::new(Exit::BROKEN_PIPE, "")),
+            failure = reader_gone(output.as_ref()) => Err(failure),
             done = self.or(work) => done,
         };
         self.output = output;
@@ -122,12 +122,39 @@ impl Stop {
         Ok(tokio::time::timeout(WRITE_GRACE, write).await.map_err(|_| Failure::new(exit, ""))??)
     }
 
-    /// Returns the next item, or `None` at the end of the stream or on a signal.
-    pub(crate) async fn or_next<T>(&mut self, items: &mut (impl Stream<Item = T> + Unpin)) -> Option<T> {
-        tokio::select! {
+    /// Returns the next item, or `None` at the end of the stream or on a signal. Fails when the reader of standard output is gone.
+    pub(crate) async fn or_next<T>(
+        &mut self,
+        items: &mut (impl Stream<Item = T> + Unpin),
+    ) -> Result<Option<T>, Failure> {
+        let output = self.output.take();
+        let next = tokio::select! {
             biased;
-            _ = self.requested() => None,
-            item = items.next() => item,
-        }
+            _ = self.requested() => Ok(None),
+            failure = reader_gone(output.as_ref()) => Err(failure),
+            item = items.next() => Ok(item),
+        };
+        self.output = output;
+        next
     }
+}
+
+async fn reader_gone(output: Option<&pipe::Sender>) -> Failure {
+    match output {
+        Some(output) if output.ready(Interest::ERROR).await.is_ok() => Failure::new(Exit::BROKEN_PIPE, ""),
+        _ => pending().await,
+    }
+}
+
+/// Whether writes to standard output would be dropped without an error, although the user has not asked for that.
+///
+/// The standard library ignores the error of a descriptor that is only for reading. It also replaces a closed one before `main`,
+/// by `/dev/null` for reading and writing. A shell opens `>/dev/null` only for writing.
+fn is_output_closed() -> bool {
+    let is_null = || match (fstat(io::stdout()), stat("/dev/null")) {
+        (Ok(output), Ok(null)) => (output.st_dev, output.st_ino) == (null.st_dev, null.st_ino),
+        _ => false,
+    };
+    let mode = fcntl_getfl(io::stdout()).map_or(OFlags::RDONLY, |flags| flags & OFlags::RWMODE);
+    mode == OFlags::RDONLY || (mode == OFlags::RDWR && is_null())
 }

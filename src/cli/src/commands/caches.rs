@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use serde::Serialize;
+use synod_client::controller;
 use synod_client::map::{Eviction, Options, Policy, Stats};
+use synod_proto::primitive::v1::options::OfType;
 
 use crate::exit::Failure;
-use crate::input;
 use crate::output::{Printing, Row};
+use crate::{input, progress};
 
 /// The limits of a cache.
 #[derive(Clone, Copy, clap::Args)]
@@ -55,15 +57,15 @@ impl From<Limits> for Options {
     }
 }
 
-/// Statistics, for output.
-#[derive(Serialize)]
+/// Statistics, for output. Without limits, a primitive counts only its entries.
+#[derive(Default, Serialize)]
 struct Shown {
     entries: u64,
-    bytes: u64,
-    hits: u64,
-    misses: u64,
-    evictions: u64,
-    expirations: u64,
+    bytes: Option<u64>,
+    hits: Option<u64>,
+    misses: Option<u64>,
+    evictions: Option<u64>,
+    expirations: Option<u64>,
 }
 
 impl Row for Shown {
@@ -71,16 +73,38 @@ impl Row for Shown {
         &["ENTRIES", "BYTES", "HITS", "MISSES", "EVICTIONS", "EXPIRATIONS"];
 
     fn cells(&self) -> Vec<String> {
-        let Self { entries, bytes, hits, misses, evictions, expirations } = self;
-        [entries, bytes, hits, misses, evictions, expirations].map(ToString::to_string).to_vec()
+        let Self { entries, bytes, hits, misses, evictions, expirations } = *self;
+        let cell = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), |count| count.to_string());
+        [Some(entries), bytes, hits, misses, evictions, expirations].map(cell).to_vec()
     }
 }
 
-/// Prints statistics as a list with one row.
-pub(super) fn print(printing: Printing, stats: Stats) -> Result<(), Failure> {
-    let Stats { entries, bytes, hits, misses, evictions, expirations } = stats;
+/// Prints statistics as a list with one row. Awaits `stats` if the options have limits, and otherwise `len`.
+pub(super) async fn print(
+    printing: Printing,
+    options: Option<controller::Options>,
+    stats: impl Future<Output = synod_client::Result<Stats>>,
+    len: impl Future<Output = synod_client::Result<u64>>,
+) -> Result<(), Failure> {
+    let is_cache = match options.and_then(|options| options.of_type) {
+        Some(OfType::Map(options)) => options.eviction.is_some(),
+        Some(OfType::Hash(options)) => options.eviction.is_some(),
+        _ => false,
+    };
+    let shown = if is_cache {
+        let Stats { entries, bytes, hits, misses, evictions, expirations } = stats.await?;
+        let [bytes, hits, misses, evictions, expirations] =
+            [bytes, hits, misses, evictions, expirations].map(Some);
+        Shown { entries, bytes, hits, misses, evictions, expirations }
+    } else {
+        Shown { entries: len.await?, ..Shown::default() }
+    };
     let mut printer = printing.printer();
     let mut rows = printer.rows()?;
-    rows.push(&Shown { entries, bytes, hits, misses, evictions, expirations })?;
-    rows.end()
+    rows.push(&shown)?;
+    rows.end()?;
+    if !is_cache && printing.is_text() {
+        progress::notice("note: only entries are counted without limits: set limits with `configure`");
+    }
+    Ok(())
 }

@@ -120,7 +120,7 @@ enum Verb {
         #[command(flatten)]
         options: Configure<Limits>,
     },
-    /// Print the statistics of a hash with limits.
+    /// Print the statistics of a hash. Without limits, it counts only its entries.
     Stats {
         /// Name of the hash.
         name: String,
@@ -130,7 +130,7 @@ enum Verb {
         /// Name of the hash.
         name: String,
     },
-    /// Create or replace fields from JSON lines or CSV with the columns key, field and value.
+    /// Create or replace fields from JSON or CSV with the columns key, field and value.
     Import(Import),
     /// Write all fields as JSON lines or CSV, for import.
     Export(Export),
@@ -275,7 +275,9 @@ async fn run(hash: Hash, verb: Verb, printing: Printing) -> Result<Exit, Failure
                 )
                 .await?;
         }
-        Verb::Stats { .. } => caches::print(printing, hash.stats().await?)?,
+        Verb::Stats { .. } => {
+            caches::print(printing, hash.stored_options().await?, hash.stats(), hash.len()).await?
+        }
         Verb::Clear { .. } => printer.result(&Cleared { removed: hash.clear().await? }, "")?,
         Verb::Watch { key, from, .. } => {
             let mut events = from.apply(hash.events());

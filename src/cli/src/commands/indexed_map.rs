@@ -102,7 +102,7 @@ enum Verb {
         #[command(flatten)]
         options: Configure<Limits>,
     },
-    /// Append entries from JSON lines or CSV with the columns key and value.
+    /// Append entries from JSON or CSV with the columns key and value.
     Import(Import),
     /// Write all entries as JSON lines or CSV, for import.
     Export(Export),

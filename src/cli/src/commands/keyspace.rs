@@ -103,7 +103,7 @@ enum Verb {
         /// The oldest revision to keep.
         revision: i64,
     },
-    /// Create or replace keys from JSON lines or CSV with the columns key and value.
+    /// Create or replace keys from JSON or CSV with the columns key and value.
     Import(Import),
     /// Write all keys as JSON lines or CSV, for import.
     Export(Export),
@@ -309,7 +309,7 @@ async fn run(keyspace: Keyspace, verb: Verb, printing: Printing) -> Result<Exit,
         Verb::Compact { revision, .. } => keyspace.compact(revision).await?,
         Verb::Watch { keys, after, .. } => {
             let (mut stop, mut changes) = (Stop::new()?, keyspace.watch(Keys::prefix(keys.prefix), after));
-            while let Some(change) = stop.or_next(&mut changes).await {
+            while let Some(change) = stop.or_next(&mut changes).await? {
                 let (record, text) = report(change?);
                 printer.event(&record, &text)?;
             }

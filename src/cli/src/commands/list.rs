@@ -141,7 +141,7 @@ enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
-    /// Append values from JSON lines or CSV with the column value.
+    /// Append values from JSON or CSV with the column value.
     Import(Import),
     /// Write all values as JSON lines or CSV, for import.
     Export(Export),

@@ -119,6 +119,11 @@ impl Received {
     }
 }
 
+/// Parses the option `--max`. A group would take 0 for its default of 1.
+pub(super) fn max(text: &str) -> Result<u64, &'static str> {
+    text.parse().ok().filter(|max| *max > 0).ok_or("use a whole number from 1 on")
+}
+
 /// A request for messages to print.
 pub(super) struct Take {
     pub(super) max: u64,
@@ -132,7 +137,7 @@ impl Take {
     /// Prints messages, and acknowledges each after it was written. After a signal or a closed pipe, ends the wait and returns
     /// the other messages.
     pub(super) async fn run(self, source: &Source, printing: Printing) -> Result<(), Failure> {
-        let mut stop = Stop::with_output().await?;
+        let mut stop = Stop::before_taking().await?;
         let messages = stop.or_closed(source.receive(self.max, self.wait.unwrap_or_default())).await?;
         if messages.is_empty() {
             return Err(source.has_no_message());

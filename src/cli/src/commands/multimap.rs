@@ -120,7 +120,7 @@ enum Verb {
         #[arg(value_parser = input::duration)]
         ttl: Option<Duration>,
     },
-    /// Add values from JSON lines or CSV with the columns key and value.
+    /// Add values from JSON or CSV with the columns key and value.
     Import(Import),
     /// Write all values as JSON lines or CSV, for import.
     Export(Export),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use synod_client::Queue;
 use synod_client::queue::{Change, Counts, DeadLetter, Message as QueueMessage, Options, Push, Receive};
 
-use super::bulk::{Collection, Import};
+use super::bulk::{Collection, Export, Import};
 use super::collections::{self, Limits, Route};
 use super::configure::Configure;
 use super::messages::{self, Source, Take};
@@ -18,10 +18,10 @@ use super::versions::{self, Expected};
 use super::watching::{self, Report, Since};
 use super::worker::Worker;
 use crate::exit::{Exit, Failure};
-use crate::input;
 use crate::output::{Encoding, Printing, RecordValue, Row};
 use crate::stop::Stop;
 use crate::target::{Access, Target};
+use crate::{input, progress};
 
 /// Add messages to queues, receive and inspect them.
 ///
@@ -68,8 +68,8 @@ enum Verb {
     Receive {
         /// Name of the queue.
         name: String,
-        /// Maximum number of messages.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
+        /// Maximum number of messages, at least 1.
+        #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = messages::max)]
         max: u64,
         /// Maximum time to wait for a message [default: 0s].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]
@@ -160,8 +160,10 @@ enum Verb {
         #[arg(long, value_name = "NUMBER")]
         limit: Option<usize>,
     },
-    /// Add messages at the end, from JSON lines or CSV with the column value.
+    /// Add messages at the end, from plain lines, or from JSON or CSV with the column value.
     Import(Import),
+    /// Write the messages that are ready as JSON lines or CSV, for import. They stay in the queue.
+    Export(Export),
     /// Print the number of messages that are ready, delayed, received and dead.
     Status {
         /// Name of the queue.
@@ -231,6 +233,7 @@ impl Verb {
             | Self::Run { name, .. }
             | Self::Failed { name, .. }
             | Self::Import(Import { name, .. })
+            | Self::Export(Export { name, .. })
             | Self::Ack { name, .. }
             | Self::Nack { name, .. }
             | Self::Extend { name, .. }
@@ -378,6 +381,7 @@ async fn run(
                 .await?;
         }
         Verb::Import(import) => import.run(Collection::Queue(queue), printing).await?,
+        Verb::Export(arguments) => export(queue, arguments).await?,
         Verb::List { dead, limit, .. } => {
             let messages = if dead { queue.dead_letters() } else { queue.messages() };
             records::list(printing, records::limited(messages, limit), Message::from).await?;
@@ -413,9 +417,8 @@ async fn pop(
     show: Show,
     printing: Printing,
 ) -> Result<(), Failure> {
-    let mut stop = Stop::with_output().await?;
+    let mut stop = Stop::before_taking().await?;
     // The request itself is not interrupted, because its response has the only copy of the message.
-    stop.or_closed(async { Ok::<_, Failure>(()) }).await?;
     let mut popped = if back { queue.pop_back(1).await? } else { queue.pop(1).await? };
     let value =
         popped.pop().ok_or_else(|| Failure::not_found(format!("queue {:?} has no message", queue.name())))?;
@@ -430,6 +433,17 @@ async fn pop(
         })?;
     }
     printed
+}
+
+async fn export(queue: Queue, export: Export) -> Result<(), Failure> {
+    let Counts { delayed, received, dead, .. } = queue.counts().await?;
+    export.run(Collection::Queue(queue)).await?;
+    if delayed + received + dead > 0 {
+        progress::notice(&format!(
+            "warning: exported only the messages that are ready, not {delayed} delayed, {received} received and {dead} dead ones"
+        ));
+    }
+    Ok(())
 }
 
 async fn redrive(queue: &Queue, ids: &[u64], discard: bool, printing: Printing) -> Result<(), Failure> {

@@ -86,7 +86,7 @@ enum Verb {
         #[command(flatten)]
         options: Configure<Settings>,
     },
-    /// Add elements from JSON lines or CSV with the column element.
+    /// Add elements from JSON or CSV with the column element.
     Import(Import),
     /// Write all elements as JSON lines or CSV, for import.
     Export(Export),

@@ -77,7 +77,7 @@ pub(crate) async fn changes<C: Send + 'static, R: Serialize>(
     let mut stop = Stop::new()?;
     let mut events = events.await?;
     let mut printer = printing.printer();
-    while let Some(event) = stop.or_next(&mut events).await {
+    while let Some(event) = stop.or_next(&mut events).await? {
         match event {
             Ok(event) => {
                 let cursor = events.cursor().to_string();
@@ -108,7 +108,7 @@ pub(crate) async fn state<T, C, R: Serialize>(
 ) -> Result<(), Failure> {
     let mut stop = Stop::new()?;
     let mut printer = printing.printer();
-    while let Some(step) = stop.or_next(&mut watched).await {
+    while let Some(step) = stop.or_next(&mut watched).await? {
         let (event, partition) = match step? {
             Watched::Present(item) => {
                 let Report { text, record } = present(item);

@@ -63,7 +63,7 @@ impl Worker {
             .grace(self.grace)
             .cleanup_time(10 * KILL_AFTER);
         let worker = if self.until_empty { worker.until_empty() } else { worker };
-        let signals = Mutex::new(Stop::with_output().await?);
+        let signals = Mutex::new(Stop::new()?);
         let (failure, failed, running) = (OnceCell::new(), Notify::new(), Cell::new(0));
         let stop = async {
             // After the output was closed, every command that prints would fail.
@@ -76,6 +76,7 @@ impl Worker {
             }
         };
         let abort = async { signals.lock().await.requested().await };
+        let [succeeded, unsuccessful, stopped] = [0_u64; 3].map(Cell::new);
         let work = async |job: Job| {
             let exit = async {
                 let child = self.start(&job, names).inspect_err(|_| job.decline())?;
@@ -85,16 +86,30 @@ impl Worker {
                 exit
             };
             match exit.await {
-                Ok(Some(Exit::SUCCESS)) => Ok(()),
-                Ok(Some(Exit(code))) => Err(format!("the command failed with exit code {code}")),
-                Ok(None) => Err("the command was stopped".to_owned()),
+                Ok(Some(Exit::SUCCESS)) => {
+                    succeeded.update(|count| count + 1);
+                    Ok(())
+                }
+                Ok(Some(Exit(code))) => {
+                    unsuccessful.update(|count| count + 1);
+                    Err(format!("message {}: the command failed with exit code {code}", name_of(&job)))
+                }
+                Ok(None) => {
+                    stopped.update(|count| count + 1);
+                    Err("the command was stopped".to_owned())
+                }
                 Err(error) => {
                     failed.notify_one();
                     Err(failure.get_or_init(|| error).message.clone())
                 }
             }
         };
-        worker.run_with_abort(stop, abort, work).await?;
+        let ended = worker.run_with_abort(stop, abort, work).await;
+        let [succeeded, unsuccessful, stopped] = [succeeded, unsuccessful, stopped].map(Cell::into_inner);
+        if ended.is_ok() || succeeded + unsuccessful + stopped > 0 {
+            notice(&format!("commands: {succeeded} succeeded, {unsuccessful} failed, {stopped} stopped"));
+        }
+        ended?;
         failure.into_inner().map_or(Ok(()), Err)
     }
 
@@ -108,6 +123,14 @@ impl Worker {
                 .env("SYNOD_SEQUENCE", message.sequence.to_string());
         }
         spawn(&mut command)
+    }
+}
+
+/// Returns the sequence number of a message. In a queue, it has none, so this returns its start.
+fn name_of(job: &Job) -> String {
+    match &job.message {
+        Some(message) => message.sequence.to_string(),
+        None => format!("'{}'", output::excerpt(job.value.trim_ascii_end())),
     }
 }
 

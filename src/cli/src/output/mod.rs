@@ -7,7 +7,7 @@ mod table;
 mod text;
 
 pub(crate) use table::{Row, Rows};
-pub(crate) use text::{Encoding, RecordValue, Versioned, duration, printable_lines, quoted};
+pub(crate) use text::{Encoding, RecordValue, Versioned, duration, excerpt, printable_lines, quoted};
 
 use std::io::{self, Write};
 
@@ -136,6 +136,9 @@ impl<W: Write> Printer<W> {
     }
 
     fn line(&mut self, text: &str) -> Result<(), Failure> {
+        if self.format == Format::Table {
+            text::warn_if_escaped(text);
+        }
         writeln!(self.writer, "{text}")?;
         Ok(self.writer.flush()?)
     }

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::text::printable;
+use super::text::{printable, warn_if_escaped};
 use super::{Format, json_line, yaml};
 use crate::exit::Failure;
 
@@ -93,6 +93,7 @@ impl<'a, R: Row, W: Write> Rows<'a, R, W> {
             for (width, cell) in self.widths.iter().zip(&cells) {
                 line.extend([cell.as_str(), &" ".repeat(width.saturating_sub(cell.width()) + 3)]);
             }
+            warn_if_escaped(&line);
             writeln!(self.writer, "{}", line.trim_end())?;
         }
         Ok(())

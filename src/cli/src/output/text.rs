@@ -1,12 +1,35 @@
 //! Text forms of bytes, strings and durations. Control characters are escaped, because stored data must not control the
 //! terminal.
 
+use std::io::{IsTerminal as _, stdout};
+use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::fmt::friendly::SpanPrinter;
 use serde::Serialize;
+
+use crate::progress;
+
+/// Whether this process has made a text that differs from the stored bytes.
+static HAS_ESCAPED: AtomicBool = AtomicBool::new(false);
+
+/// Warns once if a line of text output gives a program other bytes than the stored ones.
+pub(super) fn warn_if_escaped(line: &str) {
+    static WARNING: Once = Once::new();
+    if HAS_ESCAPED.load(Ordering::Relaxed) && line.contains('\\') {
+        WARNING.call_once(|| {
+            if !stdout().is_terminal() {
+                progress::notice(
+                    "warning: the output shows control characters or binary data escaped: for the exact bytes, use -o json, \
+                     or --null if the command has it",
+                );
+            }
+        });
+    }
+}
 
 /// The option `--base64` of commands that print values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
@@ -23,7 +46,10 @@ impl Encoding {
         match std::str::from_utf8(bytes) {
             _ if self.base64 => STANDARD.encode(bytes),
             Ok(text) => printable(text),
-            Err(_) => format!("b\"{}\"", bytes.escape_ascii()),
+            Err(_) => {
+                HAS_ESCAPED.store(true, Ordering::Relaxed);
+                format!("b\"{}\"", bytes.escape_ascii())
+            }
         }
     }
 
@@ -66,11 +92,11 @@ pub(crate) struct Versioned {
     pub(crate) version: u64,
 }
 
-/// As [`printable`], but keeps line feeds and tabs.
+/// Escapes the control characters of a message, except for line feeds and tabs.
 pub(crate) fn printable_lines(text: &str) -> String {
     let parts = text.split_inclusive(['\n', '\t']).map(|part| {
         let (content, end) = part.split_at(part.trim_end_matches(['\n', '\t']).len());
-        printable(content) + end
+        escaped(content) + end
     });
     parts.collect()
 }
@@ -86,13 +112,20 @@ pub(super) fn printable_json(json: String) -> String {
         .collect()
 }
 
-/// Returns the text with escaped control characters.
+/// Returns stored text with escaped control characters.
 pub(super) fn printable(text: &str) -> String {
     if !text.chars().any(is_control) {
         return text.to_owned();
     }
-    let escaped = |c: char| if is_control(c) { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(escaped).collect()
+    HAS_ESCAPED.store(true, Ordering::Relaxed);
+    escaped(text)
+}
+
+fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    text.chars()
+        .for_each(|c| if is_control(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) });
+    escaped
 }
 
 /// Returns whether a character is a control character or changes the direction of text.
@@ -105,6 +138,11 @@ pub(crate) fn quoted(text: &str) -> String {
     let is_word =
         !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || c == '"' || is_control(c));
     if is_word { text.to_owned() } else { format!("{text:?}") }
+}
+
+/// Returns the start of some data, for a message.
+pub(crate) fn excerpt(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).chars().take(60).collect()
 }
 
 /// Returns a duration with units, in whole milliseconds.

@@ -84,6 +84,30 @@ fn every_argument_accepts_negative_numbers_and_every_size_a_unit() {
 }
 
 #[test]
+fn every_verb_that_takes_messages_rejects_a_maximum_of_0() {
+    let (mut program, mut verbs) = (program(), 0);
+    for_each_verb(|_, verb, example| {
+        if verb.get_arguments().any(|arg| arg.get_long() == Some("max")) {
+            matches(&mut program, &[&example[..], &["--max=1"]].concat()).unwrap();
+            matches(&mut program, &[&example[..], &["--max=0"]].concat()).unwrap_err();
+            verbs += 1;
+        }
+    });
+    assert!(verbs >= 2);
+}
+
+#[test]
+fn every_type_with_import_has_export() {
+    for_each_verb(|noun, _, _| {
+        assert_eq!(
+            noun.find_subcommand("import").is_some(),
+            noun.find_subcommand("export").is_some(),
+            "{noun}"
+        );
+    });
+}
+
+#[test]
 fn every_configure_can_merge_and_unset() {
     for_each_verb(|noun, verb, _| {
         let has = |long| verb.get_arguments().any(|arg| arg.get_long() == Some(long));

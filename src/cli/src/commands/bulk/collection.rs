@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use synod_client::keyspace::{Keys, Step};
-use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set};
+use synod_client::stream::NewMessage;
+use synod_client::{Hash, IndexedMap, Keyspace, List, Map, MultiMap, Queue, Result, Set, Stream};
 
 use super::{Cells, Column, Record};
 
@@ -31,6 +32,7 @@ pub(in crate::commands) enum Collection {
     IndexedMap(IndexedMap),
     Keyspace(Keyspace),
     Queue(Queue),
+    Stream(Stream),
 }
 
 /// The reader has checked that the cell is text.
@@ -51,13 +53,14 @@ impl Collection {
             Self::MultiMap(_) => &[("key", true), ("value", true)],
             Self::List(_) | Self::Queue(_) => &[("value", false)],
             Self::Keyspace(_) => &[("key", false), ("value", false)],
+            Self::Stream(_) => &[("subject", true), ("value", false)],
         };
         columns.iter().map(|&(name, is_text)| Column { name: name.to_owned(), is_text }).collect()
     }
 
     /// Whether a second write of an entry adds it again, or fails.
     pub(super) const fn appends(&self) -> bool {
-        matches!(self, Self::List(_) | Self::Queue(_) | Self::IndexedMap(_))
+        matches!(self, Self::List(_) | Self::Queue(_) | Self::Stream(_) | Self::IndexedMap(_))
     }
 
     /// Returns the lane of an entry. Each lane is written in the order of the file, and lanes are written at the same time.
@@ -68,7 +71,7 @@ impl Collection {
                 u64::from(map.partition_of(&text(key)).get()) * LANES_OF_MAP + hash() % LANES_OF_MAP
             }
             Self::Set(_) | Self::Hash(_) | Self::MultiMap(_) => hash() % LANES,
-            Self::List(_) | Self::Queue(_) | Self::IndexedMap(_) | Self::Keyspace(_) => 0,
+            Self::List(_) | Self::Queue(_) | Self::Stream(_) | Self::IndexedMap(_) | Self::Keyspace(_) => 0,
         }
     }
 
@@ -82,7 +85,7 @@ impl Collection {
                 && match self {
                     Self::Map(_) | Self::Keyspace(_) => seen.insert(key.clone()),
                     Self::Hash(_) | Self::MultiMap(_) => has_first_key() && seen.insert(second.clone()),
-                    Self::List(_) | Self::Queue(_) => true,
+                    Self::List(_) | Self::Queue(_) | Self::Stream(_) => true,
                     Self::Set(_) | Self::IndexedMap(_) => false,
                 }
         });
@@ -107,11 +110,30 @@ impl Collection {
             Self::MultiMap(map) => map.add(text(key), all.map(|[_, value, _]| text(value))).await.map(drop),
             Self::List(list) => list.append(all.map(|[value, ..]| value.clone())).await.map(drop),
             Self::Queue(queue) => queue.push(all.map(|[value, ..]| value.clone())).await,
+            Self::Stream(stream) => {
+                let messages = all.map(|[subject, value, _]| NewMessage::new(text(subject), value.clone()));
+                stream.publish_all(messages).await.map(drop)
+            }
             Self::IndexedMap(map) => map.append(text(key), value.clone()).await.map(drop),
             Self::Keyspace(keyspace) => {
                 let steps = all.map(|[key, value, _]| Step::put(key.clone(), value.clone()));
                 steps.fold(keyspace.transaction(), |puts, step| puts.then(step)).await.map(drop)
             }
+        }
+    }
+
+    /// Fails if the primitive does not exist. Its entries would look like those of an empty one.
+    pub(super) async fn check_exists(&self) -> Result<()> {
+        match self {
+            Self::Map(map) => map.clone().existing().ensure().await,
+            Self::Set(set) => set.clone().existing().ensure().await,
+            Self::Hash(hash) => hash.clone().existing().ensure().await,
+            Self::MultiMap(map) => map.clone().existing().ensure().await,
+            Self::List(list) => list.clone().existing().ensure().await,
+            Self::IndexedMap(map) => map.clone().existing().ensure().await,
+            Self::Keyspace(keyspace) => keyspace.clone().existing().ensure().await,
+            Self::Queue(queue) => queue.clone().existing().ensure().await,
+            Self::Stream(stream) => stream.clone().existing().ensure().await,
         }
     }
 
@@ -130,6 +152,9 @@ impl Collection {
             }),
             Self::List(list) => list.values(0).map_ok(|value| cells(value, "")).boxed(),
             Self::Queue(queue) => queue.messages().map_ok(|message| cells(message.value, "")).boxed(),
+            Self::Stream(stream) => {
+                stream.messages(0).map_ok(|message| cells(message.subject, message.payload)).boxed()
+            }
             Self::IndexedMap(map) => map.entries(0).map_ok(|entry| cells(entry.key, entry.value)).boxed(),
             Self::Keyspace(keyspace) => {
                 keyspace.range(Keys::all()).map_ok(|entry| cells(entry.key, entry.value)).boxed()

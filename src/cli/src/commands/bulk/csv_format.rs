@@ -10,11 +10,14 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::lines::BYTE_ORDER_MARK;
-use super::{ASSIGNED, Cells, Column, excerpt, names};
+use super::{Cells, Column, Skipped, excerpt};
 use crate::input;
 use crate::output::Encoding;
 
 const ENCODING: &str = "encoding";
+
+/// The columns of exports. In a file with other ones, a column named `encoding` has another meaning.
+const EXPORTED: [&str; 5] = ["key", "field", "value", "element", "subject"];
 
 /// The delimiters that are recognized in a header.
 const DELIMITERS: [u8; 4] = *b",;\t|";
@@ -31,6 +34,11 @@ fn is_blank(cell: &[u8]) -> bool {
 fn is_named(cell: &[u8], name: &str) -> bool {
     let cell = String::from_utf8_lossy(cell.strip_prefix(BYTE_ORDER_MARK).unwrap_or(cell));
     cell.trim().to_lowercase() == name.to_lowercase()
+}
+
+/// Whether a line has text only in its first cell, with any of the usual delimiters.
+pub(super) fn has_one_cell(line: &[u8]) -> bool {
+    !line.iter().rev().skip_while(|byte| DELIMITERS.contains(byte)).any(|byte| DELIMITERS.contains(byte))
 }
 
 pub(super) fn header(columns: &[Column]) -> Vec<Vec<u8>> {
@@ -107,46 +115,37 @@ impl Rows {
         }
     }
 
-    /// Finds the columns in a header, and the delimiter if none is given. Other columns are an error, unless `skips_others`
-    /// is set.
+    /// Finds the columns in a header, and the delimiter if none is given. Returns `None` if the line lacks a column.
     pub(super) fn with_header(
         columns: &[Column],
-        skips_others: bool,
+        skipped: &mut Skipped,
         delimiter: Option<u8>,
         line: &[u8],
-    ) -> Result<Self, String> {
+    ) -> Result<Option<Self>, String> {
         let split = |delimiter| {
             let cells = Splitter::new(delimiter).split(line).ok()?.clone();
             let has_all = columns.iter().all(|column| cells.iter().any(|cell| is_named(cell, &column.name)));
             has_all.then_some((delimiter, cells))
         };
         let found = delimiter.map_or_else(|| DELIMITERS.into_iter().find_map(split), split);
-        let (delimiter, header) = found.ok_or_else(|| {
-            format!(
-                "expected a header with {}, but found {}: remove lines above the header, or use --columns or --no-header",
-                names(columns),
-                excerpt(line)
-            )
-        })?;
+        let Some((delimiter, header)) = found else { return Ok(None) };
         if header.iter().skip(1).any(|cell| cell.starts_with(b" ") && !is_blank(cell)) {
             return Err(
                 "a space follows a delimiter, and would become a part of each value: remove these spaces"
                     .to_owned(),
             );
         }
+        let is_like_export =
+            columns.iter().all(|column| EXPORTED.iter().any(|name| is_named(column.name.as_bytes(), name)));
         let mut contents = Vec::new();
         for cell in &header {
             let content = match columns.iter().position(|column| is_named(cell, &column.name)) {
                 Some(number) => Content::Cell(number),
-                None if is_named(cell, ENCODING) => Content::Encoding,
-                None if skips_others || ASSIGNED.iter().any(|name| is_named(cell, name)) => Content::Skipped,
-                None if is_blank(cell) => Content::Nothing,
+                None if is_like_export && is_named(cell, ENCODING) => Content::Encoding,
+                None if is_blank(cell) && !skipped.is_intended => Content::Nothing,
                 None => {
-                    return Err(format!(
-                        "unknown column {}: use only {}, or select columns with --columns",
-                        excerpt(cell),
-                        names(columns)
-                    ));
+                    skipped.add(cell);
+                    Content::Skipped
                 }
             };
             if matches!(content, Content::Cell(_) | Content::Encoding) && contents.contains(&content) {
@@ -154,7 +153,7 @@ impl Rows {
             }
             contents.push(content);
         }
-        Ok(Self { delimiter, splitter: Splitter::new(delimiter), contents })
+        Ok(Some(Self { delimiter, splitter: Splitter::new(delimiter), contents }))
     }
 
     /// Returns the cells of a row, or `None` if it is empty.
@@ -214,7 +213,7 @@ fn decode(cell: &mut Bytes, encoding: &[u8]) -> Result<(), String> {
         b"base64" => *cell = input::base64(cell).map_err(|error| format!("invalid base64: {error}"))?,
         _ => {
             return Err(format!(
-                "unknown encoding {}: use \"base64\", \"escaped\" or none",
+                "unknown encoding {}: use \"base64\", \"escaped\" or none, or rename the column",
                 excerpt(encoding)
             ));
         }

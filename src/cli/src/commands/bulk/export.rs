@@ -46,6 +46,7 @@ impl Export {
         }
         let delimiter = self.delimiter.unwrap_or(if has_extension("tsv") { b'\t' } else { b',' });
         let mut encoder = Encoder::new(collection.columns(), format, delimiter, !self.verbatim);
+        collection.check_exists().await?;
         let mut destination = Destination::create(self.file.as_deref())?;
         let mut stop = Stop::new()?;
         // Without the mark, spreadsheets do not read the file as UTF-8.

@@ -35,7 +35,7 @@ pub(in crate::commands) struct Import {
     file: Option<PathBuf>,
     #[command(flatten)]
     layout: Layout,
-    /// Skip the entries before this line, to resume an import.
+    /// Skip the entries before this line, to resume an import or to skip a title. In a JSON array, the number of an item.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, hide_default_value = true)]
     from_line: u64,
 }
@@ -52,7 +52,8 @@ struct Interruption {
     failure: Failure,
 }
 
-type Batch = Result<Vec<Record>, BadLine>;
+/// What the numbers of the entries count, and the entries.
+type Batch = (&'static str, Result<Vec<Record>, BadLine>);
 
 impl Import {
     pub(in crate::commands) async fn run(
@@ -64,25 +65,27 @@ impl Import {
         let (columns, file) = (layout.rename(collection.columns())?, files::open(file.as_deref())?);
         let (sender, mut batches) = mpsc::channel(1);
         let reading = std::thread::spawn(move || {
-            let read = Reader::new(file, layout, columns, from_line)
-                .and_then(|reader| read_batches(reader, &sender));
+            let reader = Reader::new(file, layout, columns, from_line);
+            let unit = reader.as_ref().map_or("line", Reader::unit);
+            let read = reader.and_then(|reader| read_batches(reader, &sender));
             // An error means that the import has ended.
-            let _ = read.map_err(|bad| sender.blocking_send(Err(bad)));
+            let _ = read.map_err(|bad| sender.blocking_send((unit, Err(bad))));
         });
         let (mut stop, progress) = (Stop::new()?, progress::entries());
-        let (mut imported, mut next_line) = (0, from_line);
+        let (mut imported, mut next_line, mut unit) = (0, from_line, "line");
         let interruption = loop {
             let batch = tokio::select! {
                 biased;
                 exit = stop.requested() => break Some(Interruption { line: next_line, failure: Failure::new(exit, "stopped") }),
                 batch = batches.recv() => batch,
             };
-            let records = match batch {
-                None => break None,
-                Some(Err(BadLine { line, problem })) => {
+            let Some(batch) = batch else { break None };
+            unit = batch.0;
+            let records = match batch.1 {
+                Err(BadLine { line, problem }) => {
                     break Some(Interruption { line, failure: Failure::usage(problem) });
                 }
-                Some(Ok(records)) => records,
+                Ok(records) => records,
             };
             next_line = records.last().map_or(next_line, |last| last.line + 1);
             let (written, interruption) = write_batch(&collection, records).await;
@@ -99,22 +102,22 @@ impl Import {
         let printed =
             printing.printer().result(&Imported { imported }, &format!("imported {imported} entries"));
         interruption
-            .map_or(printed, |interruption| Err(interruption.explain(imported, from_line, &collection)))
+            .map_or(printed, |interruption| Err(interruption.explain(unit, imported, from_line, &collection)))
     }
 }
 
 impl Interruption {
-    fn explain(self, imported: u64, from_line: u64, collection: &Collection) -> Failure {
+    fn explain(self, unit: &str, imported: u64, from_line: u64, collection: &Collection) -> Failure {
         let Self { line, failure: Failure { exit, message, hint } } = self;
-        let message = format!("line {line}: {message}");
+        let message = format!("{unit} {line}: {message}");
         let hint = if exit == Exit::AMBIGUOUS && collection.appends() {
             format!(
-                "all entries before line {line} were written, and up to {REQUEST_ENTRIES} more might be: check the last ones, then \
+                "all entries before {unit} {line} were written, and up to {REQUEST_ENTRIES} more might be: check the last ones, then \
                  resume with --from-line"
             )
         } else if imported > 0 {
             format!(
-                "all entries before line {line} were written: resume with --from-line {}",
+                "all entries before {unit} {line} were written: resume with --from-line {}",
                 line.max(from_line)
             )
         } else {
@@ -136,7 +139,7 @@ fn read_batches(mut reader: Reader<File>, sender: &mpsc::Sender<Batch>) -> Resul
         if has_more == Ok(true) && !is_full && !reader.lines.is_drained() {
             continue;
         }
-        if sender.blocking_send(Ok(std::mem::take(&mut batch))).is_err() || !has_more? {
+        if sender.blocking_send((reader.unit(), Ok(std::mem::take(&mut batch)))).is_err() || !has_more? {
             return Ok(());
         }
         bytes = 0;

@@ -1,12 +1,10 @@
-//! Entries as JSON lines. A cell that is not UTF-8 text is in a field whose name ends with `Base64`.
-
-use std::fmt;
+//! Entries as JSON. A cell that is not UTF-8 text is in a field whose name ends with `Base64`.
 
 use bytes::Bytes;
-use serde::de::{Deserializer as _, MapAccess, Visitor};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{ASSIGNED, Cells, Column, names};
+use super::{Cells, Column, Skipped, excerpt, names};
 use crate::input;
 use crate::output::{self, Encoding};
 
@@ -21,7 +19,7 @@ pub(super) fn write(columns: &[Column], cells: &Cells, to: &mut Vec<u8>) -> std:
     Ok(())
 }
 
-/// The fields of an object in their order, also if a name is repeated.
+/// The fields of an object in their order.
 struct Object(Vec<(String, Value)>);
 
 impl serde::Serialize for Object {
@@ -30,32 +28,43 @@ impl serde::Serialize for Object {
     }
 }
 
-impl<'de> Visitor<'de> for Object {
-    type Value = Self;
+fn invalid(error: &serde_json::Error) -> String {
+    format!("invalid JSON, {}", error.to_string().replace("line 1 ", ""))
+}
 
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object")
-    }
+/// Removes the first JSON value from a text, with the punctuation before it. Returns it as it is written.
+fn take_value<'a>(text: &mut &'a str) -> Option<&'a str> {
+    let start = text.trim_ascii_start().strip_prefix(['{', ':', ','])?.trim_ascii_start();
+    let mut values = serde_json::Deserializer::from_str(start).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    let (value, rest) = start.split_at_checked(values.byte_offset())?;
+    *text = rest;
+    Some(value)
+}
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
-        while let Some(field) = fields.next_entry()? {
-            self.0.push(field);
+/// Returns the cells of an object. For a collection with one column, a string or a number is an entry, too.
+pub(super) fn read(columns: &[Column], skipped: &mut Skipped, item: &[u8]) -> Result<Cells, String> {
+    let item =
+        std::str::from_utf8(item).map_err(|_| "the text is not UTF-8: save the file as UTF-8")?.trim_ascii();
+    serde_json::from_str::<IgnoredAny>(item)
+        .map_err(|error| format!("{}: use an array, or put one object in each line", invalid(&error)))?;
+    match columns {
+        _ if item.starts_with('{') => read_object(columns, skipped, item),
+        [column] if !item.starts_with('[') => {
+            Ok([text_of(&column.name, item)?.into(), Bytes::new(), Bytes::new()])
         }
-        Ok(self)
+        _ => {
+            Err(format!("expected an object with {}, but found {}", names(columns), excerpt(item.as_bytes())))
+        }
     }
 }
 
-/// Returns the cells of a line. Other fields are an error, unless `skips_others` is set.
-pub(super) fn read(columns: &[Column], skips_others: bool, line: &[u8]) -> Result<Cells, String> {
-    let mut parser = serde_json::Deserializer::from_slice(line);
-    let parsed = parser.deserialize_map(Object(Vec::new())).and_then(|object| parser.end().map(|()| object));
-    let Object(fields) = parsed.map_err(|error| {
-        let reason = error.to_string().replace("line 1 ", "");
-        format!("invalid JSON, {reason}: put one object in each line, as `jq -c` and `jq -c '.[]'` do")
-    })?;
+/// The object must be valid JSON.
+fn read_object(columns: &[Column], skipped: &mut Skipped, mut object: &str) -> Result<Cells, String> {
     // For each column: the cell as text, and from base64.
     let mut found: [[Option<Bytes>; 2]; 3] = Default::default();
-    for (name, value) in fields {
+    while let Some((name, value)) = take_value(&mut object).zip(take_value(&mut object)) {
+        let name: String = serde_json::from_str(name).map_err(|error| invalid(&error))?;
         let encoded = name.strip_suffix("Base64").or(name.strip_suffix("_base64"));
         let place =
             columns.iter().zip(&mut found).find_map(|(column, [plain, decoded])| match &column.name {
@@ -63,13 +72,8 @@ pub(super) fn read(columns: &[Column], skips_others: bool, line: &[u8]) -> Resul
                 of_column => (encoded == Some(of_column)).then_some((decoded, true)),
             });
         let Some((cell, is_encoded)) = place else {
-            if skips_others || ASSIGNED.contains(&name.as_str()) {
-                continue;
-            }
-            return Err(format!(
-                "unknown field {name:?}: use {}, or select fields with --columns",
-                names(columns)
-            ));
+            skipped.add(name.as_bytes());
+            continue;
         };
         let text = text_of(&name, value)?;
         let bytes = if is_encoded { input::base64(text.as_bytes()) } else { Ok(text.into()) };
@@ -81,22 +85,21 @@ pub(super) fn read(columns: &[Column], skips_others: bool, line: &[u8]) -> Resul
         }
     }
     let mut cells = Cells::default();
+    let or_lines = if columns.len() == 1 { ", or take each line as it is with --format lines" } else { "" };
     for ((column, [plain, decoded]), cell) in columns.iter().zip(found).zip(&mut cells) {
         // A listing of a keyspace has both, of which the text is escaped.
-        *cell = decoded.or(plain).ok_or_else(|| format!("field {:?} is missing", column.name))?;
+        *cell = decoded.or(plain).ok_or_else(|| {
+            format!("field {:?} is missing: name another field with --columns{or_lines}", column.name)
+        })?;
     }
     Ok(cells)
 }
 
-/// Accepts the values that have only one form as text.
-fn text_of(name: &str, value: Value) -> Result<String, String> {
+/// Returns the content of a string, and any other value as it is written. So no number is rounded.
+fn text_of(name: &str, value: &str) -> Result<String, String> {
     match value {
-        Value::String(text) => Ok(text),
-        Value::Bool(value) => Ok(value.to_string()),
-        Value::Number(number) if !number.is_f64() => Ok(number.to_string()),
-        Value::Null => Err(format!("field {name:?} is null: use a string, or remove the line")),
-        _ => Err(format!(
-            "field {name:?} is not a string or an integer: convert it, for example with `jq -c '.{name} |= tojson'`"
-        )),
+        "null" => Err(format!("field {name:?} is null: use a string, or remove the entry")),
+        _ if value.starts_with('"') => serde_json::from_str(value).map_err(|error| invalid(&error)),
+        _ => Ok(value.to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! Splits a file into lines and counts them. A line ends with LF, CRLF or CR.
+//! Splits a file into lines, rows or JSON items, and counts them. A line ends with LF, CRLF or CR.
 //!
 //! A row of CSV can span lines within quotes. Its quotes are checked here, because the parser of rows accepts wrong ones, and
 //! would merge the following rows into one cell.
@@ -9,6 +9,8 @@ use super::BadLine;
 
 /// Maximum size of a line or row. In JSON, a value can be 6 times as large as its bytes.
 const LINE_BYTES_MAX: usize = 32 << 20;
+
+const TOO_LARGE: &str = "the entry is larger than 32 MiB: check its quotes and line ends";
 
 pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -22,11 +24,20 @@ enum Place {
     AfterQuote,
 }
 
+/// The place between two JSON items.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Array {
+    Outside,
+    BeforeItem,
+    AfterItem,
+}
+
 pub(super) struct Lines<R> {
     reader: BufReader<R>,
-    /// The number of the line that the next byte is in.
+    /// The number of the line that the next byte is in, or of the next JSON item.
     line: u64,
     previous: u8,
+    array: Array,
 }
 
 impl<R: Read> Lines<R> {
@@ -43,7 +54,7 @@ impl<R: Read> Lines<R> {
             _ => {
                 let mark = if start.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
                 reader.consume(mark);
-                return Ok(Self { reader, line: 1, previous: 0 });
+                return Ok(Self { reader, line: 1, previous: 0, array: Array::Outside });
             }
         };
         Err(BadLine { line: 1, problem: problem.to_owned() })
@@ -52,6 +63,85 @@ impl<R: Read> Lines<R> {
     /// Whether the next line might have to wait for the writer of a pipe.
     pub(super) fn is_drained(&self) -> bool {
         matches!(self.reader.buffer(), [] | [b'\n'])
+    }
+
+    /// Whether the file starts like a JSON array or an indented object. A title such as "[Draft]" does not.
+    pub(super) fn has_json_items(&self) -> bool {
+        match self.reader.buffer().trim_ascii_start() {
+            [b'[', rest @ ..] => !rest.first().is_some_and(u8::is_ascii_alphabetic),
+            start => matches!(start, [b'{'] | [b'{', b'\r' | b'\n', ..]),
+        }
+    }
+
+    /// Returns the next line without its LF or CRLF, also if it is empty, and its number.
+    pub(super) fn next_plain(&mut self) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
+        let (line, mut text) = (self.line, Vec::new());
+        let read = self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut text);
+        let read = read.map_err(|error| unreadable(line, &error))?;
+        if read > LINE_BYTES_MAX {
+            return Err(BadLine { line, problem: TOO_LARGE.to_owned() });
+        }
+        if text.pop_if(|byte| *byte == b'\n').is_some() {
+            text.pop_if(|byte| *byte == b'\r');
+        }
+        self.line += 1;
+        Ok((read > 0).then_some((line, text)))
+    }
+
+    /// Returns the next JSON value, or the next item if the value is an array, and its number. The caller validates it.
+    pub(super) fn next_item(&mut self) -> Result<Option<(u64, Vec<u8>)>, BadLine> {
+        let (line, mut text) = (self.line, Vec::new());
+        let bad = |problem: &str| Err(BadLine { line, problem: problem.to_owned() });
+        let (mut depth, mut is_quoted, mut is_escaped) = (0_usize, false, false);
+        loop {
+            let Some(&byte) = self.reader.fill_buf().map_err(|error| unreadable(line, &error))?.first()
+            else {
+                let is_complete = text.is_empty() && self.array == Array::Outside;
+                return if is_complete {
+                    Ok(None)
+                } else {
+                    bad("the JSON ends too early: check that the file is complete")
+                };
+            };
+            // Only the next byte shows the end of a number.
+            if !text.is_empty() && depth == 0 && !is_quoted && b",] \t\r\n".contains(&byte) {
+                break;
+            }
+            self.reader.consume(1);
+            if text.is_empty() {
+                let between = match (self.array, byte) {
+                    (array, _) if byte.is_ascii_whitespace() => Some(array),
+                    (Array::Outside, b'[') | (Array::AfterItem, b',') => Some(Array::BeforeItem),
+                    (Array::BeforeItem | Array::AfterItem, b']') => Some(Array::Outside),
+                    (Array::AfterItem, _) => return bad("invalid JSON: put a comma before the item"),
+                    _ => None,
+                };
+                if let Some(array) = between {
+                    self.array = array;
+                    continue;
+                }
+            }
+            match byte {
+                _ if is_escaped => is_escaped = false,
+                b'\\' if is_quoted => is_escaped = true,
+                b'"' => is_quoted = !is_quoted,
+                b'{' | b'[' if !is_quoted => depth += 1,
+                b'}' | b']' if !is_quoted => depth = depth.saturating_sub(1),
+                _ => {}
+            }
+            text.push(byte);
+            if text.len() > LINE_BYTES_MAX {
+                return bad(TOO_LARGE);
+            }
+            if depth == 0 && !is_quoted && b"\"}]".contains(&byte) {
+                break;
+            }
+        }
+        if self.array == Array::BeforeItem {
+            self.array = Array::AfterItem;
+        }
+        self.line += 1;
+        Ok(Some((line, text)))
     }
 
     /// Returns the next line that is not empty, without its end, and its number. With a delimiter, returns a row of CSV.
@@ -90,7 +180,7 @@ impl<R: Read> Lines<R> {
             }
             self.reader.consume(used);
             if text.len() > LINE_BYTES_MAX {
-                return bad(start, "the entry is larger than 32 MiB: check its quotes and line ends");
+                return bad(start, TOO_LARGE);
             }
             if has_ended {
                 return Ok((!text.is_empty()).then_some((start, text)));

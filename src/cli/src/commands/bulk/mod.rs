@@ -1,4 +1,4 @@
-//! `import` and `export` of collections, as JSON lines and CSV. Both keep only a few batches in memory.
+//! `import` and `export` of collections, as JSON, CSV and plain lines. Both keep only a few batches in memory.
 
 mod collection;
 mod csv_format;
@@ -13,6 +13,7 @@ use bytes::Bytes;
 pub(super) use self::collection::Collection;
 pub(super) use self::export::Export;
 pub(super) use self::import::Import;
+use crate::{output, progress};
 
 /// The cells of an entry, in the order of its columns. The remaining ones are empty.
 type Cells = [Bytes; 3];
@@ -29,7 +30,7 @@ struct Column {
 /// An entry of a file.
 #[derive(Debug, PartialEq, Eq)]
 struct Record {
-    /// The line on which it starts, from 1 on.
+    /// The line on which it starts, from 1 on. In JSON with other line breaks than one after each entry, its number.
     line: u64,
     cells: Cells,
 }
@@ -41,7 +42,7 @@ struct BadLine {
     problem: String,
 }
 
-/// The format of a file.
+/// The format of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Format {
     /// One JSON object in each line.
@@ -50,8 +51,36 @@ enum Format {
     Csv,
 }
 
-/// The columns of listings that an import cannot set. It skips them.
-const ASSIGNED: [&str; 3] = ["version", "revision", "index"];
+/// The columns of listings that the group assigns. An import skips them without a warning.
+const ASSIGNED: [&str; 6] = ["version", "revision", "index", "sequence", "deliveries", "receipt"];
+
+/// Maximum number of warnings about skipped columns.
+const WARNINGS_MAX: usize = 16;
+
+/// The columns or fields of a file that are not imported.
+struct Skipped {
+    /// The user has selected the others, and needs no warning.
+    is_intended: bool,
+    reported: Vec<String>,
+}
+
+impl Skipped {
+    /// Warns about a name when it first occurs.
+    fn add(&mut self, name: &[u8]) {
+        let is_assigned =
+            || ASSIGNED.iter().any(|known| name.trim_ascii().eq_ignore_ascii_case(known.as_bytes()));
+        if self.is_intended || self.reported.len() >= WARNINGS_MAX || is_assigned() {
+            return;
+        }
+        let name = excerpt(name);
+        if !self.reported.contains(&name) {
+            progress::notice(&format!(
+                "warning: skipped the column {name}; --columns selects columns without a warning"
+            ));
+            self.reported.push(name);
+        }
+    }
+}
 
 /// Parses the option `--delimiter`.
 fn delimiter(text: &str) -> Result<u8, String> {
@@ -67,8 +96,7 @@ fn names(columns: &[Column]) -> String {
     columns.iter().map(|column| format!("{:?}", column.name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the start of a text from a file, for a message.
+/// Returns the quoted start of a text from a file, for a message.
 fn excerpt(text: &[u8]) -> String {
-    let start: String = String::from_utf8_lossy(text).chars().take(60).collect();
-    format!("{start:?}")
+    format!("{:?}", output::excerpt(text))
 }

@@ -84,7 +84,7 @@ enum Verb {
         #[command(flatten)]
         options: Configure<Limits>,
     },
-    /// Print the statistics of a map with limits.
+    /// Print the statistics of a map. Without limits, it counts only its entries.
     Stats {
         /// Name of the map.
         name: String,
@@ -94,7 +94,7 @@ enum Verb {
         /// Name of the map.
         name: String,
     },
-    /// Create or replace entries from JSON lines or CSV with the columns key and value.
+    /// Create or replace entries from JSON or CSV with the columns key and value.
     Import(Import),
     /// Write all entries as JSON lines or CSV, for import.
     Export(Export),
@@ -196,7 +196,9 @@ async fn run(map: Map, verb: Verb, printing: Printing) -> Result<Exit, Failure> 
                 )
                 .await?;
         }
-        Verb::Stats { .. } => caches::print(printing, map.stats().await?)?,
+        Verb::Stats { .. } => {
+            caches::print(printing, map.stored_options().await?, map.stats(), map.len()).await?
+        }
         Verb::Clear { .. } => printer.result(&Cleared { removed: map.clear().await? }, "")?,
         Verb::Transaction(transaction) => transaction.run(&map, printing).await?,
         Verb::Watch(watch) => watch.run(&map, printing).await?,

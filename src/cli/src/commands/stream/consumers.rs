@@ -48,8 +48,8 @@ pub(super) enum Verb {
     Fetch {
         #[command(flatten)]
         of: Names,
-        /// Maximum number of messages.
-        #[arg(long, value_name = "NUMBER", default_value_t = 1)]
+        /// Maximum number of messages, at least 1.
+        #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = messages::max)]
         max: u64,
         /// Maximum time to wait for a message [default: 0s].
         #[arg(long, value_name = "DURATION", value_parser = input::duration)]

@@ -32,7 +32,7 @@ pub(super) struct Arguments {
 
 impl Arguments {
     pub(super) async fn run(self, stream: &Stream, printing: Printing) -> Result<(), Failure> {
-        let mut stop = Stop::with_output().await?;
+        let mut stop = Stop::new()?;
         let mut next = match self.from {
             Some(from) => from.max(1),
             None => stop.or(stream.info()).await?.last_sequence + 1,

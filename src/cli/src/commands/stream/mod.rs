@@ -11,6 +11,7 @@ use synod_client::stream::{Change, Info, Message as StreamMessage, Purge};
 
 use self::options::StreamOptions;
 pub(super) use self::receipts::receipt_of;
+use super::bulk::{Collection, Export, Import};
 use super::configure::Configure;
 use super::records::{self, Cleared};
 use super::show::Show;
@@ -111,6 +112,10 @@ enum Verb {
         #[arg(long, value_name = "NUMBER", default_value_t = 0, hide_default_value = true)]
         keep: u64,
     },
+    /// Add messages at the end, from JSON or CSV with the columns subject and value.
+    Import(Import),
+    /// Write the subject and value of all messages as JSON lines or CSV, for import.
+    Export(Export),
     Follow(follow::Arguments),
     #[command(flatten)]
     Consumer(consumers::Verb),
@@ -145,6 +150,7 @@ impl Verb {
             | Self::Configure { name, .. }
             | Self::Purge { name, .. }
             | Self::Watch { name, .. } => name,
+            Self::Import(Import { name, .. }) | Self::Export(Export { name, .. }) => name,
             Self::Follow(follow) => &follow.name,
             Self::Consumer(verb) => verb.name(),
             Self::Receipt(verb) => &verb.fetched().name,
@@ -273,6 +279,8 @@ async fn run(stream: Stream, verb: Verb, printing: Printing) -> Result<Exit, Fai
             let removed = purge(stream.purge().keep(keep), filter, before).await?;
             printer.result(&Cleared { removed }, &removed.to_string())?;
         }
+        Verb::Import(import) => import.run(Collection::Stream(stream), printing).await?,
+        Verb::Export(export) => export.run(Collection::Stream(stream)).await?,
         Verb::Follow(follow) => follow.run(&stream, printing).await?,
         Verb::Consumer(verb) => verb.run(stream, printing).await?,
         Verb::Receipt(verb) => verb.run(&stream, printing).await?,
