@@ -15,6 +15,7 @@
 //! | `SEQUENCE.wal` in the log's directory | a segment or a spare segment; the sequence has 16 hexadecimal digits |
 //! | `INDEX-TERM.snapshot` in the snapshots' directory | a snapshot; both numbers have 16 hexadecimal digits |
 //! | `NUMBER-SIZE-CHECKSUM.chunk` in the chunks' directory | records of a table with files; the parts have 16, 8 and 16 hexadecimal digits, and the last is the XXH3-64 of the file; removed on startup unless a snapshot refers to it |
+//! | `journal-ID` in the log's directory | empty; the journal with this salt, in 16 hexadecimal digits, can have records that the segments lack |
 //! | `lock` | empty; its file lock is the lock of the directory |
 //! | `*.tmp` | an unfinished file; removed on startup |
 //!
@@ -63,6 +64,18 @@
 //! | 3 | snapshot mark | the mark's | 1 if entries after the mark are kept, 0 if not | none |
 //! | 4 | opened: the first record of an epoch | 0 | 0 | none |
 //! | 5 | seal | 0 | 0 | none |
+//!
+//! # Journal, version 1
+//!
+//! The directory `journal` of a node is a log of member 0. The term of each entry is the version. Its payload is a part of the
+//! log of a replica:
+//!
+//! | offset | bytes | field |
+//! |---|---|---|
+//! | 0 | 8 | salt of that log |
+//! | 8 | 8 | sequence of the segment |
+//! | 16 | 8 | offset in the segment |
+//! | 24 | | whole records |
 //!
 //! # Snapshot, version 4
 //!

@@ -21,6 +21,7 @@ pub struct MemoryStore {
     hash: StateHash,
     bytes: u64,
     files: FileTables,
+    writes: u64,
 }
 
 /// One tree for each table without files, which keeps small tables shallow.
@@ -159,20 +160,21 @@ impl StateRead for MemoryStore {
 impl StateStore for MemoryStore {
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
         if table.is_in_files() {
-            return self.files.get_mut(table).put(key, value);
+            return Ok(self.files.replace(table, key, Some(value))?.is_some());
         }
         Ok(self.replace(table, key, Some(value))?.is_some())
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, Fault> {
         if table.is_in_files() {
-            return self.files.get_mut(table).remove(key);
+            return Ok(self.files.replace(table, key, None)?.is_some());
         }
         Ok(self.replace(table, key, None)?.is_some())
     }
 
     fn replace(&mut self, table: Table, key: &[u8], value: Option<&[u8]>) -> Result<Option<Blob>, Fault> {
         let Some(tree) = self.tables.get_mut(table) else { return read_and_write(self, table, key, value) };
+        self.writes += 1;
         let old = match value {
             Some(value) => {
                 let old = tree.insert(Pair::new(key, value)?);
@@ -187,6 +189,10 @@ impl StateStore for MemoryStore {
             self.bytes -= pair_bytes(table, key, value);
         }
         Ok(old.as_ref().map(Pair::value))
+    }
+
+    fn writes(&self) -> u64 {
+        self.writes + self.files.writes
     }
 
     fn commit(&mut self) -> Result<(), Fault> {

@@ -23,6 +23,8 @@ mod tree;
 
 pub(crate) use chunk_dir::ChunkFile;
 pub use chunk_dir::{ChunkDir, ChunkId, FileThresholds};
+#[doc(hidden)]
+pub use file_table::Replaced;
 pub use file_table::stored::FileTables;
 pub(crate) use file_table::stored::{Loader, Records};
 pub use hash::StateHash;
@@ -266,6 +268,12 @@ pub trait StateStore: StateRead + Send {
     /// [`Fault`] if the engine does not use such files.
     fn set_file_tables(&mut self, _tables: FileTables) -> Result<(), Fault> {
         Err(Fault("the engine cannot use the files of a snapshot".into()))
+    }
+
+    /// Internal: how many keys were set or removed in this store. It differs between replicas.
+    #[doc(hidden)]
+    fn writes(&self) -> u64 {
+        0
     }
 
     /// Internal: the tables with files, if the engine has them.

@@ -98,9 +98,15 @@ impl LogChecker {
 
 /// The member that owns the log in a directory, according to its first segment. `None` if that is missing or damaged.
 pub fn owner(disk: &dyn Disk, dir: &Path) -> Option<MemberId> {
-    let first = disk.list(dir).ok()?.iter().find_map(|name| segment::sequence_of(name))?;
-    let file = disk.open(&segment::path(dir, first)).ok()?;
-    Some(read_header(&*file).ok()??.member)
+    Some(first_header(disk, dir).ok()??.member)
+}
+
+/// The header of the first segment, unless it is missing or damaged.
+pub(super) fn first_header(disk: &dyn Disk, dir: &Path) -> Result<Option<Header>> {
+    let Some(first) = disk.list(dir)?.iter().find_map(|name| segment::sequence_of(name)) else {
+        return Ok(None);
+    };
+    read_header(&*disk.open(&segment::path(dir, first))?)
 }
 
 fn read_header(file: &dyn DiskFile) -> Result<Option<Header>> {

@@ -48,6 +48,13 @@ pub enum WalError {
         /// The proof that the record existed.
         evidence: String,
     },
+    /// The last records of the log were in the journal of the node, which is damaged or missing. As after
+    /// [`WalError::Corrupt`], the replica must be replaced.
+    #[error("damaged log: the journal of the node has not restored the last records of \"{}\"", dir.display())]
+    NotReplayed {
+        /// The directory of the log.
+        dir: PathBuf,
+    },
     /// A newer version of Synod wrote the segment.
     #[error("a newer version of Synod wrote \"{}\": unsupported {found} at offset {offset}", segment.display())]
     NewerVersion {

@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::segment::{self, PREPARING};
 use crate::disk::{Disk, DiskFile, Result, remove_if_exists};
@@ -28,11 +28,45 @@ struct Filling {
     filled: u64,
 }
 
-pub(super) struct SegmentFiles {
+/// Internal: fills the next spare segment of a log with zeros. Any thread can do that while the log is written.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct SpareFiller {
     disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    path: PathBuf,
     /// The size of new segments.
     segment_bytes: u64,
+    filling: Arc<Mutex<Option<Filling>>>,
+}
+
+impl SpareFiller {
+    /// Fills up to `bytes_max` more bytes, durably. Returns true when the file is full.
+    ///
+    /// # Errors
+    /// Disk errors. Only this file is given up: the next call starts a new one.
+    pub fn fill(&self, bytes_max: u64) -> Result<bool> {
+        let mut held = self.lock();
+        let mut filling = match held.take() {
+            Some(filling) => filling,
+            None => {
+                remove_if_exists(&*self.disk, &self.path)?;
+                Filling { file: self.disk.create(&self.path)?, filled: 0 }
+            }
+        };
+        if filling.filled < self.segment_bytes {
+            zero_fill(&*filling.file, &mut filling.filled, self.segment_bytes, bytes_max)?;
+        }
+        Ok(held.insert(filling).filled == self.segment_bytes)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<Filling>> {
+        self.filling.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) struct SegmentFiles {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
     spares_max: usize,
     /// The segment that is being written.
     sequence: u64,
@@ -40,7 +74,7 @@ pub(super) struct SegmentFiles {
     dirty: bool,
     /// The spare segments that follow, without a gap.
     spares: VecDeque<Spare>,
-    filling: Option<Filling>,
+    pub(super) filler: SpareFiller,
 }
 
 impl SegmentFiles {
@@ -52,16 +86,21 @@ impl SegmentFiles {
         current: Spare,
         spares: VecDeque<Spare>,
     ) -> Self {
+        let filler = SpareFiller {
+            disk: disk.clone(),
+            path: dir.join(PREPARING),
+            segment_bytes,
+            filling: Arc::default(),
+        };
         Self {
             disk,
             dir,
-            segment_bytes,
             spares_max,
             sequence: current.sequence,
             file: current.file,
             dirty: false,
             spares,
-            filling: None,
+            filler,
         }
     }
 
@@ -86,7 +125,7 @@ impl SegmentFiles {
     fn advance(&mut self) -> Result<()> {
         self.sync()?;
         while self.spares.is_empty() {
-            if self.fill(FILL_BYTES)? {
+            if self.filler.fill(FILL_BYTES)? {
                 self.publish()?;
             }
         }
@@ -101,34 +140,17 @@ impl SegmentFiles {
         !self.spares.is_empty()
     }
 
-    /// Fills up to `bytes_max` more bytes of the next spare segment, durably. Returns true when the file is full.
-    ///
-    /// After an error, only this file is given up. The next call starts a new one.
-    pub(super) fn fill(&mut self, bytes_max: u64) -> Result<bool> {
-        let mut filling = match self.filling.take() {
-            Some(filling) => filling,
-            None => {
-                let path = self.dir.join(PREPARING);
-                remove_if_exists(&*self.disk, &path)?;
-                let file = self.disk.create(&path)?;
-                Filling { file, filled: 0 }
-            }
-        };
-        zero_fill(&*filling.file, &mut filling.filled, self.segment_bytes, bytes_max)?;
-        let full = filling.filled == self.segment_bytes;
-        self.filling = Some(filling);
-        Ok(full)
-    }
-
     /// Makes the filled file the last spare segment. After an error, it is unknown whether the rename is durable, and
     /// the log must stop.
     pub(super) fn publish(&mut self) -> Result<()> {
-        let Some(filling) = self.filling.take() else {
+        // Locked until the file has another name, because the filler would replace it.
+        let mut held = self.filler.lock();
+        let Some(filling) = held.take_if(|filling| filling.filled == self.filler.segment_bytes) else {
             return Ok(());
         };
         let sequence = self.next_sequence();
         let path = segment::path(&self.dir, sequence);
-        self.disk.rename(&self.dir.join(PREPARING), &path)?;
+        self.disk.rename(&self.filler.path, &path)?;
         self.disk.sync_dir(&self.dir)?;
         let file = filling.file;
         self.spares.push_back(Spare { sequence, file });
@@ -138,7 +160,7 @@ impl SegmentFiles {
     /// Removes a segment from the log, durably. It becomes a spare segment, or is deleted if there are enough.
     pub(super) fn retire(&mut self, sequence: u64, size: u64) -> Result<()> {
         let path = segment::path(&self.dir, sequence);
-        if size != self.segment_bytes || self.spares.len() >= self.spares_max {
+        if size != self.filler.segment_bytes || self.spares.len() >= self.spares_max {
             remove_if_exists(&*self.disk, &path)?;
             return self.disk.sync_dir(&self.dir);
         }
@@ -161,7 +183,7 @@ impl SegmentFiles {
                 self.disk.create(&path)?.sync_data()?;
             }
         }
-        self.filling = None;
+        *self.filler.lock() = None;
         while let Some(spare) = self.spares.pop_back() {
             remove_if_exists(&*self.disk, &segment::path(&self.dir, spare.sequence))?;
         }

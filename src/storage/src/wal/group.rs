@@ -27,6 +27,8 @@ pub(super) struct Group {
     ended: Vec<Chunk>,
     last: Chunk,
     has_unwritten: bool,
+    /// How many bytes of the buffer are written, or in a journal.
+    copied: usize,
 }
 
 impl Group {
@@ -39,6 +41,7 @@ impl Group {
             ended: Vec::new(),
             last: Chunk { sequence, offset: from as u64, start: 0 },
             has_unwritten: false,
+            copied: 0,
         }
     }
 
@@ -60,6 +63,17 @@ impl Group {
 
     pub(super) const fn has_unwritten(&self) -> bool {
         self.has_unwritten
+    }
+
+    /// The size of the next write, unless it starts a segment.
+    pub(super) fn bytes_in_one_segment(&self) -> Option<usize> {
+        self.ended.is_empty().then_some(self.buffer.len())
+    }
+
+    /// Takes the offset and the bytes that are neither written nor taken. The next write must not start a segment.
+    pub(super) fn take_copy(&mut self) -> (u64, &[u8]) {
+        let from = std::mem::replace(&mut self.copied, self.buffer.len());
+        (self.last.offset + from as u64, self.buffer.split_at(from).1)
     }
 
     /// Ends the current segment and starts the next one.
@@ -100,6 +114,7 @@ impl Group {
         self.last.start = 0;
         self.last.offset += whole_blocks as u64;
         self.has_unwritten = false;
+        self.copied = self.buffer.len();
     }
 
     /// Pads the buffer to a block boundary. This stays within the segment, because segments consist of whole blocks.

@@ -9,8 +9,9 @@ use synod_types::LogIndex;
 use super::check::{Durable, LogChecker};
 use super::error::{Result, WalError};
 use super::extent::Extent;
-use super::files::{SegmentFiles, Spare, zero_fill};
+use super::files::{SegmentFiles, Spare, SpareFiller, zero_fill};
 use super::group::{BLOCK_BYTES, Group};
+use super::journal::{self, Membership};
 use super::record::{self, Body, Kind, PREAMBLE_BYTES, Place};
 use super::segment::{self, Header, PREPARING, Segment};
 use super::{Batch, Entry, HardState, Lsn, Preparation, Recovered, SnapshotMark, WalOptions, recovery};
@@ -18,10 +19,12 @@ use crate::disk::{DirLock, Disk, DiskError, remove_if_exists};
 
 /// The write-ahead log of one replica. Dropping it loses records that were not synced.
 pub struct Wal {
-    files: SegmentFiles,
-    group: Group,
+    pub(super) files: SegmentFiles,
+    pub(super) group: Group,
     options: WalOptions,
-    salt: u64,
+    pub(super) salt: u64,
+    /// The journal that can have records which the segments lack.
+    pub(super) journal: Option<Membership>,
     seed: u32,
     epoch: u64,
     next_lsn: Lsn,
@@ -90,6 +93,7 @@ impl Wal {
             files,
             group,
             options,
+            journal: None,
             salt,
             seed: header.seed(),
             epoch: 1,
@@ -138,6 +142,7 @@ impl Wal {
         }
         let lock = disk.lock_dir(dir).map_err(WalError::from)?;
         let found = recovery::read(&*disk, dir, &options)?;
+        journal::check_replayed(&*disk, dir)?;
         accept(&found.recovered)?;
         Ok(Self::resume(disk, dir, options, lock, found)?)
     }
@@ -169,6 +174,7 @@ impl Wal {
             group: Group::continuing(sequence, &found.written, found.unproven_from),
             options,
             salt: found.header.salt,
+            journal: None,
             seed: found.header.seed(),
             epoch: found.epoch_max + 1,
             next_lsn: found.next_lsn,
@@ -235,6 +241,7 @@ impl Wal {
         let result = self.files.sync();
         self.poison_on_error(result)?;
         self.synced = self.appended();
+        self.journal.iter_mut().for_each(Membership::release);
         self.synced_mark = self.extent.mark();
         self.checker.publish(Durable {
             first: self.first_sequence(),
@@ -286,6 +293,8 @@ impl Wal {
     /// As [`Wal::sync`].
     pub fn abandon_segments(&mut self) -> Result<()> {
         self.sync()?;
+        // The marker might be missing, too.
+        self.leave_journal()?;
         if self.closed.front().is_some_and(|oldest| oldest.size == 0) {
             return Ok(());
         }
@@ -301,6 +310,24 @@ impl Wal {
         self.checker.clone()
     }
 
+    /// The last entry of the oldest segment, unless that is the only one.
+    pub(super) fn end_of_oldest_segment(&self) -> Option<LogIndex> {
+        self.closed.front().map(|oldest| oldest.index_max)
+    }
+
+    /// Internal: whether [`Wal::prepare_spare`] has work.
+    #[doc(hidden)]
+    pub fn needs_spare(&self) -> bool {
+        let is_small = self.current.size < self.options.segment_bytes;
+        !(self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2))
+    }
+
+    /// Internal: does the slow part of [`Wal::prepare_spare`] on another thread. That must end before the log is dropped.
+    #[doc(hidden)]
+    pub fn spare_filler(&self) -> SpareFiller {
+        self.files.filler.clone()
+    }
+
     fn first_sequence(&self) -> u64 {
         self.closed.front().unwrap_or(&self.current).sequence
     }
@@ -313,11 +340,10 @@ impl Wal {
     /// it returns [`WalError::Poisoned`] from then on.
     pub fn prepare_spare(&mut self, bytes_max: u64) -> Result<Preparation> {
         self.check_poison()?;
-        let is_small = self.current.size < self.options.segment_bytes;
-        if self.files.has_spare() || (is_small && self.group.position() < self.current.size / 2) {
+        if !self.needs_spare() {
             return Ok(Preparation::Ready);
         }
-        if !self.files.fill(bytes_max)? {
+        if !self.files.filler.fill(bytes_max)? {
             return Ok(Preparation::InProgress);
         }
         let result = self.files.publish();

@@ -28,6 +28,7 @@ mod error;
 mod extent;
 mod files;
 pub(crate) mod group;
+mod journal;
 mod log;
 pub(crate) mod record;
 mod recovery;
@@ -38,6 +39,10 @@ mod tests;
 
 pub use check::{LogChecker, owner};
 pub use error::{Result, WalError};
+#[doc(hidden)]
+pub use files::SpareFiller;
+#[doc(hidden)]
+pub use journal::{Invitation, Journal, JournalSizes, needs_replay};
 pub use log::Wal;
 pub use segment::check_versions;
 

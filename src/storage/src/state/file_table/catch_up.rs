@@ -19,7 +19,7 @@ impl FileTables {
         for (own, target) in self.all().map(Clone::clone).into_iter().zip(target.all()) {
             for (key, place) in own.index.ascending(KeyRange::all()) {
                 if Place::decode(place).map(|place| place.hash(own.table, &key)) != target.hash_of(&key) {
-                    self.get_mut(own.table).remove(&key)?;
+                    self.get_mut(own.table).replace(&key, None)?;
                 }
             }
         }
@@ -41,7 +41,7 @@ impl FileTables {
     pub fn add(&mut self, piece: &Piece) -> Result<(), Fault> {
         let (id, table) = (piece.id(), self.get_mut(piece.id().table));
         if let Some(value) = piece.value() {
-            return table.put(&id.key, &value).map(drop);
+            return table.replace(&id.key, Some(&value)).map(drop);
         }
         let position = table.segments.append_hole(&id.key, id.bytes).ok_or_else(damaged_in_memory)?;
         table

@@ -63,12 +63,10 @@ impl Index {
 
     /// The entries in a range, in ascending order.
     pub(super) fn ascending(&self, range: KeyRange) -> impl Iterator<Item = (Blob, &[u8])> {
-        let pages = self.pages.ascending(range.start()).map(Page::decode);
-        let pages = pages.map_while(move |page| {
-            let is_reached = page.entries().next().is_some_and(|(first, _)| range.ends_after(first));
-            is_reached.then(|| page.into_range(&range))
-        });
-        pages.flatten()
+        let mut pages = self.pages.ascending(range.start());
+        let first = pages.next().map(|page| Cursor::seek(page, range.start()).into_entries());
+        let entries = first.into_iter().chain(pages.map(page::entries)).flatten();
+        entries.take_while(move |(key, _)| range.ends_after(key))
     }
 
     /// The entries in a range, in descending order.
@@ -81,6 +79,13 @@ impl Index {
             (page.key_slice() >= range.start()).then(|| Page::decode(page).into_range(&range).rev())
         });
         pages.flatten()
+    }
+
+    /// The last entry in a range. Decodes no other key.
+    pub(super) fn last(&self, range: &KeyRange) -> Option<(Blob, &[u8])> {
+        let with_end = range.end().and_then(|end| page::last(self.page_from(end)?, Some(end)));
+        let last = with_end.or_else(|| page::last(self.pages.descending(range.end()).next()?, None));
+        last.filter(|(key, _)| **key >= *range.start())
     }
 
     /// The pages, in ascending order.

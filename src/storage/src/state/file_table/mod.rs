@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use self::index::Index;
 use self::page::Page;
-use self::place::{Place, Record};
+use self::place::{Encoded, Place, Record};
 use self::segments::{Segment, Segments};
 use super::pair::Pair;
 use super::{Blob, ChunkDir, Fault, KeyRange, Piece, StateHash, Table, disk_bytes, hash, memory_bytes};
@@ -44,6 +44,21 @@ impl Totals {
         self.hash.remove_hash(place.hash(table, key));
         self.bytes -= memory_bytes(table, key.len(), place.value_bytes());
         self.disk_bytes -= disk_bytes(table, place.value_bytes());
+    }
+}
+
+/// Internal: a value that was replaced or removed. It can be put back without access to its file.
+#[doc(hidden)]
+pub struct Replaced {
+    place: Encoded,
+    /// The segment of the value and its position, unless the value was in the index.
+    segment: Option<(u64, Segment)>,
+}
+
+impl Replaced {
+    /// The length of the value.
+    pub fn value_bytes(&self) -> usize {
+        Place::decode(&self.place).map_or(0, Place::value_bytes)
     }
 }
 
@@ -86,7 +101,7 @@ impl FileTable {
 
     /// The last key in a range and the length of its value. Does not read the value.
     pub(super) fn last(&self, range: KeyRange) -> Option<(Blob, usize)> {
-        let (key, place) = self.index.descending(range).next()?;
+        let (key, place) = self.index.last(&range)?;
         Some((key, Place::decode(place)?.value_bytes()))
     }
 
@@ -97,11 +112,15 @@ impl FileTable {
 
     /// As [`FileTable::ascending`], in reverse order.
     pub(super) fn descending(&self, range: KeyRange) -> impl Iterator<Item = Result<(Blob, Blob), Fault>> {
-        self.index.descending(range).map(|(key, place)| self.value(&key, place).map(|value| (key, value)))
+        // Most scans end after one pair.
+        let last = self.index.last(&range);
+        let others = std::iter::once_with(move || self.index.descending(range).skip(1)).flatten();
+        last.into_iter().chain(others).map(|(key, place)| self.value(&key, place).map(|value| (key, value)))
     }
 
-    /// Returns whether the key had a value.
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+    /// Sets a value or removes a key. Does not read the previous value.
+    pub(super) fn replace(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Replaced>, Fault> {
+        let Some(value) = value else { return self.set(key, None) };
         if value.len() <= self.segments.layout().inline_bytes {
             return self.set(key, Some(Place::Inline(value)));
         }
@@ -123,9 +142,15 @@ impl FileTable {
         pairs.iter().try_for_each(|(key, value)| self.append(key, value).map(drop)).map(|()| true)
     }
 
-    /// Returns whether the key had a value. Does not read it.
-    pub(super) fn remove(&mut self, key: &[u8]) -> Result<bool, Fault> {
-        self.set(key, None)
+    /// Undoes the last [`FileTable::replace`] that was not undone yet.
+    pub(super) fn restore(&mut self, key: &[u8], replaced: Option<Replaced>) -> Result<(), Fault> {
+        let Some(Replaced { place, segment }) = replaced else { return self.set(key, None).map(drop) };
+        let place = Place::decode(&place).ok_or_else(segments::damaged_in_memory)?;
+        if let (Place::Record(record), Some((start, segment))) = (place, segment) {
+            self.segments.revive(start, segment);
+            self.segments.retain(key, record).ok_or_else(segments::damaged_in_memory)?;
+        }
+        self.set(key, Some(place)).map(drop)
     }
 
     /// All pairs, in no defined order. Reads one segment at a time, from start to end.
@@ -190,23 +215,25 @@ impl FileTable {
         live.map(|(_, key, value)| Pair::new(key, value).map(|pair| (pair.key(), pair.value()))).collect()
     }
 
-    fn append(&mut self, key: &[u8], value: &[u8]) -> Result<bool, Fault> {
+    fn append(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Replaced>, Fault> {
         let (position, value_bytes) = self.segments.append(key, value)?;
         let record = Record { position, value_bytes, hash: hash::pair(self.table, key, value) };
         self.set(key, Some(Place::Record(record)))
     }
 
-    fn set(&mut self, key: &[u8], place: Option<Place<'_>>) -> Result<bool, Fault> {
+    fn set(&mut self, key: &[u8], place: Option<Place<'_>>) -> Result<Option<Replaced>, Fault> {
         let old = self.index.set(key, place.map(Place::encode).as_deref())?;
         if let Some(place) = place {
             self.totals.add(self.table, key, place);
         }
-        let Some(old) = old.as_deref().and_then(Place::decode) else { return Ok(false) };
+        let Some(place) = old else { return Ok(None) };
+        let old = Place::decode(&place).ok_or_else(segments::damaged_in_memory)?;
         self.totals.remove(self.table, key, old);
-        if let Place::Record(record) = old {
-            self.segments.release(key, record);
-        }
-        Ok(true)
+        let segment = match old {
+            Place::Record(record) => self.segments.release(key, record),
+            Place::Inline(_) => None,
+        };
+        Ok(Some(Replaced { place, segment }))
     }
 }
 

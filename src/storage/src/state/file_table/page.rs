@@ -21,6 +21,9 @@ const ENTRY_BYTES: usize = 96;
 /// The encoded entries of a page.
 type Encoded = SmallVec<[u8; 2_048]>;
 
+/// A decoded key.
+type Key = SmallVec<[u8; ENTRY_BYTES]>;
+
 /// An entry as it is stored.
 #[derive(Clone, Copy)]
 struct Entry<'a> {
@@ -38,6 +41,12 @@ impl<'a> Entry<'a> {
         Some(Self { shared: shared as usize, rest, place })
     }
 
+    /// Replaces the previous key by that of this entry.
+    fn decode_key(self, key: &mut Key) {
+        key.truncate(self.shared);
+        key.extend_from_slice(self.rest);
+    }
+
     fn write(self, into: &mut Encoded) {
         for length in [self.shared, self.rest.len(), self.place.len()] {
             write_varint(length as u64, into);
@@ -48,7 +57,7 @@ impl<'a> Entry<'a> {
 
     /// Writes the entry after another key, with which it shares this many bytes. `previous` has the bytes that it omits now.
     fn write_sharing(self, shared: usize, previous: &[u8], into: &mut Encoded) {
-        let mut rest = SmallVec::<[u8; ENTRY_BYTES]>::new();
+        let mut rest = Key::new();
         rest.extend_from_slice(previous.get(shared..self.shared).unwrap_or_default());
         rest.extend_from_slice(self.rest.get(shared.saturating_sub(self.shared)..).unwrap_or_default());
         Entry { shared, rest: &rest, place: self.place }.write(into);
@@ -60,6 +69,37 @@ pub(super) fn size(page: &Pair) -> (usize, usize) {
     let mut fields = Fields(page.value_slice());
     let entries = std::iter::from_fn(|| Entry::read(&mut fields));
     entries.fold((0, 0), |(count, bytes), entry| (count + 1, bytes + entry.shared + entry.rest.len()))
+}
+
+/// The keys and places in a page. Each key is decoded when the iterator reaches it.
+pub(super) struct Entries<'a> {
+    /// The previous key, or as much of it as the next one shares.
+    key: Key,
+    rest: Fields<'a>,
+}
+
+impl<'a> Iterator for Entries<'a> {
+    type Item = (Blob, &'a [u8]);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let entry = Entry::read(&mut self.rest)?;
+        entry.decode_key(&mut self.key);
+        Some((Pair::new(&self.key, &[]).ok()?.key(), entry.place))
+    }
+}
+
+/// All entries of a page.
+pub(super) fn entries(page: &Pair) -> Entries<'_> {
+    Entries { key: Key::from_slice(page.key_slice()), rest: Fields(page.value_slice()) }
+}
+
+/// The last entry of a page that is before a key, or the last of all.
+pub(super) fn last<'a>(page: &'a Pair, before: Option<&[u8]>) -> Option<(Blob, &'a [u8])> {
+    let mut fields = Fields(before.map_or(page.value_slice(), |key| Cursor::seek(page, key).before));
+    let mut key = Key::from_slice(page.key_slice());
+    let entries = std::iter::from_fn(|| Entry::read(&mut fields));
+    let last = entries.inspect(|entry| entry.decode_key(&mut key)).last()?;
+    Some((Pair::new(&key, &[]).ok()?.key(), last.place))
 }
 
 /// Where a key is in a page, or would be. Neither the search nor a change decodes the other keys.
@@ -100,6 +140,18 @@ impl<'a, 'k> Cursor<'a, 'k> {
     /// The place of the key, if the page has it.
     pub(super) fn place(&self) -> Option<&'a [u8]> {
         self.found().map(|entry| entry.place)
+    }
+
+    /// The entries from the key on.
+    pub(super) fn into_entries(self) -> Entries<'a> {
+        if self.before.is_empty() {
+            return entries(self.page);
+        }
+        // The key is between two entries, so it has the prefix that they share.
+        Entries {
+            key: Key::from_slice(self.key),
+            rest: Fields(self.page.value_slice().split_at(self.before.len()).1),
+        }
     }
 
     fn found(&self) -> Option<Entry<'a>> {
@@ -226,6 +278,10 @@ mod tests {
             for (key, place) in writes {
                 let cursor = Cursor::seek(&page, &key);
                 prop_assert_eq!(cursor.place(), model.get(&key).map(Vec::as_slice));
+                let copy = |(key, place): (Blob, &[u8])| (key.to_vec(), place.to_vec());
+                let mut earlier = model.clone();
+                prop_assert!(Cursor::seek(&page, &key).into_entries().map(copy).eq(earlier.split_off(&key)));
+                prop_assert_eq!(last(&page, Some(&key)).map(copy), earlier.pop_last());
                 if let Some(place) = place {
                     page = cursor.set(&[place]).unwrap();
                     model.insert(key, vec![place]);

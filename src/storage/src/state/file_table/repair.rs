@@ -65,6 +65,9 @@ impl FileTables {
     pub fn rewrite(&mut self, piece: &Piece) -> Result<bool, Fault> {
         let (id, table) = (piece.id(), self.get_mut(piece.id().table));
         let is_needed = table.piece(&id.key)?.is_some_and(|own| own.id() == id && own.is_suspect());
-        piece.value().filter(|_| is_needed).map_or(Ok(false), |value| table.append(&id.key, &value))
+        piece
+            .value()
+            .filter(|_| is_needed)
+            .map_or(Ok(false), |value| Ok(table.append(&id.key, &value)?.is_some()))
     }
 }

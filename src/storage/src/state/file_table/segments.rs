@@ -225,7 +225,16 @@ impl Segments {
         Some(())
     }
 
-    /// Marks a record of a snapshot as used. Fails unless it is in a segment.
+    /// Adds a segment again if it was removed. Its records are unused until they are [retained](Segments::retain).
+    pub(super) fn revive(&mut self, start: u64, segment: Segment) {
+        if !self.segments.contains_key(&start) {
+            self.bytes += segment.bytes;
+            self.moved_before = self.moved_before.min(segment.file().map_or(start, |_| u64::MAX));
+            self.segments.insert(start, Segment { live_bytes: 0, ..segment });
+        }
+    }
+
+    /// Marks a record as used. Fails unless it is in a segment.
     pub(super) fn retain(&mut self, key: &[u8], record: Record) -> Option<()> {
         let (start, segment) = self.segments.get_prev_mut(&record.position)?;
         let bytes = record_bytes(key, record.value_bytes);
@@ -234,16 +243,18 @@ impl Segments {
         ((record.position - start).saturating_add(bytes) <= segment.bytes).then_some(())
     }
 
-    /// Marks a record as unused.
-    pub(super) fn release(&mut self, key: &[u8], record: Record) {
-        let Some((&start, segment)) = self.segments.get_prev_mut(&record.position) else { return };
+    /// Marks a record as unused. Returns its segment, and the position of that.
+    pub(super) fn release(&mut self, key: &[u8], record: Record) -> Option<(u64, Segment)> {
+        let (&start, segment) = self.segments.get_prev_mut(&record.position)?;
         let bytes = record_bytes(key, record.value_bytes);
         segment.live_bytes -= bytes;
         self.live_bytes -= bytes;
+        let segment = segment.clone();
         if segment.live_bytes == 0 {
             self.bytes -= segment.bytes;
             self.segments.remove(&start);
         }
+        Some((start, segment))
     }
 
     /// Reads a value.

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use super::FileTable;
 use super::page::Page;
 use super::place::Place;
 use super::segments::{Content, Segment};
+use super::{FileTable, Replaced};
 use crate::fields::Fields;
 use crate::state::chunk_dir::{ChunkDir, ChunkFile, ChunkId};
 use crate::state::pair::Pair;
@@ -29,6 +29,7 @@ pub struct FileTables {
     pub(in crate::state) chunks: FileTable,
     pub(in crate::state) archive: FileTable,
     pub(in crate::state) payloads: FileTable,
+    pub(in crate::state) writes: u64,
 }
 
 impl Default for FileTables {
@@ -42,7 +43,31 @@ impl FileTables {
         let table = |table| FileTable::new(table, dir.clone());
         let (chunks, archive, payloads) =
             (table(Table::Chunks), table(Table::Archive), table(Table::Payloads));
-        Self { dir, chunks, archive, payloads }
+        Self { dir, chunks, archive, payloads, writes: 0 }
+    }
+
+    /// Internal: sets a value of a table with files, or removes the key. Does not read the previous value.
+    ///
+    /// # Errors
+    /// [`Fault`] if the value cannot be written.
+    #[doc(hidden)]
+    pub fn replace(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Option<Replaced>, Fault> {
+        self.writes += 1;
+        self.get_mut(table).replace(key, value)
+    }
+
+    /// Internal: undoes a [`FileTables::replace`] with its result, after all later ones. Accesses no file.
+    ///
+    /// # Errors
+    /// [`Fault`] if the memory is damaged.
+    #[doc(hidden)]
+    pub fn restore(&mut self, table: Table, key: &[u8], replaced: Option<Replaced>) -> Result<(), Fault> {
+        self.get_mut(table).restore(key, replaced)
     }
 
     pub(super) fn dir(&self) -> Option<&ChunkDir> {

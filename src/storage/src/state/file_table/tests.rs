@@ -37,7 +37,7 @@ fn file_bytes(disk: &SimDisk) -> u64 {
 
 /// Puts a pair whose record has 64 bytes.
 fn put(archive: &mut FileTable, number: u64) {
-    archive.put(&number.to_be_bytes(), &number.to_le_bytes().repeat(6)).unwrap();
+    archive.replace(&number.to_be_bytes(), Some(&number.to_le_bytes().repeat(6))).unwrap();
 }
 
 fn pairs(archive: &FileTable) -> Result<Pairs, Fault> {
@@ -75,6 +75,13 @@ fn writes() -> impl Strategy<Value = Vec<(Vec<u8>, Option<Vec<u8>>)>> {
     prop::collection::vec((key(), prop::option::weighted(0.7, any::<Vec<u8>>())), 0..400)
 }
 
+fn write(model: &mut Model, key: &[u8], value: &Option<Vec<u8>>) -> Option<Vec<u8>> {
+    match value {
+        Some(value) => model.insert(key.to_vec(), value.clone()),
+        None => model.remove(key),
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -87,15 +94,35 @@ proptest! {
             }
             let chosen = number % copies.len();
             let (archive, model) = &mut copies[chosen];
-            let (old, expected) = match value {
-                Some(value) => (archive.put(key, value).unwrap(), model.insert(key.clone(), value.clone())),
-                None => (archive.remove(key).unwrap(), model.remove(key)),
-            };
-            prop_assert_eq!(old, expected.is_some());
+            let old = archive.replace(key, value.as_deref()).unwrap();
+            prop_assert_eq!(old.map(|old| old.value_bytes()), write(model, key, value).map(|old| old.len()));
         }
         for (archive, model) in &copies {
             assert_matches(archive, model, &start, &end);
         }
+    }
+
+    /// The undone writes fill, move, reclaim and remove segments.
+    #[test]
+    fn restore_undoes_writes_without_access_to_the_disk(earlier in writes(), undone in writes(), later in writes()) {
+        let ((mut archive, disk), mut model) = (on_disk(), Model::new());
+        for (kept, undone) in [(earlier, undone), (later, Vec::new())] {
+            for (key, value) in &kept {
+                archive.replace(key, value.as_deref()).unwrap();
+                write(&mut model, key, value);
+            }
+            let replaced = undone.iter().map(|(key, value)| (key, archive.replace(key, value.as_deref()).unwrap()));
+            let replaced: Vec<_> = replaced.collect();
+            let accesses = || [crate::disk::Operation::Read, crate::disk::Operation::Write].map(|it| disk.count(it));
+            let before = accesses();
+            replaced.into_iter().rev().for_each(|(key, replaced)| archive.restore(key, replaced).unwrap());
+            prop_assert_eq!(accesses(), before);
+            assert_matches(&archive, &model, b"", b"\x02");
+        }
+        for key in model.keys() {
+            archive.replace(key, None).unwrap();
+        }
+        prop_assert_eq!((archive.segments.sizes(), file_bytes(&disk)), ([0; 3], 0));
     }
 }
 
@@ -113,7 +140,7 @@ fn files_are_removed_with_their_last_value_unless_a_snapshot_needs_them() {
     let (mut archive, disk) = on_disk();
     (0..100).for_each(|number| put(&mut archive, number));
     let snapshot = archive.clone();
-    (0..100_u64).for_each(|number| assert!(archive.remove(&number.to_be_bytes()).unwrap()));
+    (0..100_u64).for_each(|number| assert!(archive.replace(&number.to_be_bytes(), None).unwrap().is_some()));
     assert_eq!(pairs(&snapshot).unwrap().len(), 100);
     drop(snapshot);
     assert_eq!(file_bytes(&disk), 0);
@@ -125,7 +152,7 @@ fn few_remaining_values_do_not_keep_their_files() {
     for number in 0..4_000_u64 {
         put(&mut archive, number);
         if let Some(old) = number.checked_sub(10).filter(|old| old % 4 != 0) {
-            archive.remove(&old.to_be_bytes()).unwrap();
+            archive.replace(&old.to_be_bytes(), None).unwrap();
         }
     }
     let live_bytes = 64 * pairs(&archive).unwrap().len() as u64;
@@ -160,8 +187,9 @@ fn limited_number_of_values_stays_in_memory_until_the_disk_can_store_them() {
     assert_eq!(files(&disk).len() as u64, (104 * 64 - MEMORY_BYTES) / SEGMENT_BYTES);
     assert_eq!(pairs(&archive).unwrap().len(), 104);
     disk.set_capacity_bytes(Some(0));
-    let stored =
-        (104..10_000_u64).take_while(|key| archive.put(&key.to_be_bytes(), &[1; 48]).is_ok()).count();
+    let stored = (104..10_000_u64)
+        .take_while(|key| archive.replace(&key.to_be_bytes(), Some(&[1; 48])).is_ok())
+        .count();
     assert!(stored * 64 <= (UNWRITTEN_BYTES_MAX + 2 * SEGMENT_BYTES) as usize, "{stored}");
 }
 
@@ -175,7 +203,7 @@ fn files_never_exceed_twice_the_largest_size_so_far() {
             let largest = 64 * archive.len() as u64;
             assert!(file_bytes(&disk) <= 2 * largest, "{} for {largest}", file_bytes(&disk));
             for number in numbers.filter(|number| number % kept_one_in != 0) {
-                archive.remove(&number.to_be_bytes()).unwrap();
+                archive.replace(&number.to_be_bytes(), None).unwrap();
             }
         }
     }

@@ -7,7 +7,7 @@ use crate::disk::{DiskErrorKind, FaultRule, Operation, Trigger};
 
 /// A step of a workload. Its numbers are limited to valid values when it runs.
 #[derive(Clone, Debug)]
-enum Step {
+pub(super) enum Step {
     Entries { back: u64, sizes: Vec<usize>, new_term: bool },
     HardState { vote: u64 },
     Mark { back: u64, ahead: u64, other_term: bool },
@@ -18,7 +18,7 @@ enum Step {
     Prepare,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+pub(super) fn step() -> impl Strategy<Value = Step> {
     let size = prop_oneof![8 => 0usize..300, 3 => 300usize..5000, 1 => Just(16_000)];
     let entries = (0u64..6, prop::collection::vec(size, 1..6), any::<bool>());
     prop_oneof![
@@ -40,14 +40,14 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// A log and its model.
-struct Run {
-    wal: Wal,
-    model: Model,
-    term: u64,
+pub(super) struct Run {
+    pub(super) wal: Wal,
+    pub(super) model: Model,
+    pub(super) term: u64,
 }
 
 impl Run {
-    fn step(&mut self, step: &Step) -> Result<()> {
+    pub(super) fn step(&mut self, step: &Step) -> Result<()> {
         let state = self.model.last();
         match step {
             Step::Entries { back, sizes, new_term } => {
@@ -119,7 +119,7 @@ impl Run {
 
 /// How a round of a workload ends.
 #[derive(Clone, Debug)]
-enum End {
+pub(super) enum End {
     /// The power fails after the first number of disk changes, and again after the second number while the log is
     /// opened.
     PowerLoss(u64, u64),
@@ -131,7 +131,7 @@ enum End {
     Kill,
 }
 
-fn make_flaky(disk: &SimDisk, per_million: u32) {
+pub(super) fn make_flaky(disk: &SimDisk, per_million: u32) {
     use Operation::{Create, List, Open, Read, Remove, Rename, SyncData, SyncDir, Write};
     for operation in [Create, List, Open, Read, Remove, Rename, SyncData, SyncDir, Write] {
         let (kind, trigger) = (DiskErrorKind::Io, Trigger::Chance { per_million });
@@ -139,7 +139,7 @@ fn make_flaky(disk: &SimDisk, per_million: u32) {
     }
 }
 
-fn end() -> impl Strategy<Value = End> {
+pub(super) fn end() -> impl Strategy<Value = End> {
     prop_oneof![
         4 => (0u64..80, 0u64..12).prop_map(|(after, again)| End::PowerLoss(after, again)),
         2 => (1u64..12).prop_map(End::FailedSync),

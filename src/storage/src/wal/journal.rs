@@ -1,0 +1,361 @@
+//! The journal: makes the writes of several logs on one volume durable with one sync.
+//!
+//! A log hands a copy of its new records to the journal, and keeps them in its buffer. It writes and syncs them later, many at
+//! once. After a crash, the journal writes its copies into the segments, before the log is opened. To the log, they look like a
+//! last group that happens to be complete. So the format and the recovery of a log do not depend on the journal.
+//!
+//! Invariants:
+//! - The journal keeps a copy until its log has synced the records itself.
+//! - A copy names its log by the salt, and has only the new bytes. To replay it again, or late, changes nothing.
+//! - While a log is a member, its directory has a marker that names the journal. Only a replay removes the marker after a crash.
+//!   So a log whose journal is damaged or missing does not open, instead of being shorter.
+//!
+//! The journal is a [`Wal`] itself, and has no threads of its own. For the layout, see [formats](crate::formats).
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use synod_types::{LogIndex, MemberId, Term};
+
+use super::error::{Result, WalError};
+use super::{Batch, Entry, EntryKind, SnapshotMark, Wal, WalOptions, check, recovery, segment};
+use crate::disk::{Disk, DiskFile, remove_if_exists};
+use crate::fields::Fields;
+
+const VERSION: Term = Term(1);
+
+/// How the name of a marker begins.
+const MARKER: &str = "journal-";
+
+/// The sizes of a journal, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct JournalSizes {
+    /// A segment. The journal takes no copies while it needs more than three.
+    pub segment_bytes: u64,
+    /// The first segment.
+    pub first_bytes: u64,
+    /// The most that a log keeps in its buffer. A larger write is not worth a copy.
+    pub buffer_bytes: usize,
+}
+
+impl Default for JournalSizes {
+    fn default() -> Self {
+        Self { segment_bytes: 8 << 20, first_bytes: 1 << 20, buffer_bytes: 128 << 10 }
+    }
+}
+
+/// What a log needs to [join](Wal::join_journal) a journal.
+#[derive(Clone)]
+pub struct Invitation {
+    journal: u64,
+    /// For each member, by its salt: the first entry that it needs. A member that has failed stays until its replay.
+    members: Arc<Mutex<BTreeMap<u64, Option<LogIndex>>>>,
+}
+
+impl Invitation {
+    fn members(&self) -> MutexGuard<'_, BTreeMap<u64, Option<LogIndex>>> {
+        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The part of a log in a journal.
+pub(super) struct Membership {
+    invitation: Invitation,
+    salt: u64,
+    /// How many bytes the journal had taken before the first copy that the log needs.
+    since: Option<u64>,
+}
+
+impl Membership {
+    /// The log has synced all of its records.
+    pub(super) fn release(&mut self) {
+        if self.since.take().is_some() {
+            self.invitation.members().insert(self.salt, None);
+        }
+    }
+}
+
+impl Wal {
+    /// Internal: lets a journal make writes durable from now on.
+    ///
+    /// # Errors
+    /// Disk errors. The log continues without the journal.
+    #[doc(hidden)]
+    pub fn join_journal(&mut self, invitation: Invitation) -> Result<()> {
+        // Even an attempt can leave a marker, which only this journal can remove.
+        invitation.members().entry(self.salt).or_default();
+        let (disk, path) = (&self.files.disk, marker(&self.files.dir, invitation.journal));
+        if !disk.exists(&path)? {
+            disk.create(&path)?;
+        }
+        disk.sync_dir(&self.files.dir)?;
+        self.journal.get_or_insert(Membership { invitation, salt: self.salt, since: None });
+        Ok(())
+    }
+
+    /// Internal: whether the log has joined a journal.
+    #[doc(hidden)]
+    pub const fn is_in_journal(&self) -> bool {
+        self.journal.is_some()
+    }
+
+    /// Internal: syncs the log, and makes it independent of its journal.
+    ///
+    /// # Errors
+    /// As [`Wal::sync`], and disk errors.
+    #[doc(hidden)]
+    pub fn leave_journal(&mut self) -> Result<()> {
+        self.sync()?;
+        let Some(Membership { invitation, salt, .. }) = self.journal.take() else { return Ok(()) };
+        let (disk, dir) = (&*self.files.disk, &self.files.dir);
+        if disk.exists(dir)? {
+            remove_if_exists(disk, &marker(dir, invitation.journal))?;
+            disk.sync_dir(dir)?;
+        }
+        invitation.members().remove(&salt);
+        Ok(())
+    }
+}
+
+/// The journal of a volume. It has files only from the first [invitation](Journal::invite) on.
+pub struct Journal {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    sizes: JournalSizes,
+    open: Option<Open>,
+}
+
+struct Open {
+    wal: Wal,
+    invitation: Invitation,
+    last: LogIndex,
+    /// The size of all copies so far.
+    bytes: u64,
+}
+
+impl Journal {
+    /// The journal in a directory. Does not access the disk.
+    pub const fn new(disk: Arc<dyn Disk>, dir: PathBuf, sizes: JournalSizes) -> Self {
+        Self { disk, dir, sizes, open: None }
+    }
+
+    /// Replays what an earlier process has left into all logs of the volume, and removes it.
+    ///
+    /// # Errors
+    /// As [`Journal::replay`]. The files stay, and no log can join.
+    pub fn recover(&mut self, logs: &[PathBuf]) -> Result<()> {
+        if !self.disk.exists(&self.dir)? {
+            return Ok(());
+        }
+        let _lock = self.disk.lock_dir(&self.dir)?;
+        match self.replay(logs) {
+            Err(WalError::Corrupt { .. })
+                if logs.iter().all(|log| needs_replay(&*self.disk, log) == Ok(false)) => {}
+            replayed => replayed?,
+        }
+        self.remove_files()
+    }
+
+    /// Writes the copies into logs that are not open, durably, and removes their markers.
+    ///
+    /// # Errors
+    /// Those of [`Wal::open`] for the journal. After an error of one log, it still tries the others.
+    pub fn replay(&mut self, logs: &[PathBuf]) -> Result<()> {
+        if !self.disk.exists(&self.dir)? {
+            return Ok(());
+        }
+        let found = match recovery::read(&*self.disk, &self.dir, &self.options()) {
+            Err(WalError::NoLog { .. }) => return Ok(()),
+            found => found?,
+        };
+        let copies = found.recovered.entries.iter().map(|entry| Copied::decode(entry, &self.dir));
+        let copies = copies.collect::<Result<Vec<_>>>()?;
+        let outcomes: Vec<_> =
+            logs.iter().map(|log| self.replay_into(log, found.header.salt, &copies)).collect();
+        outcomes.into_iter().collect()
+    }
+
+    fn replay_into(&self, log: &Path, journal: u64, copies: &[Copied<'_>]) -> Result<()> {
+        let disk = &*self.disk;
+        if !disk.exists(log)? {
+            return Ok(());
+        }
+        let _lock = disk.lock_dir(log)?;
+        segment::check_versions(disk, log)?;
+        let Some(header) = check::first_header(disk, log)? else { return check_replayed(disk, log) };
+        let mut segments: BTreeMap<u64, Vec<&Copied<'_>>> = BTreeMap::new();
+        for copy in copies.iter().filter(|it| it.salt == header.salt && it.sequence >= header.sequence) {
+            segments.entry(copy.sequence).or_default().push(copy);
+        }
+        for (sequence, copies) in segments {
+            let file = disk.open(&segment::path(log, sequence))?;
+            if !write_copies(&*file, &copies)? {
+                return Err(WalError::NotReplayed { dir: log.to_owned() });
+            }
+        }
+        remove_if_exists(disk, &marker(log, journal))?;
+        disk.sync_dir(log)?;
+        if let Some(open) = &self.open {
+            open.invitation.members().remove(&header.salt);
+        }
+        Ok(())
+    }
+
+    /// Creates the files if there are none. `salt` is a random number.
+    ///
+    /// # Errors
+    /// Those of [`Wal::create`].
+    pub fn invite(&mut self, salt: u64) -> Result<Invitation> {
+        if let Some(open) = &self.open {
+            return Ok(open.invitation.clone());
+        }
+        let wal =
+            Wal::create_small(self.disk.clone(), &self.dir, salt, self.sizes.first_bytes, self.options())?;
+        let invitation = Invitation { journal: salt, members: Arc::default() };
+        self.open = Some(Open { wal, invitation: invitation.clone(), last: LogIndex(0), bytes: 0 });
+        Ok(invitation)
+    }
+
+    /// Whether the next write of a log is small, and does not start a segment. So it takes about as long as a copy.
+    pub fn is_small(&self, log: &Wal) -> bool {
+        log.group.bytes_in_one_segment().is_some_and(|bytes| bytes <= self.sizes.buffer_bytes)
+    }
+
+    /// Copies the records that were appended to a log, without I/O. They are durable after [`Journal::sync`]. Returns false if
+    /// the log must sync them itself.
+    pub fn copy(&mut self, log: &mut Wal) -> bool {
+        let (segment_bytes, can_copy) =
+            (self.sizes.segment_bytes, self.is_small(log) && log.poison().is_none());
+        let (Some(open), Some(member), true) = (&mut self.open, &mut log.journal, can_copy) else {
+            return false;
+        };
+        let is_behind = member.since.is_some_and(|since| open.bytes - since > segment_bytes / 2);
+        if is_behind || open.wal.poison().is_some() || open.wal.size_bytes() > 3 * segment_bytes {
+            return false;
+        }
+        let (sequence, index) = (log.group.sequence(), open.last.next());
+        let (offset, bytes) = log.group.take_copy();
+        let payload = Copied { salt: member.salt, sequence, offset, bytes }.encode().into();
+        let entry = Entry { term: VERSION, index, kind: EntryKind::Normal, payload };
+        if open.wal.append(&Batch { entries: &[entry], ..Batch::default() }).is_err() {
+            return false;
+        }
+        if member.since.is_none() {
+            member.since = Some(open.bytes);
+            open.invitation.members().insert(member.salt, Some(index));
+        }
+        (open.last, open.bytes) = (index, open.bytes + bytes.len() as u64);
+        true
+    }
+
+    /// Makes all copies durable.
+    ///
+    /// # Errors
+    /// Those of [`Wal::sync`]. The logs must then sync themselves, now and later.
+    pub fn sync(&mut self) -> Result<()> {
+        self.open.as_mut().map_or(Ok(()), |open| open.wal.sync().map(drop))
+    }
+
+    /// Removes a segment that no log needs, or prepares at most `spare_bytes` of the next one.
+    ///
+    /// # Errors
+    /// Those of [`Wal::truncate_up_to`] and [`Wal::prepare_spare`]. No copy is lost.
+    pub fn tidy(&mut self, spare_bytes: u64) -> Result<()> {
+        let Some(Open { wal, invitation, .. }) = &mut self.open else { return Ok(()) };
+        let Some(index) = wal.end_of_oldest_segment() else {
+            return wal.prepare_spare(spare_bytes).map(drop);
+        };
+        if invitation.members().values().flatten().all(|needed| *needed > index) {
+            let snapshot_mark = Some(SnapshotMark { index, term: VERSION });
+            wal.append(&Batch { snapshot_mark, ..Batch::default() })?;
+            wal.sync()?;
+            return wal.truncate_up_to(index);
+        }
+        wal.prepare_spare(spare_bytes).map(drop)
+    }
+
+    /// Removes the files, unless a log has not left.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn close(&mut self) -> Result<()> {
+        match self.open.take_if(|open| open.invitation.members().is_empty()) {
+            Some(_locked) => self.remove_files(),
+            None => Ok(()),
+        }
+    }
+
+    /// Newest first, so that what remains is an intact journal.
+    fn remove_files(&self) -> Result<()> {
+        let names = self.disk.list(&self.dir)?;
+        for name in names
+            .iter()
+            .rev()
+            .filter(|name| *name == segment::PREPARING || segment::sequence_of(name).is_some())
+        {
+            self.disk.remove(&self.dir.join(name))?;
+            self.disk.sync_dir(&self.dir)?;
+        }
+        Ok(())
+    }
+
+    const fn options(&self) -> WalOptions {
+        WalOptions { segment_bytes: self.sizes.segment_bytes, ..WalOptions::new(MemberId(0)) }
+    }
+}
+
+/// Bytes of a segment of a log.
+struct Copied<'a> {
+    salt: u64,
+    sequence: u64,
+    offset: u64,
+    bytes: &'a [u8],
+}
+
+impl<'a> Copied<'a> {
+    fn encode(&self) -> Vec<u8> {
+        [[self.salt, self.sequence, self.offset].map(u64::to_le_bytes).as_flattened(), self.bytes].concat()
+    }
+
+    fn decode(entry: &'a Entry, dir: &Path) -> Result<Self> {
+        let mut fields = Fields(&entry.payload);
+        match (entry.term, fields.u64(), fields.u64(), fields.u64()) {
+            (VERSION, Some(salt), Some(sequence), Some(offset)) => {
+                Ok(Self { salt, sequence, offset, bytes: fields.0 })
+            }
+            (version, ..) => Err(WalError::NewerVersion {
+                segment: dir.to_owned(),
+                offset: 0,
+                found: format!("journal version {version}"),
+            }),
+        }
+    }
+}
+
+/// Returns false if the file is too short.
+fn write_copies(file: &dyn DiskFile, copies: &[&Copied<'_>]) -> Result<bool> {
+    let size = file.size()?;
+    if copies.iter().any(|copy| copy.offset.saturating_add(copy.bytes.len() as u64) > size) {
+        return Ok(false);
+    }
+    copies.iter().try_for_each(|copy| file.write_at(copy.offset, copy.bytes))?;
+    file.sync_data()?;
+    Ok(true)
+}
+
+fn marker(log: &Path, journal: u64) -> PathBuf {
+    log.join(format!("{MARKER}{journal:016x}"))
+}
+
+/// Whether the log in a directory can be opened only after a [replay](Journal::replay).
+///
+/// # Errors
+/// Disk errors.
+pub fn needs_replay(disk: &dyn Disk, log: &Path) -> Result<bool> {
+    Ok(disk.exists(log)? && disk.list(log)?.iter().any(|name| name.starts_with(MARKER)))
+}
+
+pub(super) fn check_replayed(disk: &dyn Disk, log: &Path) -> Result<()> {
+    if needs_replay(disk, log)? { Err(WalError::NotReplayed { dir: log.to_owned() }) } else { Ok(()) }
+}
