@@ -84,7 +84,7 @@ fn no_leftover_markers() {
 }
 
 #[test]
-fn only_the_options_of_the_allocator_are_unsafe() {
+fn only_the_linker_symbols_of_the_program_are_unsafe() {
     let files = rust_files().into_iter().filter(|(_, text)| text.contains(concat!("unsafe", "_code")));
     assert_eq!(files.map(|(path, _)| path).collect::<Vec<_>>(), ["src/synod/src/main.rs"]);
 }

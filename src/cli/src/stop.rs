@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
-use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
+use rustix::fs::{OFlags, fcntl_getfl};
 use rustix::process::Signal;
 use synod_signals::SignalReceiver;
 use tokio::io::{AsyncWriteExt as _, Interest};
@@ -147,14 +147,7 @@ async fn reader_gone(output: Option<&pipe::Sender>) -> Failure {
 }
 
 /// Whether writes to standard output would be dropped without an error, although the user has not asked for that.
-///
-/// The standard library ignores the error of a descriptor that is only for reading. It also replaces a closed one before `main`,
-/// by `/dev/null` for reading and writing. A shell opens `>/dev/null` only for writing.
+/// The standard library ignores the error of a descriptor that is only for reading, which `synod` makes of a closed one.
 fn is_output_closed() -> bool {
-    let is_null = || match (fstat(io::stdout()), stat("/dev/null")) {
-        (Ok(output), Ok(null)) => (output.st_dev, output.st_ino) == (null.st_dev, null.st_ino),
-        _ => false,
-    };
-    let mode = fcntl_getfl(io::stdout()).map_or(OFlags::RDONLY, |flags| flags & OFlags::RWMODE);
-    mode == OFlags::RDONLY || (mode == OFlags::RDWR && is_null())
+    fcntl_getfl(io::stdout()).map_or(OFlags::RDONLY, |flags| flags & OFlags::RWMODE) == OFlags::RDONLY
 }

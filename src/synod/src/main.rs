@@ -14,6 +14,23 @@ mod allocator {
     static OPTIONS: &[u8; 55] = b"thp:never,dirty_decay_ms:1000,max_background_threads:1\0";
 }
 
+/// The standard library replaces a closed standard output by `/dev/null` before `main`, so writes would seem to succeed. This runs
+/// earlier, and replaces it by a descriptor that is only for reading. Commands then take no message that they cannot print.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "the loader calls the functions in this section, without needing a result")]
+#[unsafe(link_section = ".init_array")]
+#[used]
+static KEEP_OUTPUT_CLOSED: extern "C" fn() = {
+    extern "C" fn keep() {
+        // Each gets the lowest free descriptor.
+        let opened = ["/dev/null"; 2].map(std::fs::File::open);
+        std::mem::forget(
+            opened.into_iter().flatten().find(|file| std::os::fd::AsRawFd::as_raw_fd(file) == 1),
+        );
+    }
+    keep
+};
+
 fn main() -> std::process::ExitCode {
     synod::run()
 }
