@@ -52,9 +52,8 @@ protocols: ## Run the tests of processes and faults, and those on Kubernetes, wi
 upgrade: ## Test a rolling upgrade, a rollback and a new feature level.
 	.ci/run upgrade old_upgrade
 
-failover: ## Measure how long writes fail after a leader is killed: make failover KILLS=21
-	cargo build --profile dist --package synod
-	cargo run --profile dist --package synod-tests --example failover -- $(or $(KILLS),21)
+failover: ## Measure how long clients wait after a leader is killed or paused: make failover KILLS=21
+	$(MAKE) bench ARGUMENTS="--set failover --rounds $(or $(KILLS),21)"
 
 backlog: ## Publish and consume a stream that is larger than memory, with failures (needs 35 GiB of disk): make backlog MIB=10240
 	SYNOD_BACKLOG_MIB=$(MIB) .ci/run backlog

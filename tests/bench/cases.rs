@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use clap::ValueEnum;
+use rustix::process::Signal;
 
 use crate::Arguments;
 use crate::disturbance::Disturbance;
@@ -13,6 +14,10 @@ use crate::servers::{Binaries, GROUP, NAMESPACE, Servers, System};
 pub(crate) enum Set {
     /// Loads that both systems support, each with its own client.
     Compare,
+    /// Puts to 1, 4 and 16 partitions on the same nodes. Synod only.
+    Partitions,
+    /// How long clients of Synod and etcd wait after the leader is killed or paused.
+    Failover,
     /// The API of etcd v3 on both systems, with the same client.
     Etcd,
     /// The requests of kube-apiserver on Synod and etcd, with the same client and TLS.
@@ -41,6 +46,8 @@ impl Set {
     fn cases(self, only: &str) -> Vec<&'static Case> {
         let all = match self {
             Self::Compare => COMPARE,
+            Self::Partitions => PARTITION_COUNTS,
+            Self::Failover => FAILOVER,
             Self::Etcd => ETCD,
             Self::Kubernetes => KUBERNETES,
             Self::Memory => MEMORY,
@@ -54,20 +61,22 @@ impl Set {
         };
         let is_selected = |case: &&Case| case.name.contains(only);
         let any = all.iter().any(|case| is_selected(&case));
-        // The rates of the types are compared with that of the map, and those of the SDKs with that of Rust.
-        let is_needed = |case: &&Case| any && [MAP_PUT, RUST_PUT].contains(&case.name);
+        // The other rates of their sets are compared with these.
+        let is_needed = |case: &&Case| any && [MAP_PUT, RUST_PUT, ONE_PARTITION].contains(&case.name);
         all.iter().filter(|case| is_selected(case) || is_needed(case)).collect()
     }
 
     /// The systems that the set measures.
     pub(crate) const fn systems(self) -> &'static [System] {
         match self {
-            Self::Compare | Self::Etcd | Self::Kubernetes | Self::Memory | Self::Sdks => {
+            Self::Compare | Self::Failover | Self::Etcd | Self::Kubernetes | Self::Memory | Self::Sdks => {
                 &[System::Synod, System::Baseline, System::Etcd]
             }
             Self::Streams => &[System::Synod, System::Baseline, System::Nats, System::NatsNoSync],
             Self::Protocols => &[System::Synod, System::Baseline, System::Log],
-            Self::Types | Self::Growth | Self::Bad | Self::Floor => &[System::Synod, System::Baseline],
+            Self::Partitions | Self::Types | Self::Growth | Self::Bad | Self::Floor => {
+                &[System::Synod, System::Baseline]
+            }
         }
     }
 
@@ -75,7 +84,8 @@ impl Set {
     pub(crate) fn turns(self, arguments: &Arguments) -> Vec<Turn> {
         let cases = self.cases(&arguments.only).into_iter();
         let mut loads = cases.map(|case| Load::of(case, arguments.seconds, arguments.keys)).peekable();
-        if matches!(self, Self::Kubernetes | Self::Memory | Self::Streams) {
+        if matches!(self, Self::Partitions | Self::Failover | Self::Kubernetes | Self::Memory | Self::Streams)
+        {
             // Each load gets new members, so that no other load adds to their memory.
             return loads
                 .map(|load| Turn { set: self, client: load.case.client(), loads: vec![load] })
@@ -95,6 +105,11 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
+    /// Whether a load generator is a Go program.
+    pub(crate) fn needs_go(&self) -> bool {
+        self.set == Set::Sdks || (self.client != Client::Own && self.set != Set::Failover)
+    }
+
     /// A short turn for the put of one client.
     pub(crate) fn floor() -> Self {
         Self { set: Set::Floor, client: Client::Own, loads: vec![Load::of(&Case::FLOOR, 1, 1_000)] }
@@ -136,6 +151,12 @@ pub(crate) struct Case {
     etcd: &'static [&'static str],
     /// The language of the load generator, for the script `sdk`.
     pub(crate) language: Option<&'static str>,
+    /// Whether it must run long enough for snapshots, reused segments and a full history.
+    is_steady: bool,
+    /// Number of partitions, if not that of the run.
+    pub(crate) partitions: Option<u32>,
+    /// The signal for the leader, if this measures a failover.
+    pub(crate) signal: Option<Signal>,
 }
 
 const fn case(name: &'static str, operation: &'static str, clients: u32) -> Case {
@@ -153,12 +174,35 @@ const fn case(name: &'static str, operation: &'static str, clients: u32) -> Case
         disturbance: Disturbance::Nothing,
         etcd: &[],
         language: None,
+        is_steady: false,
+        partitions: None,
+        signal: None,
     }
 }
 
+const fn steady(name: &'static str, operation: &'static str, clients: u32) -> Case {
+    Case { is_steady: true, ..case(name, operation, clients) }
+}
+
+/// How the names of the loads for partitions begin, and the load that they are compared with.
+pub(crate) const PARTITIONS: &str = "partitions: ";
+pub(crate) const ONE_PARTITION: &str = "partitions: 1";
+
+const fn partitions(name: &'static str, count: u32) -> Case {
+    Case { partitions: Some(count), keys: 100_000, ..steady(name, "put", 64) }
+}
+
+const PARTITION_COUNTS: &[Case] =
+    &[partitions(ONE_PARTITION, 1), partitions("partitions: 4", 4), partitions("partitions: 16", 16)];
+
+const FAILOVER: &[Case] = &[
+    Case { signal: Some(Signal::KILL), partitions: Some(1), ..case("failover: leader killed", "put", 1) },
+    Case { signal: Some(Signal::STOP), partitions: Some(1), ..case("failover: leader paused", "put", 1) },
+];
+
 const COMPARE: &[Case] = &[
     case("put, 1 client", "put", 1),
-    case("put, 64 clients", "put", 64),
+    steady("put, 64 clients", "put", 64),
     case("put, 256 clients", "put", 256),
     case("get, 64 clients", "get", 64),
     case("get, 256 clients", "get", 256),
@@ -173,7 +217,7 @@ const COMPARE: &[Case] = &[
 /// The leases are last, because they expire only after the load.
 const ETCD: &[Case] = &[
     case("etcd API: memory of all keys", "put", 0),
-    case("etcd API: put, 64 clients", "put", 64),
+    steady("etcd API: put, 64 clients", "put", 64),
     case("etcd API: put, 256 clients", "put", 256),
     case("etcd API: range, 1 key", "get", 64),
     Case { etcd: &["--range", "100"], ..case("etcd API: range, 100 keys", "get", 64) },
@@ -206,7 +250,7 @@ const MEMORY: &[Case] = &[
 
 const STREAMS: &[Case] = &[
     case("stream, 1 client", "stream", 1),
-    case("stream, 64 clients", "stream", 64),
+    steady("stream, 64 clients", "stream", 64),
     Case { rate: 1_000, ..case("stream, 1000 a second", "stream", 64) },
     Case { names: 1, ..case("queue, 64 clients", "queue", 64) },
 ];
@@ -287,7 +331,7 @@ impl Case {
 
     fn client(&self) -> Client {
         match self.name.split_once(": ") {
-            Some(("etcd API", _)) => Client::Etcd,
+            Some(("etcd API" | "failover", _)) => Client::Etcd,
             Some(("kubernetes", _)) => Client::EtcdTls,
             _ => Client::Own,
         }
@@ -307,6 +351,7 @@ impl<'a> Load<'a> {
     /// A load with its own number of keys, or the default.
     pub(crate) const fn of(case: &'a Case, seconds: u32, keys: u64) -> Self {
         let keys = if case.keys == 0 { keys } else { case.keys };
+        let seconds = if case.is_steady { seconds } else { seconds.div_ceil(6) };
         Self { case, seconds, keys, fill: case.keys > 0 && case.rate == 0 }
     }
 

@@ -10,7 +10,10 @@
 //! own client.
 
 mod cases;
+mod chart;
+mod counts;
 mod disturbance;
+mod failover;
 mod host;
 mod page;
 mod probe;
@@ -21,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use cases::{Case, Client, RUST_PUT, Set, Turn};
+use cases::{Case, MAP_PUT, ONE_PARTITION, PARTITIONS, RUST_PUT, Set, TYPE, Turn};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -37,12 +40,12 @@ struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 
-    /// Duration of each load, in seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Duration of the loads that need a steady state, in seconds. The others take a sixth of it.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
 
     /// Number of keys.
-    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
 
     /// The sets of loads.
@@ -101,8 +104,10 @@ struct Arguments {
 }
 
 /// The sets of loads of `make bench`.
-const DEFAULT_SETS: [Set; 8] = [
+const DEFAULT_SETS: [Set; 10] = [
     Set::Compare,
+    Set::Partitions,
+    Set::Failover,
     Set::Etcd,
     Set::Kubernetes,
     Set::Memory,
@@ -126,9 +131,7 @@ struct Measurement {
     case: String,
     system: System,
     round: u32,
-    /// Number of log syncs by all members, according to their metrics, including the warm-up.
-    syncs: Option<u64>,
-    /// The output of the load generator.
+    /// The output of the load generator, and the [counts].
     result: Value,
 }
 
@@ -164,7 +167,7 @@ fn main() -> anyhow::Result<()> {
     ensure!(!turns.is_empty(), "no load matches \"{}\"", arguments.only);
     turns.insert(0, Turn::floor());
     let binaries = Binaries::new(&arguments, &turns)?;
-    turns.retain(|turn| binaries.has_go || turn.client == Client::Own && turn.set != Set::Sdks);
+    turns.retain(|turn| binaries.has_go || !turn.needs_go());
 
     let mut results = Results {
         version: VERSION,
@@ -189,7 +192,8 @@ fn main() -> anyhow::Result<()> {
         }
     }
     print!("{}", summary::comparisons(&results.measurements));
-    print!("{}", summary::types(&results.measurements));
+    print!("{}", summary::relative(&results.measurements, PARTITIONS, ONE_PARTITION));
+    print!("{}", summary::relative(&results.measurements, TYPE, MAP_PUT));
     print!("{}", summary::sdks(&results.measurements));
     print!("{}", summary::baseline(&results.measurements));
     print!("{}", summary::floor(&results.probes, &results.measurements));
@@ -198,6 +202,7 @@ fn main() -> anyhow::Result<()> {
         let file = dir.join(format!("{}-{}.json", results.date, results.commit));
         std::fs::write(&file, serde_json::to_string(&results)? + "\n")?;
         page::write(&dir)?;
+        chart::write(&file.with_extension("svg"), &results.measurements)?;
         println!("\nResults saved to {}; charts are in index.html in the same directory", file.display());
     }
     Ok(())
@@ -213,21 +218,31 @@ fn measure(
 ) -> anyhow::Result<Vec<Measurement>> {
     let set = turn.set;
     println!("round {round}: {system:?}, set {set:?}");
-    let servers = Servers::start(binaries, system, &arguments.dir, arguments.partitions, turn.client)?;
+    let partitions = turn.loads.iter().find_map(|load| load.case.partitions).unwrap_or(arguments.partitions);
+    let servers = Servers::start(binaries, system, &arguments.dir, partitions, turn.client)?;
     let mut measurements = Vec::new();
     let is_for_all = |case: &Case| case.sessions == 0 && case.name != RUST_PUT;
     for load in turn.loads.iter().filter(|load| is_for_all(load.case) || system.is_synod()) {
         let case = load.case;
         let running = case.disturbance.begin(binaries, &servers)?;
-        let before = servers.syncs();
+        let before = servers.store_writes_and_commands();
         let incomplete_polls = || servers.register.as_ref().map(|register| register.incomplete_polls());
         let incomplete_before = incomplete_polls();
-        let result = generate(load.command(binaries, &servers)?)?;
+        let mut result = match case.signal {
+            Some(signal) => failover::measure(&servers, signal)?,
+            None => counts::during(&arguments.dir, || generate(load.command(binaries, &servers)?))?,
+        };
         drop(running);
         if incomplete_polls() != incomplete_before {
             println!("  warning: the backup was excluded during the next load, so its figures are too good");
         }
-        let syncs = servers.syncs().zip(before).map(|(after, before)| after - before);
+        if let Some([writes, commands]) = before.filter(|_| case.signal.is_none())
+            && let Some([writes_now, commands_now]) = servers.store_writes_and_commands()
+            && writes_now > writes
+        {
+            result["counts"]["storeWrites"] =
+                (1_000.0 * (writes_now - writes) / (commands_now - commands)).into();
+        }
         println!("  {:42} {}", case.name, summary::line(&result));
         let per_second = result.pointer("/operations/0/perSecond").and_then(Value::as_f64).unwrap_or(0.0);
         if set != Set::Bad && per_second < 0.9 * f64::from(case.rate) {
@@ -237,7 +252,7 @@ fn measure(
         let can_fail = set == Set::Bad || !system.is_synod();
         ensure!(failed == 0 || can_fail, "{failed} operations of \"{}\" failed: {result}", case.name);
         if set == Set::Compare || case.name != Case::FILL.name {
-            measurements.push(Measurement { case: case.name.to_owned(), system, round, syncs, result });
+            measurements.push(Measurement { case: case.name.to_owned(), system, round, result });
         }
     }
     servers.stop()?;

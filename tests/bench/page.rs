@@ -116,6 +116,6 @@ fn plot(saved: &[SavedResults], case: &str, name: &str, pointer: &str) -> anyhow
 }
 
 /// The errors of plotters borrow from the drawing area.
-fn failed(error: impl std::fmt::Display) -> anyhow::Error {
+pub(crate) fn failed(error: impl std::fmt::Display) -> anyhow::Error {
     anyhow!("cannot draw a plot: {error}")
 }

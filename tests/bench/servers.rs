@@ -72,7 +72,7 @@ impl<'a> Binaries<'a> {
         let with_nats = systems.contains(&System::Nats);
         let builds = [
             (with_etcd, "etcd", "./server", "server"),
-            (with_etcd || turns.iter().any(|turn| turn.client != Client::Own), "etcd", "./load", "load"),
+            (with_etcd || turns.iter().any(Turn::needs_go), "etcd", "./load", "load"),
             (with_nats, "nats", "github.com/nats-io/nats-server/v2", "nats-server"),
             (with_nats, "nats", "./load", "nats-load"),
         ];
@@ -269,6 +269,8 @@ impl Servers {
             let mut command = Command::new(binaries.server(system));
             command.args(member.arguments(system, &members, servers.tls_dir.as_deref()));
             command.args(binaries.further_arguments(system));
+            // As the operator starts the nodes that partitions share.
+            command.env("SYNOD_IN_SET", (partitions > 1).to_string());
             servers.children.push(Process::spawn(&mut command, member.dir.with_extension("log")));
         }
         servers.members = members;
@@ -289,6 +291,12 @@ impl Servers {
             System::Nats | System::NatsNoSync => {
                 get(member.metrics, "/healthz").is_ok_and(|response| response.status == 200)
             }
+        });
+        let share = f64::from(partitions / servers.members.len() as u32);
+        servers.wait_until(|member| {
+            !system.is_synod()
+                || system == System::Log
+                || metric(member, "synod_replica_leader{") >= Some(share)
         });
         Ok(servers)
     }
@@ -324,6 +332,11 @@ impl Servers {
         self.members.iter().map(|member| format!("127.0.0.1:{}", port(member))).collect()
     }
 
+    /// The addresses for each system's own client.
+    pub(crate) fn client_endpoints(&self) -> Vec<String> {
+        self.members.iter().map(|member| format!("127.0.0.1:{}", member.client)).collect()
+    }
+
     /// The addresses for administrators.
     pub(crate) fn admin_endpoints(&self) -> Vec<String> {
         self.members.iter().map(|member| format!("127.0.0.1:{}", member.admin)).collect()
@@ -333,37 +346,26 @@ impl Servers {
         self.children.iter().map(Process::id).collect()
     }
 
-    /// Number of log syncs by all members so far, according to their metrics.
-    pub(crate) fn syncs(&self) -> Option<u64> {
-        let name = match self.system {
-            System::Synod | System::Baseline | System::Log => "synod_replica_log_sync_seconds_count{",
-            System::Etcd => "etcd_disk_wal_fsync_duration_seconds_count ",
-            System::Nats | System::NatsNoSync => return None,
-        };
-        self.sum(name).map(|syncs| syncs as u64)
+    /// The writes to the state store of all members of Synod so far, and the commands that they have applied.
+    pub(crate) fn store_writes_and_commands(&self) -> Option<[f64; 2]> {
+        let sum = |name| self.system.is_synod().then(|| self.sum(name))?;
+        Some([sum("synod_replica_store_writes{")?, sum("synod_replica_applied_index{")?])
     }
 
     /// The address of the member of Synod or etcd that is leader.
     pub(crate) fn leader(&self) -> anyhow::Result<String> {
-        let leads = |member: &&MemberConfig| {
-            let metrics = get(member.metrics, "/metrics").map(|it| it.body).unwrap_or_default();
-            let name =
-                if self.system.is_synod() { "synod_replica_leader{" } else { "etcd_server_is_leader " };
-            metrics.lines().any(|line| line.starts_with(name) && line.ends_with(" 1"))
-        };
-        let leader = self.members.iter().find(leads).context("there is no leader")?;
-        Ok(format!("127.0.0.1:{}", leader.client))
+        Ok(self.client_endpoints().swap_remove(self.leader_number()?))
+    }
+
+    /// The position of that member in the lists.
+    pub(crate) fn leader_number(&self) -> anyhow::Result<usize> {
+        let name = if self.system.is_synod() { "synod_replica_leader{" } else { "etcd_server_is_leader " };
+        self.members.iter().position(|member| metric(member, name) >= Some(1.0)).context("there is no leader")
     }
 
     /// The sum of a metric over all members; `None` if a member does not respond.
     fn sum(&self, name: &str) -> Option<f64> {
-        let mut sum = 0.0;
-        for member in &self.members {
-            let metrics = get(member.metrics, "/metrics").ok()?.body;
-            let lines = metrics.lines().filter(|line| line.starts_with(name));
-            sum += lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
-        }
-        Some(sum)
+        self.members.iter().map(|member| metric(member, name)).sum()
     }
 
     /// Stops the members and removes their data.
@@ -382,6 +384,13 @@ fn members(dir: &Path, count: usize) -> Vec<MemberConfig> {
     // One block for the whole run, because only one system runs at a time.
     static FIRST: OnceLock<u16> = OnceLock::new();
     (0..count).zip((*FIRST.get_or_init(|| ports::reserve_for(dir))..).step_by(5)).map(member).collect()
+}
+
+/// The sum of the series of a member that start with `name`; `None` if it does not respond.
+fn metric(member: &MemberConfig, name: &str) -> Option<f64> {
+    let metrics = get(member.metrics, "/metrics").ok()?.body;
+    let lines = metrics.lines().filter(|line| line.starts_with(name));
+    Some(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
 }
 
 fn get(port: u16, path: &str) -> Result<http::Response, String> {

@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 
-use crate::cases::{Case, MAP_PUT, RUST_PUT, TYPE};
+use crate::cases::{Case, PARTITIONS, RUST_PUT, TYPE};
+use crate::counts::COUNTS;
+use crate::failover::WAITS;
 use crate::probe::Probe;
 use crate::servers::System;
 use crate::{FIGURES, Measurement};
@@ -28,7 +30,7 @@ impl Spread {
 /// A one-line summary of a measurement.
 pub(crate) fn line(result: &Value) -> String {
     let mut line = String::new();
-    for (name, pointer) in FIGURES {
+    for (name, pointer) in FIGURES.into_iter().chain(WAITS) {
         if let Some(value) = result.pointer(pointer).and_then(Value::as_f64) {
             let _ = write!(line, "{value:12.1} {name}");
         }
@@ -61,9 +63,23 @@ fn figures(
     measured.filter_map(|one| figure(&one.result)).collect()
 }
 
-/// Computes the ratio for each round: a disturbance probably affects both measurements of the same round.
+/// The ratio of the medians, so that it agrees with them, and the range of the ratios of single rounds.
 fn ratios(dividends: &[f64], divisors: &[f64]) -> Option<Spread> {
-    Spread::of(dividends.iter().zip(divisors).map(|(dividend, divisor)| dividend / divisor).collect())
+    let median = Spread::of(dividends.to_vec())?.median / Spread::of(divisors.to_vec())?.median;
+    let rounds = dividends.iter().zip(divisors).map(|(dividend, divisor)| dividend / divisor);
+    Some(Spread { median, ..Spread::of(rounds.collect())? })
+}
+
+/// The rate of Synod relative to that of another system.
+pub(crate) fn rate_ratio(measurements: &[Measurement], case: &str, other: System) -> Option<f64> {
+    let [(_, per_second), ..] = FIGURES;
+    let of = |system| figures(measurements, case, system, |result| result.pointer(per_second)?.as_f64());
+    Some(ratios(&of(System::Synod), &of(other))?.median)
+}
+
+/// All figures that are read from a result as they are.
+fn all_figures() -> impl Iterator<Item = (&'static str, &'static str)> {
+    FIGURES.into_iter().chain(COUNTS).chain(WAITS)
 }
 
 fn shown(spread: Option<Spread>, digits: usize) -> String {
@@ -87,17 +103,19 @@ pub(crate) fn comparisons(measurements: &[Measurement]) -> String {
     ] {
         let mut cases = cases(measurements);
         if systems.contains(&System::Etcd) {
-            cases.retain(|case| !case.starts_with(TYPE) && *case != Case::FLOOR.name);
+            cases.retain(|case| {
+                !case.starts_with(TYPE) && !case.starts_with(PARTITIONS) && *case != Case::FLOOR.name
+            });
             cases.retain(|case| !ran(case, System::Nats) && !ran(case, System::Log));
         } else {
             cases.retain(|case| systems.iter().all(|&system| ran(case, system)));
         }
         if !cases.is_empty() {
             let ratio = "ratio (minimum-maximum)";
-            let _ = writeln!(tables, "\n{:42}{:16}{first:>26}{second:>26}{ratio:>26}", "load", "figure");
+            let _ = writeln!(tables, "\n{:42}{:18}{first:>26}{second:>26}{ratio:>26}", "load", "figure");
         }
         for case in cases {
-            for (name, pointer) in FIGURES {
+            for (name, pointer) in all_figures() {
                 row(&mut tables, measurements, systems, case, name, |result| {
                     result.pointer(pointer)?.as_f64()
                 });
@@ -137,14 +155,14 @@ fn row(
     }
     let ratio = shown(ratios(&first, &second), 2);
     let (first, second) = (shown(Spread::of(first), 0), shown(Spread::of(second), 0));
-    let _ = writeln!(table, "{case:42}{name:16}{first:>26}{second:>26}{ratio:>26}");
+    let _ = writeln!(table, "{case:42}{name:18}{first:>26}{second:>26}{ratio:>26}");
 }
 
 /// A table of Synod relative to the baseline, with the ratio of each round.
 pub(crate) fn baseline(measurements: &[Measurement]) -> String {
     let mut table = String::new();
     for case in cases(measurements) {
-        for (name, pointer) in FIGURES {
+        for (name, pointer) in all_figures() {
             let [synod, baseline] = [System::Synod, System::Baseline].map(|system| {
                 figures(measurements, case, system, |result| result.pointer(pointer)?.as_f64())
             });
@@ -153,9 +171,9 @@ pub(crate) fn baseline(measurements: &[Measurement]) -> String {
             }
             if table.is_empty() {
                 let titles = format!("{:>12}{:>12}{:>20}  each round", "Synod", "baseline", "ratio");
-                let _ = writeln!(table, "\n{:42}{:16}{titles}", "load", "figure");
+                let _ = writeln!(table, "\n{:42}{:18}{titles}", "load", "figure");
             }
-            let _ = write!(table, "{case:42}{name:16}");
+            let _ = write!(table, "{case:42}{name:18}");
             for Spread { median, .. } in [&synod, &baseline].into_iter().cloned().filter_map(Spread::of) {
                 let _ = write!(table, "{median:12.1}");
             }
@@ -169,29 +187,22 @@ pub(crate) fn baseline(measurements: &[Measurement]) -> String {
     table
 }
 
-/// A table of the primitive types: their rates, also relative to the puts of a map in the same round.
-pub(crate) fn types(measurements: &[Measurement]) -> String {
+/// A table of the loads of Synod whose names have a prefix. Their rates are also relative to that of the load `first`.
+pub(crate) fn relative(measurements: &[Measurement], prefix: &str, first: &str) -> String {
     let mut table = String::new();
     let of = |case: &str, pointer: &str| {
         figures(measurements, case, System::Synod, |result| result.pointer(pointer)?.as_f64())
     };
-    let [(_, per_second), _, (_, p99), (_, cpu)] = FIGURES;
-    let puts = of(MAP_PUT, per_second);
-    for name in cases(measurements).into_iter().filter_map(|case| case.strip_prefix(TYPE)) {
+    let [rate @ (_, per_second), _, p99, cpu] = FIGURES;
+    let columns = || [rate, p99, cpu].into_iter().chain(COUNTS);
+    for case in cases(measurements).into_iter().filter(|case| case.starts_with(prefix)) {
         if table.is_empty() {
-            let titles = ["per second", "relative to map put", "p99 µs", "server CPU µs"];
-            let _ = write!(table, "\n{:30}", "type");
-            for title in titles {
-                let _ = write!(table, "{title:>24}");
-            }
-            table.push('\n');
+            let titles: String = columns().map(|(title, _)| format!("{title:>22}")).collect();
+            let _ = writeln!(table, "\n{:42}{:>22}{titles}", "load", "relative rate");
         }
-        let case = format!("{TYPE}{name}");
-        let rates = of(&case, per_second);
-        let relative = shown(ratios(&rates, &puts), 2);
-        let [rate, p99, cpu] =
-            [rates, of(&case, p99), of(&case, cpu)].map(|figures| shown(Spread::of(figures), 0));
-        let _ = writeln!(table, "{name:30}{rate:>24}{relative:>24}{p99:>24}{cpu:>24}");
+        let relative = shown(ratios(&of(case, per_second), &of(first, per_second)), 2);
+        let cells = columns().map(|(_, pointer)| format!("{:>22}", shown(Spread::of(of(case, pointer)), 0)));
+        let _ = writeln!(table, "{case:42}{relative:>22}{}", cells.collect::<String>());
     }
     table
 }
