@@ -1,5 +1,8 @@
 //! Kills processes with SIGKILL: each leader in turn, a majority, and all of them.
 
+use synod_harness::eventually;
+use synod_storage::disk::RealDisk;
+use synod_storage::wal::needs_replay;
 use synod_tests::workload::agreement::Agreement;
 use synod_tests::workload::history_checker::check_history;
 use synod_tests::workload::holders::Holders;
@@ -34,6 +37,11 @@ async fn no_acknowledged_write_is_lost_when_processes_are_killed() {
     load.record.progress(PROGRESS).await;
     cluster.view.wait_until_healthy().await;
 
+    let in_journal = |node: String| {
+        let log = cluster.node_dir(&node).join("replicas/default/sample/0/log");
+        needs_replay(&RealDisk, &log).unwrap()
+    };
+    eventually("the logs depend on the journals", async || cluster.view.nodes().all(in_journal)).await;
     cluster = cluster.kill_all().await;
     load.record.progress(PROGRESS).await;
     cluster.view.wait_until_healthy().await;

@@ -1,4 +1,5 @@
 //! Tests of `synod-proto`. As unit tests, they would compile its generated code a second time.
 
+mod corked;
 mod errors;
 mod requests;

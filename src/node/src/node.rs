@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::routing::{Route, post};
+use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use synod_proto::DESCRIPTORS;
 use synod_proto::admin::v1::admin_server::AdminServer;
@@ -549,7 +550,9 @@ fn serve(
         let _ = stopping.wait_for(|stopping| *stopping).await;
     };
     servers.spawn(async move {
-        let served = server.add_routes(routes).serve_with_incoming_shutdown(incoming, end);
+        let served = server
+            .add_routes(routes)
+            .serve_with_incoming_shutdown(incoming.map_ok(ServerConnection::corked), end);
         if let Err(error) = served.await {
             tracing::error!(%error, "gRPC server failed");
         }

@@ -20,6 +20,8 @@ mod client;
 #[cfg(feature = "grpc")]
 mod codec;
 mod convert;
+#[cfg(feature = "grpc")]
+mod corked;
 mod envelopes;
 mod kind;
 #[cfg(feature = "grpc")]
@@ -39,6 +41,9 @@ pub use by_name::{ByName, EncodedCall};
 #[cfg(feature = "grpc")]
 pub use codec::decode as decode_call;
 pub use convert::ERROR_METADATA;
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub use corked::Corked;
 pub use limited::{REQUEST_PARTS_MAX, decode_request};
 #[cfg(feature = "grpc")]
 #[doc(hidden)]

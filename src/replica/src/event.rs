@@ -53,8 +53,8 @@ pub struct Options {
     pub step_work_max: u64,
     /// Maximum size of the events handed out for one client and not yet reported as sent, in bytes.
     pub events_in_flight_bytes_max: usize,
-    /// Size of the log applied since the last snapshot at which the next one is taken, in bytes. If half the size of
-    /// the last snapshot is larger, that value applies instead.
+    /// Size of the log applied since the last snapshot at which the next one is taken, in bytes. A large state waits
+    /// for up to 4 times this size, or for half the size of its last snapshot.
     pub snapshot_log_bytes: u64,
     /// Size of the log kept in memory behind a snapshot, in bytes. Members that lag slightly catch up from it.
     pub log_tail_bytes: u64,

@@ -102,6 +102,8 @@ features! {
         LastWriteOfEndedSession,
         /// The partitions of a set share the limit of the state.
         SharedStateLimit,
+        /// The last entries of a log can be only in the journal of its node, which earlier versions do not read.
+        Journal,
     }
 }
 

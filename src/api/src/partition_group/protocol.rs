@@ -127,9 +127,9 @@ pub struct ProtocolOptions {
     pub election_timeout_ms: u32,
 
     /// Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16
-    /// GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead.
-    /// Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an
-    /// eighth of this size in memory.
+    /// GiB). Defaults to 67108864 (64 MiB). A large state waits for up to 4 times this size, or for half the size of its
+    /// last snapshot. Smaller values make restarts faster but write more to disk. Log entries that all members have use
+    /// at most an eighth of this size in memory.
     #[serde(default = "default_snapshot_log_bytes", deserialize_with = "crate::size::deserialize")]
     #[schemars(range(min = 1_048_576, max = 17_179_869_184_u64))]
     pub snapshot_log_bytes: u64,

@@ -4,9 +4,12 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use synod_proto::Corked;
 use synod_types::ErrorCode;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tower::ServiceExt as _;
 
 use crate::connection::controller_tls::{self, ControllerCa};
 use crate::connection::runtime::Runtime;
@@ -17,8 +20,8 @@ use crate::tunnel;
 /// Time limit for connecting.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time limit for connecting through a tunnel, which might have to be opened first.
-const TUNNEL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for connecting with a TLS handshake, and through a tunnel, which might have to be opened first.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Interval of HTTP/2 pings on idle connections, and the time limit for the response.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(5));
@@ -82,15 +85,21 @@ pub(crate) fn channel_to_replica(address: &str, trust: &Trust) -> Result<Channel
 
 /// A channel that uses the tunnel of the process, if there is one.
 fn connect_lazily(endpoint: Endpoint) -> Channel {
+    let endpoint = endpoint.connect_timeout(SETUP_TIMEOUT);
     if !tunnel::is_installed() {
-        return endpoint.connect_lazy();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let corked = tcp.map_response(|stream| TokioIo::new(Corked::new(stream.into_inner())));
+        return endpoint.connect_with_connector_lazy(corked);
     }
     let connect = tower::service_fn(|uri: Uri| async move {
         let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
         let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
         tunnel::connect(host, uri.port_u16().unwrap_or(default_port)).await.map(TokioIo::new)
     });
-    endpoint.connect_timeout(TUNNEL_TIMEOUT).connect_with_connector_lazy(connect)
+    endpoint.connect_with_connector_lazy(connect)
 }
 
 fn endpoint(address: &str, uri: String, scheme: &str) -> Result<Endpoint> {

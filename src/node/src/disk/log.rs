@@ -20,7 +20,7 @@ pub enum Write {
 
 /// The write-ahead log of a replica, open for writing. It cannot be used after an error.
 pub struct LogWriter {
-    wal: Wal,
+    pub(super) wal: Wal,
     /// The token of the last write since the last sync, to be reported when it is durable.
     token: Option<Token>,
     /// The log up to this index can be deleted when the snapshot mark is durable.
@@ -63,8 +63,23 @@ impl LogWriter {
     /// Those of [`Wal::sync`].
     pub fn sync(&mut self) -> Result<Option<Token>, WalError> {
         self.wal.sync()?;
+        Ok(self.take_durable())
+    }
+
+    /// All appended writes are durable, in the log or in a journal. Returns the last token, which is to be reported.
+    pub(super) const fn take_durable(&mut self) -> Option<Token> {
         self.unsealed = true;
-        Ok(self.token.take())
+        self.token.take()
+    }
+
+    /// Whether an appended write was not reported yet.
+    pub(super) const fn has_unreported(&self) -> bool {
+        self.token.is_some()
+    }
+
+    /// Deletes the segments that snapshots cover. Must follow a sync.
+    pub(super) fn truncate(&mut self) -> Result<(), WalError> {
+        self.truncate.take().map_or(Ok(()), |index| self.wal.truncate_up_to(index))
     }
 
     /// Does maintenance that can wait until writes are reported: deletes segments that snapshots cover, and prepares at
@@ -74,9 +89,7 @@ impl LogWriter {
     /// # Errors
     /// Those of [`Wal::truncate_up_to`] and [`Wal::prepare_spare`].
     pub fn tidy(&mut self, spare_bytes: u64) -> Result<bool, WalError> {
-        if let Some(index) = self.truncate.take() {
-            self.wal.truncate_up_to(index)?;
-        }
+        self.truncate()?;
         match self.wal.prepare_spare(spare_bytes) {
             Ok(preparation) => {
                 self.has_no_space = false;

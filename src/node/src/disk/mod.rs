@@ -3,6 +3,8 @@
 pub(crate) mod log;
 pub(crate) mod pieces;
 pub(crate) mod replica_dir;
+pub(crate) mod rounds;
 pub(crate) mod snapshot_receiver;
 pub(crate) mod snapshots;
+mod spares;
 pub(crate) mod writer;

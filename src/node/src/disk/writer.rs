@@ -1,36 +1,36 @@
-//! The thread that owns a write-ahead log. It takes all queued writes and makes them durable with one sync.
+//! The thread of a write-ahead log. It takes all queued writes and makes them durable with one sync, unless a
+//! [round](crate::disk::rounds) does. The queue is taken only under the lock of the log, so writes keep their order.
 //!
 //! It also measures the free space of the volume, because a disk that hangs must not block the replica.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use synod_proto::admin::v1::VolumeStatus;
+use synod_protocol::Token;
 use synod_replica::Input;
-use synod_storage::wal::{Wal, WalError};
+use synod_storage::wal::{Invitation, Wal, WalError};
 
 use crate::disk::log::{LogWriter, Write};
 use crate::disk::replica_dir::ReplicaDirError;
+use crate::disk::rounds::{FREE_BYTES_MIN, Rounds};
+use crate::disk::spares::Spares;
 use crate::host::driver::Mail;
 use crate::host::inbox::Inbox;
 use crate::telemetry::metrics::ReplicaMetrics;
 
-/// After this time without writes, the thread seals the log and prepares a spare segment.
-const IDLE: Duration = Duration::from_millis(20);
+/// After this time without writes, the thread seals the log.
+pub(super) const IDLE: Duration = Duration::from_millis(20);
 
 /// Interval for measuring the free space while there is nothing to write.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A sync that takes longer than this is logged.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
-
-/// Number of bytes of a spare segment that are prepared per step, after writes and while idle.
-const SPARE_STEP_BUSY_BYTES: u64 = 128 << 10;
-const SPARE_STEP_IDLE_BYTES: u64 = 1 << 20;
 
 /// The volume of a log.
 pub(crate) struct Volume {
@@ -41,7 +41,7 @@ pub(crate) struct Volume {
 
 impl Volume {
     /// The size and the free space, if they are known.
-    fn measure(&self) -> Option<(u64, u64)> {
+    pub(super) fn measure(&self) -> Option<(u64, u64)> {
         // Some file systems report no size.
         let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0)?;
         Some((disk.f_blocks.saturating_mul(disk.f_frsize), disk.f_bavail.saturating_mul(disk.f_frsize)))
@@ -55,24 +55,25 @@ impl Volume {
 
 /// The size and the free space of a volume, as last measured. The size is 0 if they are unknown.
 #[derive(Default)]
-struct Measured {
+pub(super) struct Measured {
     total_bytes: AtomicU64,
     free_bytes: AtomicU64,
 }
 
 impl Measured {
-    fn update(&self, volume: &Volume) {
-        let (total, free) = volume.measure().unwrap_or((0, u64::MAX));
+    pub(super) fn set(&self, space: Option<(u64, u64)>) {
+        let (total, free) = space.unwrap_or((0, u64::MAX));
         self.total_bytes.store(total, Ordering::Relaxed);
         self.free_bytes.store(free, Ordering::Relaxed);
     }
 }
 
-/// The thread and its queue.
+/// The replica's end of a log.
 pub(crate) struct Writer {
-    queue: Option<Sender<Write>>,
+    log: Arc<Log>,
+    rounds: Arc<Rounds>,
     thread: Option<JoinHandle<()>>,
-    measured: Arc<Measured>,
+    is_closed: bool,
     reserved_bytes: u64,
 }
 
@@ -82,32 +83,49 @@ impl Writer {
         name: &str,
         wal: Wal,
         volume: Volume,
+        rounds: Arc<Rounds>,
         driver: Arc<Inbox<Mail>>,
         metrics: Arc<ReplicaMetrics>,
     ) -> std::io::Result<Self> {
-        let (sender, queue) = mpsc::channel();
-        let (measured, reserved_bytes) = (Arc::<Measured>::default(), volume.reserved_bytes);
-        measured.update(&volume);
-        let worker =
-            Worker { log: LogWriter::new(wal), queue, driver, metrics, volume, measured: measured.clone() };
+        let ((wakes, woken), reserved_bytes) = (mpsc::channel(), volume.reserved_bytes);
+        let state = State {
+            spares: Spares::default(),
+            writer: LogWriter::new(wal),
+            written_at: Instant::now(),
+            is_in_rounds: false,
+            failure: None,
+        };
+        let (queue, reported, measured) = Default::default();
+        let log = Arc::new(Log {
+            queue,
+            state: Mutex::new(Some(state)),
+            wakes,
+            reported,
+            driver,
+            metrics,
+            measured,
+        });
+        log.measured.set(volume.measure());
+        let worker = Worker { log: log.clone(), woken, volume, rounds: rounds.clone() };
         let thread = thread::Builder::new().name(format!("wal {name}")).spawn(move || worker.run())?;
-        Ok(Self { queue: Some(sender), thread: Some(thread), measured, reserved_bytes })
+        rounds.add_log();
+        Ok(Self { log, rounds, thread: Some(thread), is_closed: false, reserved_bytes })
     }
 
     /// The free space of the volume beyond its reserve, as last measured.
     pub(crate) fn free_bytes(&self) -> u64 {
-        self.measured.free_bytes.load(Ordering::Relaxed).saturating_sub(self.reserved_bytes)
+        self.log.measured.free_bytes.load(Ordering::Relaxed).saturating_sub(self.reserved_bytes)
     }
 
     /// The space for the next segments, and the size of the volume. That is 0 if it is unknown.
     pub(crate) fn reserved_and_total_bytes(&self) -> (u64, u64) {
-        (self.reserved_bytes, self.measured.total_bytes.load(Ordering::Relaxed))
+        (self.reserved_bytes, self.log.measured.total_bytes.load(Ordering::Relaxed))
     }
 
     /// The volume of a replica that needs a reserve in addition to that of the log, if its size is known.
     pub(crate) fn volume(&self, reserve_bytes: u64) -> Option<VolumeStatus> {
-        let [total_bytes, free_bytes] =
-            [&self.measured.total_bytes, &self.measured.free_bytes].map(|it| it.load(Ordering::Relaxed));
+        let [total_bytes, free_bytes] = [&self.log.measured.total_bytes, &self.log.measured.free_bytes]
+            .map(|it| it.load(Ordering::Relaxed));
         (total_bytes > 0).then(|| VolumeStatus {
             total_bytes,
             free_bytes,
@@ -115,17 +133,25 @@ impl Writer {
         })
     }
 
-    /// Queues a write. Drops the write if the writer is closed.
-    pub(crate) fn push(&self, write: Write) {
-        if let Some(queue) = &self.queue {
-            // The thread ends early only after it has reported a failure.
-            let _ = queue.send(write);
+    /// Queues a write. Drops the write if the writer is closed. It `can_share` a sync if no earlier version will open the log.
+    pub(crate) fn push(&self, write: Write, can_share: bool) {
+        if self.is_closed {
+            return;
+        }
+        let mut queue = lock(&self.log.queue);
+        queue.push(write);
+        // Otherwise, a thread is about to take the queue.
+        let is_first = queue.len() == 1;
+        drop(queue);
+        if is_first && !(can_share && self.free_bytes() >= FREE_BYTES_MIN && self.rounds.request(&self.log)) {
+            self.log.wake(Wake::Write);
         }
     }
 
     /// Rejects further writes. The thread finishes the queued writes and ends.
     pub(crate) fn close(&mut self) {
-        self.queue = None;
+        self.is_closed = true;
+        self.log.wake(Wake::Close);
     }
 }
 
@@ -136,65 +162,171 @@ impl Drop for Writer {
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
+        self.rounds.remove_log();
     }
 }
 
-struct Worker {
-    log: LogWriter,
-    queue: Receiver<Write>,
+/// Why the thread of a log must look at it.
+pub(super) enum Wake {
+    Write,
+    Join(Invitation),
+    Close,
+}
+
+/// What the replica, the thread of the log and the rounds share.
+pub(super) struct Log {
+    queue: Mutex<Vec<Write>>,
+    /// `None` after the thread has ended.
+    state: Mutex<Option<State>>,
+    wakes: Sender<Wake>,
+    reported: Mutex<Token>,
     driver: Arc<Inbox<Mail>>,
     metrics: Arc<ReplicaMetrics>,
-    volume: Volume,
-    measured: Arc<Measured>,
+    pub(super) measured: Measured,
 }
 
-impl Worker {
-    fn run(mut self) {
-        if let Err(error) = self.write_until_closed() {
-            tracing::error!(%error, "write-ahead log failed, stopping replica");
-            self.driver.push(Mail::Input(Input::DiskFailed(ReplicaDirError::from(error).into())));
-        }
+pub(super) struct State {
+    /// Dropped before the log releases its directory.
+    spares: Spares,
+    pub(super) writer: LogWriter,
+    written_at: Instant,
+    /// Whether a round has taken the last write.
+    is_in_rounds: bool,
+    /// An error that the thread of the log must report.
+    failure: Option<WalError>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Log {
+    pub(super) fn wake(&self, why: Wake) {
+        // The thread ends early only after it has reported a failure.
+        let _ = self.wakes.send(why);
     }
 
-    fn write_until_closed(&mut self) -> Result<(), WalError> {
-        let mut writes = Vec::new();
-        let mut idle_work = true;
-        loop {
-            self.measured.update(&self.volume);
-            match self.queue.recv_timeout(if idle_work { IDLE } else { MEASURE_INTERVAL }) {
-                Ok(first) => {
-                    writes.push(first);
-                    writes.extend(self.queue.try_iter());
-                    self.write(&mut writes)?;
-                    self.log.tidy(SPARE_STEP_BUSY_BYTES)?;
-                    idle_work = true;
-                }
-                Err(RecvTimeoutError::Timeout) if !idle_work => {}
-                Err(RecvTimeoutError::Timeout) => {
-                    self.log.seal()?;
-                    idle_work = self.log.tidy(SPARE_STEP_IDLE_BYTES)?;
-                }
-                Err(RecvTimeoutError::Disconnected) => return self.log.seal(),
+    /// Appends the queued writes for a round, without I/O. If that is not possible now, it wakes the thread instead.
+    pub(super) fn try_append(&self) -> Option<MutexGuard<'_, Option<State>>> {
+        let append = || {
+            let mut held = self.state.try_lock().ok()?;
+            let state = held.as_mut().filter(|state| state.failure.is_none())?;
+            let mut queue = lock(&self.queue);
+            let is_plain = !queue.is_empty() && queue.iter().all(|write| matches!(write, Write::Persist(_)));
+            let writes = is_plain.then(|| std::mem::take(&mut *queue))?;
+            drop(queue);
+            state.is_in_rounds = true;
+            state.failure = writes.into_iter().try_for_each(|write| state.writer.append(write)).err();
+            state.failure.is_none().then_some(held)
+        };
+        let held = append();
+        if held.is_none() {
+            self.wake(Wake::Write);
+        }
+        held
+    }
+
+    /// Makes the appended writes durable in the log itself, and reports them.
+    pub(super) fn sync(&self, state: &mut State) {
+        let begin = Instant::now();
+        match state.writer.wal.sync() {
+            Ok(_) => self.synced(state, begin.elapsed()).into_iter().for_each(|token| self.report(token)),
+            Err(error) => {
+                state.failure = Some(error);
+                self.wake(Wake::Write);
             }
         }
     }
 
-    /// Makes all queued writes durable and reports them.
-    fn write(&mut self, writes: &mut Vec<Write>) -> Result<(), WalError> {
-        for write in writes.drain(..) {
-            self.log.append(write)?;
-        }
-        let begin = Instant::now();
-        let durable = self.log.sync()?;
-        let took = begin.elapsed();
+    /// Records that the appended writes are durable. Returns the token to report.
+    pub(super) fn synced(&self, state: &mut State, took: Duration) -> Option<Token> {
         if took > SLOW_SYNC {
             tracing::warn!(?took, "slow sync of the write-ahead log");
         }
         self.metrics.synced(took);
-        self.metrics.log_bytes(self.log.size_bytes());
-        if let Some(token) = durable {
+        self.metrics.log_bytes(state.writer.size_bytes());
+        state.written_at = Instant::now();
+        if state.spares.is_due(&state.writer) {
+            self.wake(Wake::Write);
+        }
+        state.writer.take_durable()
+    }
+
+    /// Reports a token, unless a later one has overtaken it.
+    pub(super) fn report(&self, token: Token) {
+        let mut reported = lock(&self.reported);
+        if token >= *reported {
+            *reported = token;
             self.driver.push(Mail::Input(Input::Persisted(token)));
         }
-        Ok(())
+    }
+}
+
+struct Worker {
+    log: Arc<Log>,
+    woken: Receiver<Wake>,
+    volume: Volume,
+    rounds: Arc<Rounds>,
+}
+
+impl Worker {
+    fn run(self) {
+        let written = self.write_until_closed();
+        let state = lock(&self.log.state).take();
+        drop(state);
+        if let Err(error) = written {
+            tracing::error!(%error, "write-ahead log failed, stopping replica");
+            self.log.driver.push(Mail::Input(Input::DiskFailed(ReplicaDirError::from(error).into())));
+        }
+    }
+
+    fn write_until_closed(&self) -> Result<(), WalError> {
+        let mut timeout = IDLE;
+        loop {
+            let wakes: Vec<_> =
+                self.woken.recv_timeout(timeout).into_iter().chain(self.woken.try_iter()).collect();
+            let mut held = lock(&self.log.state);
+            let Some(state) = held.as_mut() else { return Ok(()) };
+            let has_written = self.write(state)?;
+            for wake in wakes {
+                match wake {
+                    Wake::Join(invitation) if !state.writer.wal.is_in_journal() => {
+                        state
+                            .writer
+                            .wal
+                            .join_journal(invitation)
+                            .unwrap_or_else(|error| self.rounds.fail(&error));
+                    }
+                    Wake::Write | Wake::Join(_) => {}
+                    Wake::Close => {
+                        return state.writer.seal().and_then(|()| state.writer.wal.leave_journal());
+                    }
+                }
+            }
+            let is_idle = !has_written && state.written_at.elapsed() >= IDLE;
+            if is_idle {
+                state.writer.seal()?;
+            }
+            state.spares.advance(&mut state.writer)?;
+            // If a round wrote last, it wakes this thread when the log is idle.
+            let is_done = (is_idle || state.is_in_rounds) && !state.spares.is_filling();
+            timeout = if is_done { MEASURE_INTERVAL } else { IDLE };
+            drop(held);
+            self.log.measured.set(self.volume.measure());
+        }
+    }
+
+    /// Makes all queued writes durable and reports them. Returns whether there were any.
+    fn write(&self, state: &mut State) -> Result<bool, WalError> {
+        state.failure.clone().map_or(Ok(()), Err)?;
+        let writes = std::mem::take(&mut *lock(&self.log.queue));
+        if writes.is_empty() && !state.writer.has_unreported() {
+            return Ok(false);
+        }
+        state.is_in_rounds = false;
+        writes.into_iter().try_for_each(|write| state.writer.append(write))?;
+        self.log.sync(state);
+        state.failure.clone().map_or(Ok(()), Err)?;
+        state.writer.truncate().map(|()| true)
     }
 }

@@ -16,7 +16,7 @@ use synod_protocol::{Leadership, Message, Persist};
 use synod_replica::{ClientId, DamagedFile, Effect, Input, Replica, Status, Tag, wire};
 use synod_storage::state::{Fault, Piece};
 use synod_types::{
-    Clock as _, Error, ErrorCode, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
+    Clock as _, Error, ErrorCode, Feature, Index, LogIndex, MemberId, Monotonic, REDUCE_STATE, StatePressure,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
@@ -143,6 +143,7 @@ impl Driver {
             requests: 0,
             slow: SlowRequests::default(),
             has_failed: false,
+            leader_heard: (None, Monotonic::default()),
             inbox: inbox.clone(),
             audit: Audit::new(context.audit),
             context: Arc::new(context),
@@ -209,7 +210,7 @@ impl EventLoop {
             if self.inbox.is_closed() {
                 return;
             }
-            match self.step(&mut mail) {
+            match self.step(&mut mail).await {
                 Some(next) => deadline = next,
                 // Dropping the remaining items closes their reply channels, which notifies the callers.
                 None => return self.inbox.abandon(),
@@ -218,19 +219,23 @@ impl EventLoop {
     }
 
     /// Runs one step of the replica. Returns the time of the next one, or `None` if the replica has ended.
-    fn step(&self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
+    async fn step(&self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
+        if let Some(deadline) = self.with_worker(|worker| worker.begin_step(mail))? {
+            return Some(deadline);
+        }
+        tokio::task::yield_now().await;
+        self.with_worker(|worker| worker.finish_step(SystemClock.now()))
+    }
+
+    /// Returns `None` if the replica has ended.
+    fn with_worker<T>(&self, work: impl FnOnce(&mut Worker) -> T) -> Option<T> {
         let mut held = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
         let mut worker = held.take()?;
         // A panic is a bug, and ends the program `synod`. Where it unwinds, as in an embedded group, it must not block clients.
-        let result = catch_unwind(AssertUnwindSafe(move || {
-            worker.step(mail);
-            worker
-        }));
-        if let Ok(worker) = result {
-            let deadline = worker.replica.deadline();
-            self.due.store(deadline.as_nanos(), Ordering::Relaxed);
+        if let Ok((result, worker)) = catch_unwind(AssertUnwindSafe(move || (work(&mut worker), worker))) {
+            self.due.store(worker.replica.deadline().as_nanos(), Ordering::Relaxed);
             *held = Some(worker);
-            return Some(deadline);
+            return Some(result);
         }
         self.metrics.failed();
         let error = Error::new(ErrorCode::Internal, "the replica stopped because of an internal error");
@@ -252,6 +257,8 @@ struct Worker {
     slow: SlowRequests,
     /// The replica has failed and sends nothing anymore.
     has_failed: bool,
+    /// The last known leader, and the time of its last message.
+    leader_heard: (Option<MemberId>, Monotonic),
     is_executing: Arc<AtomicBool>,
     inbox: Arc<Inbox<Mail>>,
     context: Arc<DriverContext>,
@@ -270,7 +277,9 @@ struct Worker {
 }
 
 impl Worker {
-    fn step(&mut self, mail: &mut Vec<Mail>) {
+    /// Processes the mail. Returns the time of the next step, or `None` if other tasks should pass on the messages and writes
+    /// first: then the other members and the disk work while [this replica applies entries](Worker::finish_step).
+    fn begin_step(&mut self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
         let begin = SystemClock.now();
         self.replica.set_wall_clock(begin, SystemClock.wall_ms());
         if let Some(share) = &mut self.share {
@@ -283,7 +292,13 @@ impl Worker {
         self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));
         let writes = self.replica.flush_writes(SystemClock.now());
+        let has_writes = writes.iter().any(|effect| matches!(effect, Effect::Persist(_)));
         self.carry_out(writes);
+        (!has_writes || !self.replica.has_entries_to_apply()).then(|| self.finish_step(begin))
+    }
+
+    /// Does the work of a step, and returns the time of the next one.
+    fn finish_step(&mut self, begin: Monotonic) -> Monotonic {
         self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
@@ -299,6 +314,7 @@ impl Worker {
             self.summary.send_modify(|summary| (summary.has_caught_up, summary.needs_repair) = now);
         }
         self.measure(begin);
+        self.replica.deadline()
     }
 
     /// The free space that other replicas need.
@@ -310,7 +326,7 @@ impl Worker {
         let now = SystemClock.now();
         match mail {
             Mail::Input(input @ Input::Damaged(DamagedFile::Log)) => {
-                self.writer.push(Write::AbandonSegments);
+                self.write(Write::AbandonSegments);
                 self.replica.handle(now, input);
             }
             Mail::Input(input @ Input::Persisted(token)) => {
@@ -325,6 +341,9 @@ impl Worker {
             Mail::AdmitLegacy(client) => self.replica.admit_legacy_client(client),
             Mail::Message(message, Sender { address, is_volume_full }) => {
                 self.note_unknown_sender(message.from, address);
+                if self.leader_heard.0 == Some(message.from) {
+                    self.leader_heard.1 = now;
+                }
                 self.replica.set_volume_full(message.from, is_volume_full);
                 self.replica.handle(now, Input::Message(message));
             }
@@ -475,9 +494,9 @@ impl Worker {
             Effect::Persist(persist) => {
                 self.note_entries(&persist);
                 self.slow.write_started(persist.token);
-                self.writer.push(Write::Persist(persist));
+                self.write(Write::Persist(persist));
             }
-            Effect::TruncateLog(index, term) => self.writer.push(Write::Truncate(index, term)),
+            Effect::TruncateLog(index, term) => self.write(Write::Truncate(index, term)),
             Effect::Send(to, message) => self.send(to, message),
             Effect::SendSnapshot(to, message) => self.send_snapshot(to, message),
             Effect::SaveSnapshot(job) => {
@@ -512,12 +531,7 @@ impl Worker {
                     members.into_iter().map(|member| with_current_role(member, membership)).collect();
                 self.summary.send_modify(|summary| summary.members = members);
             }
-            Effect::Role { .. } => {
-                let leadership = self.replica.leadership();
-                let synod_protocol::Leadership { role, term, leader } = leadership;
-                tracing::info!(replica = self.context.name, ?role, %term, ?leader, "role changed");
-                self.summary.send_modify(|summary| summary.set_leadership(leadership));
-            }
+            Effect::Role { .. } => self.publish_leadership(),
             Effect::Failed(error) => {
                 let error = self.context.dir.cause_of(error);
                 tracing::error!(replica = self.context.name, %error, "replica failed");
@@ -532,6 +546,23 @@ impl Worker {
             }
             Effect::Reply { .. } | Effect::Deliver { .. } => {}
         }
+    }
+
+    fn publish_leadership(&mut self) {
+        let leadership @ Leadership { role, term, leader } = self.replica.leadership();
+        tracing::info!(replica = self.context.name, ?role, %term, ?leader, "role changed");
+        self.summary.send_modify(|summary| {
+            summary.set_leadership(leadership);
+            if leader.is_some() && leader != self.leader_heard.0 {
+                let now = SystemClock.now();
+                let (_, heard_at) = std::mem::replace(&mut self.leader_heard, (leader, now));
+                summary.previous_leader_silence = now.since(heard_at);
+            }
+        });
+    }
+
+    fn write(&self, write: Write) {
+        self.writer.push(write, self.replica.machine().configuration().feature_level.has(Feature::Journal));
     }
 
     fn send(&self, to: MemberId, message: Message) {
@@ -621,6 +652,8 @@ pub(crate) struct Summary {
     pub(crate) leadership: Leadership,
     /// How many leaders the replica has had since it started.
     pub(crate) leader_changes: u64,
+    /// How long the previous leader had sent nothing when the replica learned of the current one.
+    pub(crate) previous_leader_silence: Duration,
     pub(crate) members: Vec<Member>,
     pub(crate) has_caught_up: bool,
     pub(crate) needs_repair: bool,

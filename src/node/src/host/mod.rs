@@ -43,7 +43,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::clock::{SystemClock, SystemRandom};
 use crate::config::{Config, Hosting};
-use crate::disk::replica_dir::ReplicaDir;
+use crate::disk::replica_dir::{ReplicaDir, ReplicaDirError};
+use crate::disk::rounds::Rounds;
 use crate::disk::writer::Writer;
 use crate::drain::Drain;
 use crate::host::backup::Backups;
@@ -73,6 +74,7 @@ pub(crate) struct Host {
     hosting: Hosting,
     partition_addresses: RwLock<Arc<[String]>>,
     budget: Arc<Budget>,
+    rounds: Arc<Rounds>,
     saving: Arc<Semaphore>,
     pub(crate) receiving: Semaphore,
     disk: Arc<dyn Disk>,
@@ -111,7 +113,9 @@ impl Host {
             config.wal_segment_bytes = config.wal_segment_bytes.min(SET_SEGMENT_BYTES);
             snapshots_max = SET_SNAPSHOTS_MAX;
         }
+        let of_replicas = hosting.replicas.as_ref().unwrap_or(&runtime).clone();
         Self {
+            rounds: Arc::new(Rounds::new(disk.clone(), &config.data_dir, of_replicas)),
             partition_addresses: RwLock::new(config.partition_addresses.as_slice().into()),
             config,
             hosting,
@@ -223,6 +227,7 @@ impl Host {
             let Some(identity) = identity else { return Ok(()) };
             self.check_protocol_file(handle.dir().path())?;
             let identity = handle.dir().claim(identity, &self.config.name)?;
+            self.rounds.replay(handle.dir().log_dir()).map_err(ReplicaDirError::from)?;
             if identity.stage == Stage::Waiting {
                 handle.set(State::Waiting(identity));
                 return Ok(());
@@ -274,8 +279,15 @@ impl Host {
         let no_thread = |error: std::io::Error| {
             Error::new(ErrorCode::ResourceExhausted, format!("cannot start a thread: {error}"))
         };
-        let writer = Writer::start(&handle.name(), opened.wal, self.volume(), inbox.clone(), metrics)
-            .map_err(no_thread)?;
+        let writer = Writer::start(
+            &handle.name(),
+            opened.wal,
+            self.volume(),
+            self.rounds.clone(),
+            inbox.clone(),
+            metrics,
+        )
+        .map_err(no_thread)?;
         let backup_metrics = || self.metrics.backups.of(handle.group(), handle.partition());
         let backup = self.config.backup.clone().map(|mut settings| {
             settings.replica_dir = Some(handle.dir().path().to_owned());

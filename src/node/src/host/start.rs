@@ -14,6 +14,7 @@ use rustix::fs::statvfs;
 use synod_types::{Error, ErrorCode};
 
 use super::Host;
+use crate::disk::replica_dir::LOG;
 use crate::disk::writer::Volume;
 use crate::host::handle::{ReplicaHandle, ReplicaStatus};
 use crate::host::rebuild::SET_ASIDE;
@@ -74,6 +75,8 @@ impl Host {
                 }
             }
         }
+        let log = |(group, partition): &(String, u32)| root.join(group).join(partition.to_string()).join(LOG);
+        self.rounds.recover(&Vec::from_iter(found.iter().map(log)));
         self.open_all(found)?;
         if self.started_with_data.load(Ordering::Relaxed) {
             // The empty directories of partitions that have moved to other nodes.

@@ -31,10 +31,6 @@ const SMALL_BYTES: usize = 16 << 10;
 /// The transport takes a response in parts of this size, each when the client is ready to receive it.
 const PART_BYTES: usize = 16 << 10;
 
-/// The HTTP/2 library makes a system call for each part of more than 255 bytes, and collects shorter ones. So up to four such
-/// parts are cheaper than one longer part.
-const SHORT_PART_BYTES: usize = 255;
-
 /// The total size of the unread responses of a node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Responses {
@@ -200,8 +196,7 @@ impl HttpBody for HeldBody {
                 end => return Poll::Ready(end),
             }
         }
-        let is_short = self.next.len() <= 4 * SHORT_PART_BYTES;
-        let bytes = self.next.len().min(if is_short { SHORT_PART_BYTES } else { PART_BYTES });
+        let bytes = self.next.len().min(PART_BYTES);
         Poll::Ready(Some(Ok(Frame::data(self.next.split_to(bytes)))))
     }
 

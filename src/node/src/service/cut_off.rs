@@ -18,6 +18,11 @@ pub(super) fn request_patience(config: &Config) -> Duration {
     Duration::from_secs(5) + 2 * election_timeout(config)
 }
 
+/// After this time without a message, a leader that was replaced has not handed over, but hangs or is cut off.
+pub(super) fn silence_of_lost_leader(config: &Config) -> Duration {
+    election_timeout(config) * 3 / 4
+}
+
 /// How long a watch continues without a leader.
 pub(super) fn watch_patience(config: &Config) -> Duration {
     Duration::from_secs(3).max(3 * election_timeout(config))

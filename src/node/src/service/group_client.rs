@@ -24,7 +24,7 @@ use crate::host::handle::Running;
 use crate::memory::outbox::{OutboxReceiver, Outgoing, outbox};
 use crate::net::tls::PeerIdentity;
 use crate::service::access::{Caller, ClientAccess};
-use crate::service::cut_off::request_patience;
+use crate::service::cut_off::{request_patience, silence_of_lost_leader};
 use crate::service::forward::{Destination, Opened};
 use crate::telemetry::audit::Source;
 use crate::telemetry::trace_id::TraceId;
@@ -44,7 +44,7 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 /// First and maximum delay before a request is sent again while a large command is in progress.
 const IN_PROGRESS_DELAYS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 
-/// How long the previous leader has to answer a request that cannot be repeated, after this node knows a new one.
+/// How long a leader that has handed over has to answer a request that cannot be repeated, after this node knows the new one.
 const HAND_OVER_GRACE: Duration = Duration::from_secs(2);
 
 /// Maximum delay before a retry. A new leader ends the delay early.
@@ -272,7 +272,8 @@ impl GroupClient {
                 }
                 _ => None,
             };
-            let replaced = until_replaced(summary.as_mut(), retry);
+            let replaced =
+                until_replaced(summary.as_mut(), retry, silence_of_lost_leader(self.host.config()));
             let error = match self.try_once(route, partition, body.clone(), replaced).await {
                 Ok(Reply { body: Some(reply::Body::Error(error)), .. }) if passes(&error) => error,
                 Ok(reply) => {
@@ -437,7 +438,11 @@ fn route(running: &Arc<Running>) -> Route {
 }
 
 /// Waits until the replica on this node knows another leader than when this was called. The previous one might hang.
-fn until_replaced(summary: Option<&mut watch::Receiver<Summary>>, retry: Retry) -> impl Future<Output = ()> {
+fn until_replaced(
+    summary: Option<&mut watch::Receiver<Summary>>,
+    retry: Retry,
+    silence: Duration,
+) -> impl Future<Output = ()> {
     let known = summary.map(|summary| {
         let leader = summary.borrow().leadership.leader;
         (summary, leader)
@@ -447,7 +452,7 @@ fn until_replaced(summary: Option<&mut watch::Receiver<Summary>>, retry: Retry) 
         if summary.wait_for(|it| it.leadership.leader.is_some_and(|leader| leader != before)).await.is_err() {
             return std::future::pending().await;
         }
-        if retry == Retry::IfNotExecuted {
+        if retry == Retry::IfNotExecuted && summary.borrow().previous_leader_silence < silence {
             sleep(HAND_OVER_GRACE).await;
         }
     }

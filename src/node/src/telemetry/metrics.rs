@@ -144,6 +144,7 @@ of_each_replica! {
     term: IntGauge = IntGauge::default, "replica_term", "Current Raft term";
     log_index: IntGauge = IntGauge::default, "replica_applied_log_index", "Index of the last applied log entry";
     command_index: IntGauge = IntGauge::default, "replica_applied_index", "Index of the applied state";
+    store_writes: IntGauge = IntGauge::default, "replica_store_writes", "Keys that were set or removed since the state was loaded";
     sessions: IntGauge = IntGauge::default, "replica_sessions", "Open sessions of the partition";
     keys: IntGauge = IntGauge::default, "replica_keys", "Keys in the state of the partition, of all primitive types";
     state_bytes: IntGauge = IntGauge::default, "replica_state" (Bytes), "Size of the state of the partition";
@@ -369,6 +370,7 @@ impl ReplicaMetrics {
         self.term.set(number(leadership.term.get()));
         self.log_index.set(number(applied.log_index.get()));
         self.command_index.set(number(applied.index.get()));
+        self.store_writes.set(number(replica.machine().store().writes()));
         self.sessions.set(number(replica.machine().sessions_open()));
         self.clients.set(number(clients as u64));
     }

@@ -131,6 +131,22 @@ async fn write_is_sent_again_on_the_same_stream_until_a_large_command_is_complet
     assert_eq!(write.await.unwrap().unwrap(), 7);
 }
 
+#[tokio::test]
+async fn write_waits_for_a_leader_that_has_handed_over() {
+    let (cluster, mut forwarded, answer) = with_scripted_leader().await;
+    let mut counter = cluster.counter(1).await;
+    let write = tokio::spawn(async move { increment(&mut counter, "c").await });
+    let tag = soon("a forwarded request", forwarded.recv()).await.unwrap().tag;
+    let [old, follower, new] = [0, 1, 2].map(|number| cluster.nodes[&number].host.running(GROUP, 0).unwrap());
+    run_command(&old, synod_replica::Admin::Transfer(Some(new.member))).await.unwrap();
+    soon("the new leader", follower.summary().wait_for(|it| it.leadership.leader == Some(new.member)))
+        .await
+        .unwrap();
+    let body = reply::Body::Result(IncrementResponse { value: 7 }.encode_to_vec().into());
+    answer.send(Reply { tag, index: 1, body: Some(body) }).unwrap();
+    assert_eq!(write.await.unwrap().unwrap(), 7);
+}
+
 async fn end_of<T>(responses: Result<Response<Streaming<T>>, Status>) -> Result<(), Status> {
     responses.unwrap().into_inner().map_ok(drop).try_collect().await
 }

@@ -17,6 +17,7 @@ mod protocol;
 mod queue;
 mod recovery;
 mod replication;
+mod rounds;
 mod services;
 mod sessions;
 mod tls;

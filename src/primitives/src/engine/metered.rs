@@ -4,7 +4,8 @@ use std::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 use synod_storage::state::{
-    Blob, Fault, KeyRange, Piece, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot, StateStore, Table,
+    Blob, Fault, KeyRange, Piece, Replaced, SMALL_BYTES, Scan, StateHash, StateRead, StateSnapshot,
+    StateStore, Table,
 };
 
 use crate::engine::context::{Failure, Outcome};
@@ -61,23 +62,25 @@ fn aborted() -> Fault {
 pub(crate) struct Metered<'a, S> {
     store: S,
     meter: &'a Meter,
-    /// `None` if writes cannot be undone.
-    journal: Option<Journal>,
+    /// What the writes have replaced. `None` if they cannot be undone.
+    journal: Option<Vec<(Table, Key, Previous)>>,
 }
 
-/// What the writes have replaced.
-#[derive(Default)]
-struct Journal {
-    replaced: Vec<(Table, SmallVec<[u8; 48]>, Previous)>,
-    /// The state before the first removal of a value that can be in a file. So neither the removal nor its undoing reads the file.
-    snapshot: Option<Box<dyn StateSnapshot>>,
-    /// How many writes came before that.
-    before_snapshot: usize,
-}
+type Key = SmallVec<[u8; 48]>;
 
 enum Previous {
     Value(Option<Blob>),
-    InSnapshot,
+    /// Of a table with files. Neither the write nor its undoing reads a file.
+    Place(Option<Replaced>),
+}
+
+impl Previous {
+    fn value_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Value(value) => value.as_ref().map(|value| value.len()),
+            Self::Place(place) => place.as_ref().map(Replaced::value_bytes),
+        }
+    }
 }
 
 impl<'a, S> Metered<'a, S> {
@@ -88,7 +91,7 @@ impl<'a, S> Metered<'a, S> {
 
     /// A store whose writes can be [undone](Self::undo).
     pub(crate) fn with_journal(store: S, meter: &'a Meter) -> Self {
-        Self { store, meter, journal: Some(Journal::default()) }
+        Self { store, meter, journal: Some(Vec::new()) }
     }
 
     fn charge(&self, work: u64) -> Result<(), Fault> {
@@ -128,22 +131,13 @@ impl<'a, S> Metered<'a, S> {
 impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
     /// Restores what the writes have replaced.
     pub(crate) fn undo(mut self) -> Result<(), Fault> {
-        let Journal { mut replaced, snapshot, before_snapshot } = self.journal.unwrap_or_default();
-        if let Some(tables) = snapshot.as_ref().and_then(|snapshot| snapshot.file_tables()) {
-            self.store.set_file_tables(tables)?;
-            let later = replaced.split_off(before_snapshot);
-            replaced.extend(later.into_iter().filter(|(table, ..)| !table.is_in_files()));
-        }
-        for (table, key, previous) in replaced.into_iter().rev() {
-            let value = match (previous, &snapshot) {
-                (Previous::Value(value), _) => value,
-                (Previous::InSnapshot, Some(snapshot)) => snapshot.get(table, &key)?,
-                (Previous::InSnapshot, None) => None,
-            };
-            match value {
-                Some(value) => self.store.put(table, &key, &value)?,
-                None => self.store.delete(table, &key)?,
-            };
+        for (table, key, previous) in self.journal.unwrap_or_default().into_iter().rev() {
+            match previous {
+                Previous::Value(value) => drop(self.store.replace(table, &key, value.as_deref())?),
+                Previous::Place(place) => {
+                    self.store.files_mut().map_or(Ok(()), |files| files.restore(table, &key, place))?;
+                }
+            }
         }
         Ok(())
     }
@@ -156,20 +150,15 @@ impl<'a, S: DerefMut<Target = dyn StateStore + 'a>> Metered<'_, S> {
             Table::Payloads => MESSAGE,
             _ => 0,
         };
-        let (existed, previous) = if value.is_none() && table.is_in_files() {
-            if let Some(journal) = self.journal.as_mut().filter(|journal| journal.snapshot.is_none()) {
-                (journal.snapshot, journal.before_snapshot) =
-                    (Some(self.store.snapshot()), journal.replaced.len());
-            }
-            (self.store.delete(table, key)?, Previous::InSnapshot)
-        } else {
-            let previous = self.store.replace(table, key, value)?;
-            (previous.is_some(), Previous::Value(previous))
+        let previous = match self.store.files_mut().filter(|_| table.is_in_files()) {
+            Some(files) => Previous::Place(files.replace(table, key, value)?),
+            None => Previous::Value(self.store.replace(table, key, value)?),
         };
-        // The hash of the state needs the previous value.
-        let hashed = if let Previous::Value(Some(value)) = &previous { value.len() } else { 0 };
+        let existed = previous.value_bytes().is_some();
+        // The hash of the state needs the previous value, unless the index of the files has its hash.
+        let hashed = previous.value_bytes().filter(|_| value.is_some() || !table.is_in_files()).unwrap_or(0);
         if let Some(journal) = &mut self.journal {
-            journal.replaced.push((table, SmallVec::from_slice(key), previous));
+            journal.push((table, Key::from_slice(key), previous));
         }
         let work = WRITE + file + copying(key.len() + value.map_or(0, <[u8]>::len)) + comparing(hashed);
         self.meter.earn(work + COPIES * copying(hashed));
@@ -268,7 +257,7 @@ mod tests {
     fn write(store: &mut dyn StateStore, writes: &[(Table, u8, Option<u8>)]) {
         for (table, key, value) in writes {
             match value {
-                Some(value) => store.put(*table, &[*key], &[*value]).unwrap(),
+                Some(value) => store.put(*table, &[*key], &vec![*value; 200 * usize::from(*value)]).unwrap(),
                 None => store.delete(*table, &[*key]).unwrap(),
             };
         }
@@ -279,11 +268,15 @@ mod tests {
         fn undo_restores_every_table(earlier in writes(), undone in writes()) {
             let (mut store, meter) = (MemoryStore::default(), Meter::default());
             write(&mut store, &earlier);
-            let before = (store.hash(), store.bytes(), store.len());
+            let content = |store: &MemoryStore| {
+                let pairs = Table::ALL.map(|table| Vec::from_iter(store.scan(table, KeyRange::all())));
+                (pairs, store.hash(), store.bytes(), store.len(), store.files().unwrap().usage().archived_bytes)
+            };
+            let before = content(&store);
             let mut metered = Metered::with_journal(&mut store as &mut dyn StateStore, &meter);
             write(&mut metered, &undone);
             metered.undo().unwrap();
-            prop_assert_eq!((store.hash(), store.bytes(), store.len()), before);
+            prop_assert_eq!(content(&store), before);
         }
     }
 

@@ -18,6 +18,13 @@ use crate::machine::Machine;
 /// Delay after a failed snapshot. The usual cause, a full disk, is rarely fixed immediately.
 const RETRY: Duration = Duration::from_secs(5);
 
+/// While the volume has room, the log between two snapshots is this many times as large as a snapshot, but at most as many times
+/// [`Options::snapshot_log_bytes`]. So snapshots add little to the bytes that the log writes, and a restart replays a bounded log.
+const PATIENCE: u64 = 4;
+
+/// That log takes at most one of this many parts of the room. The log before the newest snapshot stays, too.
+const ROOM_PARTS: u64 = 16;
+
 /// The size of the objects and messages.
 fn bytes_on_disk(machine: &Machine) -> u64 {
     machine.store().disk_bytes() + machine.store().payload_bytes()
@@ -227,8 +234,10 @@ impl Snapshots {
         let (space, early) = (self.space(options, machine), options.snapshot_log_bytes / 8);
         let mut threshold = options.snapshot_log_bytes.max(self.newest_bytes / 2);
         if let Some((free, reserve)) = self.free_and_reserve(options, machine) {
+            let room = free.saturating_sub(reserve);
+            let patient = PATIENCE * self.newest_bytes.min(options.snapshot_log_bytes);
             // The log must not be what fills the volume.
-            threshold = threshold.min(free.saturating_sub(reserve).max(early));
+            threshold = threshold.max(patient.min(room / ROOM_PARTS)).min(room.max(early));
         }
         let (on_disk, [older, newer]) = (bytes_in_files(machine), self.kept_bytes);
         let newer = newer.max(on_disk);

@@ -319,3 +319,27 @@ fn two_snapshots_in_one_step_install_the_newer_one() {
         assert_eq!(follower.status().applied, jobs[1].metadata.index);
     }
 }
+
+#[test]
+fn log_grows_to_four_snapshots_only_while_the_volume_has_room() {
+    for (free_bytes, snapshot_bytes, log_bytes) in [
+        (1 << 30, 10_000, 40_000),
+        (1 << 30, 100_000, 80_000),
+        (1 << 30, 240_000, 120_000),
+        (300_000, 10_000, 20_000),
+    ] {
+        let options = Options { snapshot_log_bytes: 20_000, ..Options::default() };
+        let mut partition = Partition::with(Limits::default(), options);
+        let map = partition.create(PrimitiveKind::Map, "m");
+        partition.replica.set_free_bytes(free_bytes);
+        partition.input(Input::Admin(1, Admin::Snapshot));
+        let job = partition.snapshots.pop().unwrap();
+        partition.input(Input::SnapshotSaved(job.metadata, Ok(snapshot_bytes)));
+        let mut written = 0;
+        while partition.snapshots.is_empty() {
+            partition.put(map, "k", &"x".repeat(5_000));
+            written += 5_000;
+        }
+        assert_eq!(written, log_bytes, "{free_bytes} free, snapshot of {snapshot_bytes}");
+    }
+}

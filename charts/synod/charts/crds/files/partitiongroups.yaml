@@ -1554,7 +1554,7 @@ spec:
                           rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1073741824.0)
                       snapshotLogBytes:
                         default: 67108864
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). A large state waits for up to 4 times this size, or for half the size of its last snapshot. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 17179869184
                         minimum: 1048576
                         pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
@@ -1594,7 +1594,7 @@ spec:
                           rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1073741824.0)
                       snapshotLogBytes:
                         default: 67108864
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). A large state waits for up to 4 times this size, or for half the size of its last snapshot. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 17179869184
                         minimum: 1048576
                         pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$
@@ -1634,7 +1634,7 @@ spec:
                           rule: self != string(self) || [quantity(self.replace(' ', '').replace('KB', 'k').replace('B', '')).asApproximateFloat()].all(n, n >= 0.0 && n <= 1073741824.0)
                       snapshotLogBytes:
                         default: 67108864
-                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). If half the size of the last snapshot is larger, that applies instead. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
+                        description: Size of the log after which a replica takes the next snapshot, in bytes. 1048576 (1 MiB) to 17179869184 (16 GiB). Defaults to 67108864 (64 MiB). A large state waits for up to 4 times this size, or for half the size of its last snapshot. Smaller values make restarts faster but write more to disk. Log entries that all members have use at most an eighth of this size in memory. Can have a unit, for example `64Ki` or `100MB`.
                         maximum: 17179869184
                         minimum: 1048576
                         pattern: ^[0-9]{1,13}([.][0-9]{1,3})?( ?([KMGT]iB?|[kMGT]B?|KB|B))?$

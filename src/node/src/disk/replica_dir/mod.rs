@@ -48,6 +48,9 @@ const PAYLOADS_SECTION: u8 = 129;
 /// Number of bytes of a snapshot that are written per step. The writer can pause between steps.
 const SNAPSHOT_STEP_BYTES: u64 = 1 << 20;
 
+/// The name of the directory with the log.
+pub(crate) const LOG: &str = "log";
+
 /// The name of the directory with the files of the state.
 const CHUNKS: &str = "chunks";
 
@@ -557,8 +560,8 @@ impl ReplicaDir {
         WalOptions { segment_bytes: self.segment_bytes, ..WalOptions::new(member) }
     }
 
-    fn log_dir(&self) -> PathBuf {
-        self.path.join("log")
+    pub(crate) fn log_dir(&self) -> PathBuf {
+        self.path.join(LOG)
     }
 
     fn snapshot_dir(&self) -> PathBuf {

@@ -244,6 +244,11 @@ impl ServerConnection {
     pub(crate) fn new(transport: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: Peer) -> Self {
         Self { transport: Box::new(transport), peer, _reserved: None }
     }
+
+    /// The connection for a server of HTTP/2.
+    pub(crate) fn corked(self) -> Self {
+        Self { transport: Box::new(synod_proto::Corked::new(self.transport)), ..self }
+    }
 }
 
 trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -1,0 +1,184 @@
+//! Rounds: one thread makes the small writes of all replicas of a node durable, with one sync of the [journal](Journal).
+//!
+//! A round starts after all replicas that are ready have taken their steps, and they learn of its end together. So their
+//! messages and replies share packets, and the next requests arrive together again.
+//!
+//! The [thread of each log](crate::disk::writer) does all that is slow or large, and takes over whenever a round cannot.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, mpsc};
+use std::time::Instant;
+
+use synod_storage::disk::Disk;
+use synod_storage::wal::{self, Journal, JournalSizes, WalError};
+use synod_types::Random as _;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use crate::clock::SystemRandom;
+use crate::disk::writer::{IDLE, Log, State, Volume, Wake};
+
+/// The directory of the journal in the data directory.
+const JOURNAL: &str = "journal";
+
+/// With less free space, each log syncs itself. So the journal, of at most 40 MiB, never takes the reserve of a replica.
+pub(super) const FREE_BYTES_MIN: u64 = 256 << 20;
+
+/// Number of bytes of the journal's next segment that are prepared after a round.
+const SPARE_STEP_BYTES: u64 = 128 << 10;
+
+/// The rounds of a node.
+pub(crate) struct Rounds {
+    disk: Arc<dyn Disk>,
+    volume: Volume,
+    /// That of the replicas.
+    runtime: Handle,
+    journal: Mutex<Journal>,
+    /// Set by the first request. `None` if there is no thread.
+    requests: OnceLock<Option<UnboundedSender<Arc<Log>>>>,
+    logs: AtomicUsize,
+    has_failed: AtomicBool,
+}
+
+impl Rounds {
+    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, runtime: Handle) -> Self {
+        let journal = Mutex::new(Journal::new(disk.clone(), data_dir.join(JOURNAL), JournalSizes::default()));
+        let volume = Volume { dir: data_dir.to_owned(), reserved_bytes: 0 };
+        let (requests, logs, has_failed) = Default::default();
+        Self { disk, volume, runtime, journal, requests, logs, has_failed }
+    }
+
+    /// Completes the logs in these directories, which are all of the node, from the journal of an earlier process.
+    pub(crate) fn recover(&self, logs: &[PathBuf]) {
+        // Each replica that needs the journal reports its own error.
+        if let Err(error) = self.journal().recover(logs) {
+            self.fail(&error);
+        }
+    }
+
+    /// Completes a log that has stopped with an error, before it is opened again.
+    pub(crate) fn replay(&self, log: PathBuf) -> Result<(), WalError> {
+        if wal::needs_replay(&*self.disk, &log)? { self.journal().replay(&[log]) } else { Ok(()) }
+    }
+
+    pub(super) fn add_log(&self) {
+        self.logs.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The journal ends with the last log.
+    pub(super) fn remove_log(&self) {
+        if self.logs.fetch_sub(1, Ordering::Relaxed) == 1
+            && let Err(error) = self.journal().close()
+        {
+            self.fail(&error);
+        }
+    }
+
+    /// Lets the next round write the queue of a log. Returns false if there are no rounds.
+    pub(super) fn request(self: &Arc<Self>, log: &Arc<Log>) -> bool {
+        self.logs.load(Ordering::Relaxed) > 1
+            && !self.has_failed.load(Ordering::Relaxed)
+            && self
+                .requests
+                .get_or_init(|| self.start())
+                .as_ref()
+                .is_some_and(|it| it.send(log.clone()).is_ok())
+    }
+
+    /// Starts the thread, and the task that collects its requests. Both end with `self`.
+    fn start(self: &Arc<Self>) -> Option<UnboundedSender<Arc<Log>>> {
+        let ((sender, mut requests), (collected, queue)) = (unbounded_channel(), mpsc::channel());
+        let rounds = Arc::downgrade(self);
+        std::thread::Builder::new().name("journal".to_owned()).spawn(move || run(&rounds, &queue)).ok()?;
+        self.runtime.spawn(async move {
+            let mut logs = Vec::new();
+            while requests.recv_many(&mut logs, usize::MAX).await > 0 {
+                let _ = collected.send(std::mem::take(&mut logs));
+            }
+        });
+        Some(sender)
+    }
+
+    /// Makes the queued writes of these logs durable, or leaves them to their threads.
+    fn write(&self, logs: &[Arc<Log>]) {
+        let mut journal = self.journal();
+        let mut appended: Vec<_> = logs.iter().filter_map(|log| Some((log, log.try_append()?))).collect();
+        if let [(log, held)] = appended.as_mut_slice() {
+            // A copy would save no sync.
+            match held.as_mut().filter(|state| journal.is_small(&state.writer.wal)) {
+                Some(state) => log.sync(state),
+                None => log.wake(Wake::Write),
+            }
+            return;
+        }
+        let mut new = Vec::new();
+        appended.retain_mut(|(log, held)| {
+            let Some(State { writer, .. }) = held.as_mut() else { return false };
+            new.extend((!writer.wal.is_in_journal()).then_some(*log));
+            let is_copied = journal.copy(&mut writer.wal);
+            if !is_copied {
+                log.wake(Wake::Write);
+            }
+            is_copied
+        });
+        let begin = Instant::now();
+        if let Err(error) = journal.sync() {
+            self.fail(&error);
+            return logs.iter().for_each(|log| log.wake(Wake::Write));
+        }
+        let took = begin.elapsed();
+        let durable = appended
+            .into_iter()
+            .filter_map(|(log, mut held)| Some((log.clone(), log.synced(held.as_mut()?, took)?)));
+        let durable: Vec<_> = durable.collect();
+        self.runtime.spawn(async move { durable.iter().for_each(|(log, token)| log.report(*token)) });
+        if let Err(error) = self.invite(&mut journal, &new).and_then(|()| journal.tidy(SPARE_STEP_BYTES)) {
+            self.fail(&error);
+        }
+    }
+
+    fn invite(&self, journal: &mut Journal, logs: &[&Arc<Log>]) -> Result<(), WalError> {
+        // Nothing would close a journal that starts after the last log.
+        for log in logs.iter().filter(|_| self.logs.load(Ordering::Relaxed) > 0) {
+            log.wake(Wake::Join(journal.invite(SystemRandom.next_u64())?));
+        }
+        Ok(())
+    }
+
+    pub(super) fn fail(&self, error: &WalError) {
+        if !self.has_failed.swap(true, Ordering::Relaxed) {
+            tracing::warn!(%error, "cannot use the journal: each log syncs itself until the node restarts");
+        }
+    }
+
+    fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The thread.
+fn run(rounds: &Weak<Rounds>, queue: &mpsc::Receiver<Vec<Arc<Log>>>) {
+    // The logs that are not idle yet, and their last round.
+    let mut busy = BTreeMap::new();
+    loop {
+        let first = if busy.is_empty() { queue.recv().map_err(Into::into) } else { queue.recv_timeout(IDLE) };
+        let (Ok(_) | Err(mpsc::RecvTimeoutError::Timeout), Some(rounds)) = (&first, rounds.upgrade()) else {
+            return;
+        };
+        let logs: Vec<_> = first.into_iter().chain(queue.try_iter()).flatten().collect();
+        if !logs.is_empty() {
+            rounds.write(&logs);
+            let (space, now) = (rounds.volume.measure(), Instant::now());
+            for log in logs {
+                log.measured.set(space);
+                busy.insert(Arc::as_ptr(&log), (log, now));
+            }
+        }
+        let now = Instant::now();
+        for (_, (log, _)) in busy.extract_if(.., |_, (_, at)| now - *at >= IDLE) {
+            log.wake(Wake::Write);
+        }
+    }
+}
