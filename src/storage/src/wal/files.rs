@@ -71,7 +71,7 @@ pub(super) struct SegmentFiles {
     /// The segment that is being written.
     sequence: u64,
     file: Box<dyn DiskFile>,
-    dirty: bool,
+    pub(super) dirty: bool,
     /// The spare segments that follow, without a gap.
     spares: VecDeque<Spare>,
     pub(super) filler: SpareFiller,

@@ -225,8 +225,9 @@ impl Journal {
     /// Copies the records that were appended to a log, without I/O. They are durable after [`Journal::sync`]. Returns false if
     /// the log must sync them itself.
     pub fn copy(&mut self, log: &mut Wal) -> bool {
-        let (segment_bytes, can_copy) =
-            (self.sizes.segment_bytes, self.is_small(log) && log.poison().is_none());
+        // Records that were written without a sync are no longer in the buffer.
+        let is_intact = log.poison().is_none() && !log.files.dirty;
+        let (segment_bytes, can_copy) = (self.sizes.segment_bytes, self.is_small(log) && is_intact);
         let (Some(open), Some(member), true) = (&mut self.open, &mut log.journal, can_copy) else {
             return false;
         };
