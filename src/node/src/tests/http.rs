@@ -8,7 +8,7 @@ use synod_proto::admin::v1::{AddLearnerRequest, DiscardRequest, PromoteRequest, 
 use super::*;
 
 /// Documented metric families. On the page, counters and histograms have suffixes.
-const NAMES: [&str; 53] = [
+const NAMES: [&str; 54] = [
     "synod_node_build",
     "synod_node_certificate_expiry_timestamp_seconds",
     "synod_node_connections",
@@ -58,6 +58,7 @@ const NAMES: [&str; 53] = [
     "synod_replica_state_limit_bytes",
     "synod_replica_states_differ",
     "synod_replica_step_seconds",
+    "synod_replica_store_writes",
     "synod_replica_term",
     "synod_replica_turn_seconds",
     "synod_replica_volume_reserve_bytes",
