@@ -51,6 +51,7 @@ pub enum WalError {
     /// The last records of the log were in the journal of the node, which is damaged or missing. As after
     /// [`WalError::Corrupt`], the replica must be replaced.
     #[error("damaged log: the journal of the node has not restored the last records of \"{}\"", dir.display())]
+    #[doc(hidden)]
     NotReplayed {
         /// The directory of the log.
         dir: PathBuf,
