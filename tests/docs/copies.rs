@@ -29,7 +29,7 @@ fn rust_and_go_blocks_are_parts_of_the_examples() {
     {
         let examples: String = files.iter().map(|file| std::fs::read_to_string(file).unwrap()).collect();
         let examples: Vec<_> = examples.lines().map(str::trim).collect();
-        assert_eq!(Page::read("README.md").blocks(language).count(), 1);
+        assert!(pages::all().iter().any(|page| page.blocks(language).next().is_some()), "{language}");
         for page in pages::all() {
             for part in page.blocks(language).flat_map(|block| block.split("\n\n")) {
                 let part: Vec<_> = part.lines().map(str::trim).collect();
@@ -48,8 +48,10 @@ fn figures_of_the_readme_are_those_of_the_performance_page() {
     let (readme, page) = (Page::read("README.md"), Page::read("docs/performance.md"));
     let table = readme.text.lines().skip_while(|line| !line.starts_with("| measure |"));
     let rows: Vec<_> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
-    assert_eq!(rows.len(), 3);
+    assert_eq!(rows.len(), 4);
     for row in rows {
-        assert!(page.text.lines().any(|line| line.starts_with(row)), "{row}");
+        // On the page, a heading names the client.
+        let row = row.replace(", both with the client of etcd", "");
+        assert!(page.text.lines().any(|line| line.starts_with(&row)), "{row}");
     }
 }
