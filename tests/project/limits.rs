@@ -1,4 +1,4 @@
-//! The page about limits matches the code.
+//! The pages about limits match the code.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use synod_types::Limits;
 use super::root;
 
 fn page() -> String {
-    std::fs::read_to_string(root().join("docs/limits.md")).unwrap()
+    let pages = ["docs/limits.md", "docs/reference/fixed-limits.md"];
+    pages.map(|page| std::fs::read_to_string(root().join(page)).unwrap()).concat()
 }
 
 /// The cells of all table rows of the page, by the first cell.
