@@ -25,6 +25,9 @@ const EXAMPLE: &str = "cargo run --profile quick --package synod-client --exampl
 /// The pages whose `kubectl` commands run in `tests/apiserver`.
 const ON_API_SERVER: [&str; 3] = ["docs/monitoring.md", "docs/security.md", "docs/troubleshooting.md"];
 
+/// The page whose commands run in `tests/e2e`.
+const ON_CLUSTER: &str = "docs/tutorial.md";
+
 /// The commands of a page, each with the output that it shows.
 fn commands(page: &Page) -> Vec<(&str, String)> {
     let mut commands: Vec<(&str, String)> = Vec::new();
@@ -105,7 +108,7 @@ async fn commands_print_what_the_pages_show() {
     let (mut problems, mut ran) = (Vec::new(), 0);
     for page in pages::all() {
         let commands = commands(&page);
-        if commands.is_empty() {
+        if commands.is_empty() || page.name == ON_CLUSTER {
             continue;
         }
         let terminal = Terminal::start().await;

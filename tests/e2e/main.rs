@@ -30,6 +30,7 @@ mod sets;
 mod settings;
 mod shortage;
 mod turn;
+mod tutorial;
 mod unreadable;
 mod volumes;
 mod workload;

@@ -1,4 +1,4 @@
-//! The program of the README. It needs a running group: start `synod dev` first.
+//! The first program of `docs/rust.md`. It needs a running group: start `synod dev` first.
 
 #![allow(clippy::print_stdout)]
 

@@ -50,7 +50,9 @@ enum Command {
     },
 }
 
-fn program() -> clap::Command {
+/// Internal: the definition of all commands, for the generated reference.
+#[doc(hidden)]
+pub fn program() -> clap::Command {
     synod_commands::with_shared_rules(Arguments::command())
 }
 

@@ -1,5 +1,6 @@
-//! `cargo xtask reference`: generates the pages in `docs/reference`. A new type, field or metric needs no code here.
+//! `cargo xtask reference`: generates pages in `docs/reference`. A new type, field, command or metric needs no code here.
 
+mod commands;
 mod markdown;
 mod metrics;
 mod operations;
@@ -24,6 +25,7 @@ pub(crate) struct Arguments {
 /// Writes or checks the pages.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     update(arguments, "docs/reference/operations.md", &operations::render(&protos::Protos::decode()?)?)?;
+    update(arguments, "docs/reference/commands.md", &commands::render()?)?;
     update(arguments, "docs/reference/resources.md", &resources::render()?)?;
     update(arguments, "docs/reference/metrics.md", &metrics::render()?)
 }
