@@ -187,7 +187,8 @@ impl Segments {
             return Err(Fault("a key or a value is too large: use less than 4 GiB".into()));
         };
         let parts = [&key_bytes.to_le_bytes(), &value_bytes.to_le_bytes(), key, value];
-        let start = match self.segments.get_max() {
+        // The positions of a later segment stay unused after its removal, because an undo can revive it.
+        let start = match self.segments.get_max().filter(|(start, last)| start + last.bytes == self.end) {
             Some((start, last)) if last.append(parts, self.layout.segment_bytes) => *start,
             _ => self.end,
         };
@@ -199,7 +200,7 @@ impl Segments {
         for bytes in [&mut segment.bytes, &mut segment.live_bytes, &mut self.bytes, &mut self.live_bytes] {
             *bytes += added;
         }
-        self.end = self.end.max(position + added);
+        self.end = position + added;
         if segment.bytes >= self.layout.segment_bytes {
             self.move_old_segments()?;
         }
@@ -339,5 +340,23 @@ impl Segments {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An undo can revive the removed segment, and a snapshot with segments that overlap does not load.
+    #[test]
+    fn bug_append_leaves_the_positions_of_a_removed_segment_unused() {
+        let mut segments = Segments::new(Table::Archive, None);
+        segments.append(b"first", b"value").unwrap();
+        let (position, bytes) = (segments.end, record_bytes(b"last", 5));
+        let record = Record { position, value_bytes: 5, hash: 0 };
+        segments.push(position, bytes, Content::Memory(vec![0; bytes as usize])).unwrap();
+        segments.retain(b"last", record).unwrap();
+        segments.release(b"last", record).unwrap();
+        assert_eq!(segments.append(b"new", b"value").unwrap(), (position + bytes, 5));
     }
 }
