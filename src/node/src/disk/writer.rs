@@ -26,6 +26,9 @@ use crate::telemetry::metrics::ReplicaMetrics;
 /// After this time without writes, the thread seals the log.
 pub(super) const IDLE: Duration = Duration::from_millis(20);
 
+/// After this time without writes, the log leaves the journal. So damage of old copies cannot fail it after a crash.
+const LEAVE_AFTER: Duration = Duration::from_secs(5);
+
 /// Interval for measuring the free space while there is nothing to write.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -306,6 +309,9 @@ impl Worker {
             let is_idle = !has_written && state.written_at.elapsed() >= IDLE;
             if is_idle {
                 state.writer.seal()?;
+            }
+            if is_idle && state.writer.wal.is_in_journal() && state.written_at.elapsed() >= LEAVE_AFTER {
+                state.writer.wal.leave_journal()?;
             }
             state.spares.advance(&mut state.writer)?;
             // If a round wrote last, it wakes this thread when the log is idle.

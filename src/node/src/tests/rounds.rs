@@ -1,6 +1,6 @@
 //! Replicas that share the syncs of a node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use futures::future::join_all;
@@ -17,8 +17,8 @@ fn data_dir(cluster: &Cluster) -> PathBuf {
 }
 
 /// How many logs have joined the journal.
-fn members(cluster: &Cluster) -> u32 {
-    let log = |partition| data_dir(cluster).join(format!("replicas/{GROUP}/{partition}/log"));
+fn members(data: &Path) -> u32 {
+    let log = |partition| data.join(format!("replicas/{GROUP}/{partition}/log"));
     (0..PARTITIONS).map(|partition| u32::from(needs_replay(&RealDisk, &log(partition)).unwrap())).sum()
 }
 
@@ -40,7 +40,7 @@ async fn with_journal() -> Cluster {
     assert!(!data_dir(&cluster).join("journal").exists(), "a release can open the logs at its feature level");
     cluster.raise_feature_level().await;
     eventually("all logs have joined", async || {
-        increment_all(&cluster).await > 0 && members(&cluster) == PARTITIONS
+        increment_all(&cluster).await > 0 && members(&data_dir(&cluster)) == PARTITIONS
     })
     .await;
     cluster
@@ -51,18 +51,30 @@ async fn logs_need_no_journal_after_a_graceful_stop() {
     let mut cluster = with_journal().await;
     let value = increment_all(&cluster).await;
     cluster.stop(0).await;
-    assert_eq!(members(&cluster), 0);
+    assert_eq!(members(&data_dir(&cluster)), 0);
     std::fs::remove_dir_all(data_dir(&cluster).join("journal")).unwrap();
     cluster.start(0).await;
     assert_eq!(increment_all(&cluster).await, value + 1);
 }
 
 #[tokio::test]
+async fn idle_logs_leave_the_journal_and_join_again() {
+    let cluster = with_journal().await;
+    eventually("all logs have left", async || members(&data_dir(&cluster)) == 0).await;
+    eventually("all logs have joined", async || {
+        increment_all(&cluster).await > 0 && members(&data_dir(&cluster)) == PARTITIONS
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn replicas_whose_journal_is_missing_after_a_crash_are_damaged() {
     let mut cluster = with_journal().await;
     let (data, crashed) = (data_dir(&cluster), cluster.dir.path().join("crashed"));
-    eventually("no file is renamed during the copy", async || {
-        Command::new("cp").arg("-rT").args([&data, &crashed]).status().unwrap().success()
+    eventually("no file is renamed and no log leaves during the copy", async || {
+        increment_all(&cluster).await;
+        let is_copied = Command::new("cp").arg("-rT").args([&data, &crashed]).status().unwrap().success();
+        is_copied && members(&crashed) == PARTITIONS
     })
     .await;
     cluster.stop(0).await;

@@ -8,7 +8,8 @@
 //! - The journal keeps a copy until its log has synced the records itself.
 //! - A copy names its log by the salt, and has only the new bytes. To replay it again, or late, changes nothing.
 //! - While a log is a member, its directory has a marker that names the journal. Only a replay removes the marker after a crash.
-//!   So a log whose journal is damaged or missing does not open, instead of being shorter.
+//!   So a log whose journal is damaged or missing does not open, instead of being shorter. As with any log, a journal whose end
+//!   was cut off or zeroed after its sync looks like one that a crash has interrupted.
 //!
 //! The journal is a [`Wal`] itself, and has no threads of its own. For the layout, see [formats](crate::formats).
 
@@ -49,13 +50,24 @@ impl Default for JournalSizes {
 #[derive(Clone)]
 pub struct Invitation {
     journal: u64,
-    /// For each member, by its salt: the first entry that it needs. A member that has failed stays until its replay.
-    members: Arc<Mutex<BTreeMap<u64, Option<LogIndex>>>>,
+    /// By their salt. A member that has failed stays until its replay or its removal.
+    members: Arc<Mutex<BTreeMap<u64, Member>>>,
+}
+
+struct Member {
+    marker: PathBuf,
+    /// The first entry that it needs.
+    needs: Option<LogIndex>,
 }
 
 impl Invitation {
-    fn members(&self) -> MutexGuard<'_, BTreeMap<u64, Option<LogIndex>>> {
+    fn members(&self) -> MutexGuard<'_, BTreeMap<u64, Member>> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Forgets the members that need copies, but whose directory is gone.
+    fn forget_removed(&self, disk: &dyn Disk) {
+        self.members().retain(|_, member| member.needs.is_none() || disk.exists(&member.marker) != Ok(false));
     }
 }
 
@@ -71,8 +83,12 @@ impl Membership {
     /// The log has synced all of its records.
     pub(super) fn release(&mut self) {
         if self.since.take().is_some() {
-            self.invitation.members().insert(self.salt, None);
+            self.set_need(None);
         }
+    }
+
+    fn set_need(&self, index: Option<LogIndex>) {
+        self.invitation.members().entry(self.salt).and_modify(|member| member.needs = index);
     }
 }
 
@@ -83,9 +99,9 @@ impl Wal {
     /// Disk errors. The log continues without the journal.
     #[doc(hidden)]
     pub fn join_journal(&mut self, invitation: Invitation) -> Result<()> {
-        // Even an attempt can leave a marker, which only this journal can remove.
-        invitation.members().entry(self.salt).or_default();
         let (disk, path) = (&self.files.disk, marker(&self.files.dir, invitation.journal));
+        // Even an attempt can leave a marker, which only this journal can remove.
+        invitation.members().entry(self.salt).or_insert_with(|| Member { marker: path.clone(), needs: None });
         if !disk.exists(&path)? {
             disk.create(&path)?;
         }
@@ -231,6 +247,9 @@ impl Journal {
         let (Some(open), Some(member), true) = (&mut self.open, &mut log.journal, can_copy) else {
             return false;
         };
+        if member.invitation.journal != open.invitation.journal {
+            return false;
+        }
         let is_behind = member.since.is_some_and(|since| open.bytes - since > segment_bytes / 2);
         if is_behind || open.wal.poison().is_some() || open.wal.size_bytes() > 3 * segment_bytes {
             return false;
@@ -244,7 +263,7 @@ impl Journal {
         }
         if member.since.is_none() {
             member.since = Some(open.bytes);
-            open.invitation.members().insert(member.salt, Some(index));
+            member.set_need(Some(index));
         }
         (open.last, open.bytes) = (index, open.bytes + bytes.len() as u64);
         true
@@ -267,7 +286,10 @@ impl Journal {
         let Some(index) = wal.end_of_oldest_segment() else {
             return wal.prepare_spare(spare_bytes).map(drop);
         };
-        if invitation.members().values().flatten().all(|needed| *needed > index) {
+        if wal.size_bytes() > 3 * self.sizes.segment_bytes {
+            invitation.forget_removed(&*self.disk);
+        }
+        if invitation.members().values().filter_map(|member| member.needs).all(|needed| needed > index) {
             let snapshot_mark = Some(SnapshotMark { index, term: VERSION });
             wal.append(&Batch { snapshot_mark, ..Batch::default() })?;
             wal.sync()?;
@@ -281,6 +303,7 @@ impl Journal {
     /// # Errors
     /// Disk errors.
     pub fn close(&mut self) -> Result<()> {
+        self.open.iter().for_each(|open| open.invitation.forget_removed(&*self.disk));
         match self.open.take_if(|open| open.invitation.members().is_empty()) {
             Some(_locked) => self.remove_files(),
             None => Ok(()),

@@ -218,6 +218,23 @@ fn journal_stays_small_even_if_a_log_has_failed() {
 }
 
 #[test]
+fn failed_log_stops_blocking_the_journal_when_it_is_removed() {
+    let disk = SimDisk::new(1);
+    let mut node = Node::create(&disk);
+    node.round_with(100);
+    node.logs.pop();
+    let removed = &dirs()[2];
+    disk.list(removed).unwrap().iter().for_each(|name| disk.remove(&removed.join(name)).unwrap());
+    node.act(&Action::Leave(1)).unwrap();
+    for _ in 0..300 {
+        node.act(&Action::Step(0, Step::Entries { back: 0, sizes: vec![500], new_term: false })).unwrap();
+        node.act(&Action::Round).unwrap();
+    }
+    node.act(&Action::Step(0, Step::Sync)).unwrap();
+    assert!(node.journal.copy(&mut node.logs[0].wal));
+}
+
+#[test]
 fn member_of_a_lost_journal_never_opens_and_other_logs_do() {
     let damages: [fn(&SimDisk, &Path); 2] =
         [|disk, path| disk.flip_bit(path, 400, 0).unwrap(), |disk, path| disk.remove(path).unwrap()];
