@@ -210,7 +210,7 @@ impl EventLoop {
             if self.inbox.is_closed() {
                 return;
             }
-            match self.step(&mut mail).await {
+            match self.step(&mut mail) {
                 Some(next) => deadline = next,
                 // Dropping the remaining items closes their reply channels, which notifies the callers.
                 None => return self.inbox.abandon(),
@@ -219,23 +219,19 @@ impl EventLoop {
     }
 
     /// Runs one step of the replica. Returns the time of the next one, or `None` if the replica has ended.
-    async fn step(&self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
-        if let Some(deadline) = self.with_worker(|worker| worker.begin_step(mail))? {
-            return Some(deadline);
-        }
-        tokio::task::yield_now().await;
-        self.with_worker(|worker| worker.finish_step(SystemClock.now()))
-    }
-
-    /// Returns `None` if the replica has ended.
-    fn with_worker<T>(&self, work: impl FnOnce(&mut Worker) -> T) -> Option<T> {
+    fn step(&self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
         let mut held = self.worker.lock().unwrap_or_else(PoisonError::into_inner);
         let mut worker = held.take()?;
         // A panic is a bug, and ends the program `synod`. Where it unwinds, as in an embedded group, it must not block clients.
-        if let Ok((result, worker)) = catch_unwind(AssertUnwindSafe(move || (work(&mut worker), worker))) {
-            self.due.store(worker.replica.deadline().as_nanos(), Ordering::Relaxed);
+        let result = catch_unwind(AssertUnwindSafe(move || {
+            worker.step(mail);
+            worker
+        }));
+        if let Ok(worker) = result {
+            let deadline = worker.replica.deadline();
+            self.due.store(deadline.as_nanos(), Ordering::Relaxed);
             *held = Some(worker);
-            return Some(result);
+            return Some(deadline);
         }
         self.metrics.failed();
         let error = Error::new(ErrorCode::Internal, "the replica stopped because of an internal error");
@@ -277,9 +273,7 @@ struct Worker {
 }
 
 impl Worker {
-    /// Processes the mail. Returns the time of the next step, or `None` if other tasks should pass on the messages and writes
-    /// first: then the other members and the disk work while [this replica applies entries](Worker::finish_step).
-    fn begin_step(&mut self, mail: &mut Vec<Mail>) -> Option<Monotonic> {
+    fn step(&mut self, mail: &mut Vec<Mail>) {
         let begin = SystemClock.now();
         self.replica.set_wall_clock(begin, SystemClock.wall_ms());
         if let Some(share) = &mut self.share {
@@ -292,13 +286,7 @@ impl Worker {
         self.slow.step_started(begin);
         mail.drain(..).for_each(|item| self.process(item));
         let writes = self.replica.flush_writes(SystemClock.now());
-        let has_writes = writes.iter().any(|effect| matches!(effect, Effect::Persist(_)));
         self.carry_out(writes);
-        (!has_writes || !self.replica.has_entries_to_apply()).then(|| self.finish_step(begin))
-    }
-
-    /// Does the work of a step, and returns the time of the next one.
-    fn finish_step(&mut self, begin: Monotonic) -> Monotonic {
         self.is_executing.store(true, Ordering::Relaxed);
         let effects = self.replica.flush(SystemClock.now());
         self.is_executing.store(false, Ordering::Relaxed);
@@ -314,7 +302,6 @@ impl Worker {
             self.summary.send_modify(|summary| (summary.has_caught_up, summary.needs_repair) = now);
         }
         self.measure(begin);
-        self.replica.deadline()
     }
 
     /// The free space that other replicas need.

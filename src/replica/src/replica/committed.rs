@@ -23,28 +23,21 @@ pub(super) struct ReceivedSnapshot {
 }
 
 impl Replica {
-    /// Returns the disk writes and messages of a follower or leader before it applies entries. This way, the disks and the other
-    /// members work on the next entry while earlier ones are applied. Optional; the next call must be [`Replica::flush`].
+    /// Returns the disk writes and messages of a follower before it applies entries. An append also commits earlier entries:
+    /// this way, the disk works while they are applied. Optional; the next call must be [`Replica::flush`].
     pub fn flush_writes(&mut self, now: Monotonic) -> Vec<Effect> {
-        let is_settled = self.leadership.role == Role::Follower || self.leading.is_some();
-        if self.failed || !is_settled || self.protocol.leadership() != self.leadership {
+        if self.failed
+            || self.leadership.role != Role::Follower
+            || self.protocol.leadership() != self.leadership
+        {
             return Vec::new();
         }
         self.advance_time(now);
-        let sent = self.lead().map_err(Error::from).and_then(|()| {
-            let output = self.protocol.output(self.now);
-            self.carry_out(output)
-        });
-        if let Err(error) = sent {
+        let output = self.protocol.output(self.now);
+        if let Err(error) = self.carry_out(output) {
             self.fail(error);
         }
         std::mem::take(&mut self.effects)
-    }
-
-    /// Internal: whether the next [`Replica::flush`] applies entries.
-    #[doc(hidden)]
-    pub fn has_entries_to_apply(&self) -> bool {
-        !self.deferred.is_empty() && self.repairs.blocked.is_none()
     }
 
     /// Starts or ends recording the applied entries for a backup. While it is on, take them after each flush.

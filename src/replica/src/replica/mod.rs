@@ -294,7 +294,8 @@ impl Replica {
         if self.failed {
             return self.now + NO_DEADLINE;
         }
-        if self.watches.has_work() || self.has_entries_to_apply() || self.has_reads_left {
+        let can_apply = !self.deferred.is_empty() && self.repairs.blocked.is_none();
+        if self.watches.has_work() || can_apply || self.has_reads_left {
             return self.now;
         }
         let timer = self.machine.next_deadline().filter(|_| self.can_propose());

@@ -286,31 +286,6 @@ fn bug_repeated_timestamp_counts_from_its_last_entry() {
 }
 
 #[test]
-fn leader_sends_the_next_entry_before_it_applies_the_previous_one() {
-    let mut leader = elected();
-    assert!(!hands_over(&mut leader));
-    let now = leader.now();
-    let open = |tag| {
-        let body = Some(request::Body::Open(Open { timeout_ms: 5_000, client: String::new() }));
-        Input::Request(CLIENT, Request { tag, body })
-    };
-    leader.handle(now, open(1));
-    for effect in leader.flush(now) {
-        match effect {
-            Effect::Send(to, message) => follow(&mut leader, to, message, true),
-            Effect::Persist(persist) => leader.handle(now, Input::Persisted(persist.token)),
-            _ => {}
-        }
-    }
-    leader.handle(now, open(2));
-    let is_append =
-        |effect: &&Effect| matches!(effect, Effect::Send(_, message) if !message.entries.is_empty());
-    assert_eq!(leader.flush_writes(now).iter().filter(is_append).count(), 2);
-    assert_eq!(leader.machine().sessions_open(), 0);
-    assert!(leader.flush(now).iter().any(|effect| matches!(effect, Effect::Reply { tag: 1, .. })));
-}
-
-#[test]
 fn follower_starts_its_disk_write_before_it_applies_earlier_entries() {
     let append = |index: u64, log_term: u64| {
         let (term, before) = (Term(2), LogIndex(index - 1));
