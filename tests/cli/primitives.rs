@@ -84,7 +84,10 @@ async fn caches(synod: &Synod) {
             3
         );
         let stats = synod.json(&[kind, "stats", "cache"]).await;
-        assert_eq!((&stats[0]["entries"], &stats[0]["bytes"]), (&json!(1), &json!(null)));
+        assert_eq!(
+            ["entries", "bytes", "has_limits"].map(|it| &stats[0][it]),
+            [&json!(1), &json!(0), &json!(false)]
+        );
         assert_eq!(synod.run(&[kind, "configure", "cache"]).await.code, 2);
         synod.ok(&["primitive", "delete", kind, "cache"]).await;
     }

@@ -61,11 +61,12 @@ impl From<Limits> for Options {
 #[derive(Default, Serialize)]
 struct Shown {
     entries: u64,
-    bytes: Option<u64>,
-    hits: Option<u64>,
-    misses: Option<u64>,
-    evictions: Option<u64>,
-    expirations: Option<u64>,
+    bytes: u64,
+    hits: u64,
+    misses: u64,
+    evictions: u64,
+    expirations: u64,
+    has_limits: bool,
 }
 
 impl Row for Shown {
@@ -73,9 +74,12 @@ impl Row for Shown {
         &["ENTRIES", "BYTES", "HITS", "MISSES", "EVICTIONS", "EXPIRATIONS"];
 
     fn cells(&self) -> Vec<String> {
-        let Self { entries, bytes, hits, misses, evictions, expirations } = *self;
-        let cell = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), |count| count.to_string());
-        [Some(entries), bytes, hits, misses, evictions, expirations].map(cell).to_vec()
+        let Self { entries, bytes, hits, misses, evictions, expirations, has_limits } = *self;
+        let cell = |count: u64| if has_limits { count.to_string() } else { "-".to_owned() };
+        [entries.to_string()]
+            .into_iter()
+            .chain([bytes, hits, misses, evictions, expirations].map(cell))
+            .collect()
     }
 }
 
@@ -93,9 +97,7 @@ pub(super) async fn print(
     };
     let shown = if is_cache {
         let Stats { entries, bytes, hits, misses, evictions, expirations } = stats.await?;
-        let [bytes, hits, misses, evictions, expirations] =
-            [bytes, hits, misses, evictions, expirations].map(Some);
-        Shown { entries, bytes, hits, misses, evictions, expirations }
+        Shown { entries, bytes, hits, misses, evictions, expirations, has_limits: true }
     } else {
         Shown { entries: len.await?, ..Shown::default() }
     };
