@@ -1,7 +1,7 @@
 //! A group: its topology, and the handles of its primitives.
 
 use std::collections::HashSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -60,6 +60,8 @@ pub(crate) struct Shared {
     seen: Vec<Arc<AtomicU64>>,
     /// Primitives that are known to exist on their name partition.
     known: Mutex<HashSet<PrimitiveId>>,
+    /// Whether a partition has rejected `omit_previous`. Later puts do not try it again.
+    rejects_omit_previous: AtomicBool,
     settings: Settings,
     request_timeout: Duration,
     grants: Grants,
@@ -111,6 +113,7 @@ impl Shared {
             ownership: OnceLock::new(),
             seen: first.partitions.iter().map(|_| Arc::default()).collect(),
             known: Mutex::default(),
+            rejects_omit_previous: AtomicBool::new(false),
             settings: environment.settings,
             request_timeout: environment.request_timeout,
             grants,
@@ -263,6 +266,10 @@ impl Group {
     /// [`ErrorCode::Forbidden`] if it has none.
     pub(crate) async fn authorized(&self, deadline: Monotonic) -> Result<()> {
         self.shared.grants.ready(&self.application, deadline).await
+    }
+
+    pub(crate) fn rejects_omit_previous(&self) -> &AtomicBool {
+        &self.shared.rejects_omit_previous
     }
 
     pub(crate) fn latest_owners(&self) -> &LatestOwners {

@@ -104,6 +104,8 @@ features! {
         SharedStateLimit,
         /// The last entries of a log can be only in the journal of its node, which earlier versions do not read.
         Journal,
+        /// A put can leave the previous value out of its result.
+        PutWithoutPrevious,
     }
 }
 

@@ -253,6 +253,6 @@ impl Worker {
 
     async fn put(&mut self, key: String) -> Result<()> {
         let value = self.value();
-        self.map.put(key, value).await.map(drop)
+        self.map.put(key, value).omit_previous().await.map(drop)
     }
 }

@@ -44,6 +44,12 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn new(shape: Shape) -> Self {
+        let cluster = Self::at_first_level(shape).await;
+        cluster.nodes.raise_feature_level().await;
+        cluster
+    }
+
+    pub(super) async fn at_first_level(shape: Shape) -> Self {
         let mut nodes = GroupOf::<Killable>::default().with_config(shape.adjust).started(shape.nodes).await;
         (nodes.settings.partitions, nodes.settings.limits) = (shape.partitions, shape.limits);
         let (mut contacts, mut proxies) = (nodes.contacts(), Vec::new());
@@ -57,7 +63,6 @@ impl Cluster {
         for partition in 0..shape.partitions {
             nodes.settings.run(&contacts, partition).await;
         }
-        nodes.raise_feature_level().await;
         Self { nodes, proxies, endpoints: contacts.into_iter().map(|it| it.member.client_address).collect() }
     }
 

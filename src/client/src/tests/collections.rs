@@ -8,6 +8,7 @@ use futures::{FutureExt as _, TryStreamExt as _};
 use synod_harness::soon;
 use synod_types::ErrorCode;
 
+use super::cluster::{Cluster, Shape};
 use crate::queue::End;
 use crate::{Client, Group};
 
@@ -15,6 +16,22 @@ async fn group(partitions: u32) -> (Client, Group) {
     let client = Client::embedded().partitions(partitions).await.unwrap();
     let group = client.default_group().await.unwrap();
     (client, group)
+}
+
+#[tokio::test]
+async fn put_omits_the_previous_value_at_every_feature_level() {
+    let cluster = Cluster::at_first_level(Shape { nodes: 1, ..Shape::default() }).await;
+    for (is_first_level, value) in [(true, "first"), (false, "latest")] {
+        let group = cluster.group().await;
+        let map = group.map("m");
+        map.put("k", "old").await.unwrap();
+        let written = map.put("k", value).skip_if_equal().omit_previous().await.unwrap();
+        assert_eq!(written.previous, None);
+        let previous = map.put("k", "next").await.unwrap().previous.unwrap();
+        assert_eq!((previous.value, previous.version), (value.into(), written.version));
+        assert_eq!(group.rejects_omit_previous().load(std::sync::atomic::Ordering::Relaxed), is_first_level);
+        cluster.nodes.raise_feature_level().await;
+    }
 }
 
 #[tokio::test]

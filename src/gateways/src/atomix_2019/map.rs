@@ -161,7 +161,7 @@ service! { MapService for Map;
             call.insert(synod::InsertRequest { primitive, key, value, ttl_ms }).await?
         } else {
             let expected_version = version.max(0).unsigned_abs();
-            call.put(synod::PutRequest { primitive, key, value, ttl_ms, expected_version, skip_if_equal: true }).await?
+            call.put(synod::PutRequest { primitive, key, value, ttl_ms, expected_version, skip_if_equal: true, omit_previous: false }).await?
         };
         let (previous_value, previous_version) = fields(previous);
         Ok(Response::new(PutResponse { header, status: status.into(), previous_value, previous_version }))
@@ -176,7 +176,7 @@ service! { MapService for Map;
                 break call.failed(&key).await?;
             };
             let (primitive, key, value) = (Some(call.reference()), key.clone(), new_value.clone());
-            let put = synod::PutRequest { primitive, key, value, ttl_ms, expected_version, skip_if_equal: true };
+            let put = synod::PutRequest { primitive, key, value, ttl_ms, expected_version, skip_if_equal: true, omit_previous: false };
             let outcome = call.put(put).await?;
             if condition.is_decided(&outcome) {
                 break outcome;

@@ -51,6 +51,9 @@ const ADDED: &[Addition] = &[
     Addition::field(Feature::DiscardLost, "discarding lost data", &[13]),
     Addition::field(Feature::UnstartedMessages, "unstarted in a rejection", &[4, 1105, 4]),
     Addition::field(Feature::UnstartedMessages, "unstarted in a rejection", &[4, 1409, 5]),
+    Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 301, 7]),
+    Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 306, 2, 1, 7]),
+    Addition::field(Feature::PutWithoutPrevious, "omit_previous", &[4, 308, 2, 1, 7]),
 ];
 
 /// Something that a feature level added to the log.

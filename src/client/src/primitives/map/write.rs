@@ -1,5 +1,7 @@
 //! Writes of a single key.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -44,6 +46,12 @@ impl Put {
         self.request.skip_if_equal = true;
         self
     }
+
+    /// Returns no [previous value](Written::previous). From feature level 3 on, this makes the put faster.
+    pub const fn omit_previous(mut self) -> Self {
+        self.request.omit_previous = true;
+        self
+    }
 }
 
 impl IntoFuture for Put {
@@ -54,17 +62,23 @@ impl IntoFuture for Put {
         async move {
             let expected_version = expected(self.expected)?;
             let partition = self.handle.partition_of(&self.request.key);
-            let put = wire::PutRequest { expected_version, ..self.request };
-            let plain = put.skip_if_equal.then(|| wire::PutRequest { skip_if_equal: false, ..put.clone() });
-            let response: wire::PutResponse =
-                match (self.handle.write(partition, Write::MapPut(put)).await, plain) {
-                    // The first feature level does not know the field, and always skips an equal value.
-                    (Err(error), Some(plain)) if error.code() == ErrorCode::NotSupported => {
-                        self.handle.write(partition, Write::MapPut(plain)).await?
-                    }
-                    (response, _) => response?,
+            let (rejects, omits) = (self.handle.group.rejects_omit_previous(), self.request.omit_previous);
+            let omit_previous = omits && !rejects.load(Ordering::Relaxed);
+            let mut put = wire::PutRequest { expected_version, omit_previous, ..self.request };
+            let response: wire::PutResponse = loop {
+                let spare = (put.omit_previous || put.skip_if_equal).then(|| put.clone());
+                put = match (self.handle.write(partition, Write::MapPut(put)).await, spare) {
+                    (Err(error), Some(spare)) if error.code() == ErrorCode::NotSupported => spare,
+                    (response, _) => break response?,
                 };
-            Ok(written(response.version, response.previous))
+                if std::mem::take(&mut put.omit_previous) {
+                    rejects.store(true, Ordering::Relaxed);
+                } else {
+                    // The first feature level does not know the field, and always skips an equal value.
+                    put.skip_if_equal = false;
+                }
+            };
+            Ok(written(response.version, response.previous.filter(|_| !omits)))
         }
         .boxed()
     }

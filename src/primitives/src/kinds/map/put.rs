@@ -33,16 +33,19 @@ impl Apply for PutRequest {
     type Response = PutResponse;
 
     fn apply(self, context: &mut Context<'_>) -> Outcome<PutResponse> {
+        let returns_previous = !self.omit_previous;
         let done = plan(self, &context.view())?.perform(context)?;
-        Ok(PutResponse { version: done.version.get(), previous: done.previous })
+        Ok(PutResponse { version: done.version.get(), previous: done.previous.filter(|_| returns_previous) })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use synod_proto::primitive::v1::command::Operation;
     use synod_types::ErrorCode;
 
     use super::super::tests::{Map, versioned};
+    use super::{PutRequest, PutResponse};
 
     #[test]
     fn bug_put_with_version_on_missing_key_is_a_conflict() {
@@ -101,6 +104,16 @@ mod tests {
         assert!(map.put("k", b"a", Some(1_000)).unwrap().version > version);
         assert_eq!(map.machine.advance_ms(1_000), 1);
         assert_eq!(map.get("k"), Err(ErrorCode::NotFound));
+    }
+
+    #[test]
+    fn response_can_omit_the_previous_value() {
+        let mut map = Map::new();
+        map.put("k", b"a", None).unwrap();
+        let put =
+            PutRequest { key: "k".into(), value: "b".into(), omit_previous: true, ..Default::default() };
+        let response: PutResponse = map.machine.apply(map.id, Operation::MapPut(put)).unwrap();
+        assert_eq!((response.previous, map.get("k")), (None, Ok((b"b".to_vec(), response.version))));
     }
 
     #[test]

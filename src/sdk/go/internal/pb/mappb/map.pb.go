@@ -187,6 +187,7 @@ type PutRequest struct {
 	TtlMs           *uint64                         `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	ExpectedVersion uint64                          `protobuf:"varint,5,opt,name=expected_version,json=expectedVersion,proto3" json:"expected_version,omitempty"`
 	SkipIfEqual     bool                            `protobuf:"varint,6,opt,name=skip_if_equal,json=skipIfEqual,proto3" json:"skip_if_equal,omitempty"`
+	OmitPrevious    bool                            `protobuf:"varint,7,opt,name=omit_previous,json=omitPrevious,proto3" json:"omit_previous,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -259,6 +260,13 @@ func (x *PutRequest) GetExpectedVersion() uint64 {
 func (x *PutRequest) GetSkipIfEqual() bool {
 	if x != nil {
 		return x.SkipIfEqual
+	}
+	return false
+}
+
+func (x *PutRequest) GetOmitPrevious() bool {
+	if x != nil {
+		return x.OmitPrevious
 	}
 	return false
 }
@@ -2148,7 +2156,7 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xf0\x01\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\x95\x02\n" +
 	"\n" +
 	"PutRequest\x12D\n" +
 	"\tprimitive\x18\x01 \x01(\v2&.synod.primitive.v1.PrimitiveReferenceR\tprimitive\x12\x10\n" +
@@ -2156,7 +2164,8 @@ const file_synod_map_v1_map_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12\x1a\n" +
 	"\x06ttl_ms\x18\x04 \x01(\x04H\x00R\x05ttlMs\x88\x01\x01\x12)\n" +
 	"\x10expected_version\x18\x05 \x01(\x04R\x0fexpectedVersion\x12\"\n" +
-	"\rskip_if_equal\x18\x06 \x01(\bR\vskipIfEqualB\t\n" +
+	"\rskip_if_equal\x18\x06 \x01(\bR\vskipIfEqual\x12#\n" +
+	"\romit_previous\x18\a \x01(\bR\fomitPreviousB\t\n" +
 	"\a_ttl_ms\"\\\n" +
 	"\vPutResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x123\n" +

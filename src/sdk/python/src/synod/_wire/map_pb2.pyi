@@ -44,20 +44,22 @@ class Entry(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PutRequest(_message.Message):
-    __slots__ = ("primitive", "key", "value", "ttl_ms", "expected_version", "skip_if_equal")
+    __slots__ = ("primitive", "key", "value", "ttl_ms", "expected_version", "skip_if_equal", "omit_previous")
     PRIMITIVE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_VERSION_FIELD_NUMBER: _ClassVar[int]
     SKIP_IF_EQUAL_FIELD_NUMBER: _ClassVar[int]
+    OMIT_PREVIOUS_FIELD_NUMBER: _ClassVar[int]
     primitive: _reference_pb2.PrimitiveReference
     key: str
     value: bytes
     ttl_ms: int
     expected_version: int
     skip_if_equal: bool
-    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., expected_version: _Optional[int] = ..., skip_if_equal: _Optional[bool] = ...) -> None: ...
+    omit_previous: bool
+    def __init__(self, primitive: _Optional[_Union[_reference_pb2.PrimitiveReference, _Mapping]] = ..., key: _Optional[str] = ..., value: _Optional[bytes] = ..., ttl_ms: _Optional[int] = ..., expected_version: _Optional[int] = ..., skip_if_equal: _Optional[bool] = ..., omit_previous: _Optional[bool] = ...) -> None: ...
 
 class PutResponse(_message.Message):
     __slots__ = ("version", "previous")
