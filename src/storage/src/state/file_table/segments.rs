@@ -349,7 +349,7 @@ mod tests {
 
     /// An undo can revive the removed segment, and a snapshot with segments that overlap does not load.
     #[test]
-    fn bug_append_leaves_the_positions_of_a_removed_segment_unused() {
+    fn append_leaves_the_positions_of_a_removed_segment_unused() {
         let mut segments = Segments::new(Table::Archive, None);
         segments.append(b"first", b"value").unwrap();
         let (position, bytes) = (segments.end, record_bytes(b"last", 5));
